@@ -1,5 +1,5 @@
 import { millis, type NodeId, seededRandom } from '../../protocol/index.ts'
-import { apply, isRefusal } from '../../rollout/index.ts'
+import { apply, appsOf, isRefusal } from '../../rollout/index.ts'
 import { EPOCH_START, nodesOf, planOf, V1, V2 } from '../../test/sim/ledger/fleet.ts'
 import { boot, hear } from '../../test/sim/ledger/hosts.ts'
 import { createWorld } from '../../test/sim/ledger/world.ts'
@@ -28,6 +28,9 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
     {
       ...{ voters: VOTERS, hosts: count, k: budget, canary: 0, maxFailed: 1, loss: 0, firstEver: false },
       ...{
+        apps: [{ name: 'app', k: budget, isRelease: false }],
+        cap: undefined,
+        upgradedAt: EPOCH_START,
         notAfter: undefined,
         losesOne: false,
         losesMajority: false,
@@ -44,13 +47,13 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   world.faulty = false
   world.plans.set(plan.id, plan)
   world.watch.meant(plan)
-  const begun = apply(world.begin, { type: 'start', plan, now: millis(EPOCH_START) }, plan.body)
+  const begun = apply(world.begin, { type: 'start', plan, convert: [], now: millis(EPOCH_START) }, world.plan)
   if (isRefusal(begun)) throw new Error(begun.reason)
   const turns = new Map<NodeId, Turn>(nodesOf(count).map(node => [node, { asks: 0 }]))
   const order: NodeId[] = []
   world.learn = value => {
     if (value.version <= world.watch.newest().version) return
-    world.watch.committed(value, world.plan, world.now)
+    world.watch.committed(value, world.now)
     for (const { node } of value.permits) {
       const turn = turns.get(node)!
       if (turn.granted !== undefined) continue
@@ -72,7 +75,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   }
   world.learn(begun)
 
-  while (world.watch.newest().phase !== 'done') {
+  while (appsOf(world.watch.newest())[0]!.phase !== 'done') {
     const event = world.agenda.next()
     if (event === undefined) throw new Error('nothing is left to happen')
     world.now = Math.max(world.now, event.at)

@@ -52,6 +52,5 @@ export function admission(world: World, from: Host, voter: Host, request: VoterR
 export function fromRogue(world: World, voter: Host, asked: LedgerAction): LedgerAction {
   const unrecorded = world.broken === 'orders-reusable' ? { signedAt: undefined } : {}
   const action = { ...asked, ...('now' in asked ? { now: voter.clock() } : {}), ...unrecorded } as LedgerAction
-  world.steering.proposedForRogue(action)
-  return action
+  return world.steering.proposedForRogue(action)
 }

@@ -1,8 +1,9 @@
-import { isOver, majorityOf } from '../../../rollout/index.ts'
-import { IMAGES, NODES, planOf } from './fleet.ts'
+import { majorityOf } from '../../../rollout/index.ts'
+import { startPlan } from './deploys.ts'
+import { NODES } from './fleet.ts'
 import { boot, look } from './hosts.ts'
 import { input, reportHealth } from './layers.ts'
-import { at, say, spread } from './operator.ts'
+import { say } from './operator.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { awaitedEpoch, handOnVote, install } from './voter-changes.ts'
@@ -12,7 +13,6 @@ import { addHost } from './world.ts'
 
 const LEAVE_TIMEOUT_MS = 30_000
 const LEAVE_RETRY_MS = 200
-const MAX_GENERATIONS = 5
 
 export function startChurn(world: World, until: number): void {
   const { random, agenda, schedule } = world
@@ -26,6 +26,7 @@ export function startChurn(world: World, until: number): void {
   }
   startPlan(world)
   repeat(700, () => (random.int(10) === 0 ? say(world, 'undo') : startPlan(world)))
+  if (schedule.apps.some(({ isRelease }) => isRelease)) repeat(6_000, () => retag(world, random.pick(world.all)!))
   repeat(schedule.churn!.everyMs, () => {
     const host = random.pick(members(world).filter(({ alive, pausedUntil }) => alive && pausedUntil <= world.now))
     const change = random.pick([join, join, leave, leave, terminate, switchOff, failChecks, failChecks])!
@@ -35,35 +36,20 @@ export function startChurn(world: World, until: number): void {
 
 const members = ({ all }: World): Host[] => all.filter(({ gone, member }) => !gone && member.state === 'member')
 
-/** Drafts a plan for the live hosts that it selects, as `rollout start` does, and submits it once. */
-function startPlan(world: World): void {
-  const { random, schedule, watch } = world
-  const { generation, phase, targets, fenced } = watch.newest()
-  if (!isOver(phase) || generation >= MAX_GENERATIONS) return
-  const layer = random.pick(schedule.churn!.layers)!
-  const rack = random.int(4) === 0 ? random.pick(['a', 'b']) : undefined
-  const roster = members(world)
-    .filter(({ node, alive, member }) => alive && !fenced.includes(node) && member.rack === (rack ?? member.rack))
-    .map(({ node }) => node)
-  if (roster.length === 0) return
-  const select: [string, string][] = rack === undefined ? [] : [['rack', rack]]
-  const plan = planOf({
-    ...{ hosts: 0, roster, layer, k: schedule.k, maxFailed: schedule.maxFailed, generation: generation + 1 },
-    canary: roster.length > 1 ? schedule.canary : 0,
-    ...{ image: random.pick(IMAGES)!, previous: targets[layer] ?? null, force: random.int(4) === 0 },
-    ...(random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
-  })
-  spread(world, plan)
-  watch.meant(plan)
-  at(world, { type: 'start', plan, now: world.all[0]!.clock() })
+function retag(world: World, host: Host): void {
+  const { member } = host
+  world.tally.retagged += 1
+  member.disk = member.disk === 'ssd' ? 'hdd' : 'ssd'
+  member.wasRetagged = true
+  world.at(host, 0, () => host.heard && look(world, host, host.heard))
 }
 
 function join(world: World, through: Host): void {
   const node = NODES[world.all.length]
   if (node === undefined) return
-  const image = world.random.int(2) === 0 ? null : world.random.pick(IMAGES)!
-  world.tally[image === null ? 'joined-empty' : 'joined-old'] += 1
-  const host = addHost(world, node, image)
+  const version = world.random.int(2) === 0 ? 0 : 1 + world.random.int(4)
+  world.tally[version === 0 ? 'joined-empty' : 'joined-old'] += 1
+  const host = addHost(world, node, version)
   host.first = through.first
   boot(world, host)
 }

@@ -6,7 +6,7 @@ import {
   type LedgerAction,
   type Permit,
 } from '../../../rollout/index.ts'
-import { unavailableTo } from './member-view.ts'
+import { reportedLayers, unavailableTo } from './member-view.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { pauseFor } from './world.ts'
@@ -48,6 +48,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
         drainInput(world, host, refused ? { type: 'not-persisted', reason: 'the disk is full' } : { type: 'persisted' })
       })
     case 'leave':
+      if (!host.drained) for (const layer of host.layers) layer.drained = layer.current !== null
       host.drained = true
       if (faulty && random.int(10) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
       return later(random.int(50), () => {
@@ -59,6 +60,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
       if (broken === 'undrained-early') later(0, () => ({ type: 'returned' }))
       return later(random.int(100), () => {
         host.drained = false
+        for (const layer of host.layers) layer.drained = false
         return { type: 'returned' }
       })
     case 'check-health':
@@ -93,7 +95,9 @@ function askPermit(world: World, host: Host): void {
     return world.at(host, 0, () => drainInput(world, host, { type: 'granted', permit }))
   }
   const unavailable = unavailableTo(world, host)
-  const action = { type: 'grant', node, zone: 'z', unavailable, drain: true, now: host.clock() } as const
+  const all = reportedLayers(host).map(({ name }) => name)
+  const apps = world.broken === 'drain-for-one-app' ? all.slice(-1) : all
+  const action = { type: 'grant', node, zone: 'z', apps, unavailable, drain: true, now: host.clock() } as const
   world.checks.budget.requested(host, action.now)
   propose(world, host, action, outcome => {
     const permit =

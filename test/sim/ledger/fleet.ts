@@ -36,7 +36,16 @@ export const OPERATORS = [key(9), key(10)] as const
 const STRANGER = key(11)
 export const V1 = sha256(Buffer.from('v1'))
 export const V2 = sha256(Buffer.from('v2'))
-export const IMAGES = [V1, V2, sha256(Buffer.from('v3')), sha256(Buffer.from('v4'))] as const
+const IMAGES = new Map(
+  ['app', 'base', 'api', 'db'].map(layer => [
+    layer,
+    [1, 2, 3, 4].map(version => sha256(Buffer.from(`${layer === 'app' ? '' : layer}v${version}`))),
+  ]),
+)
+/** Versions 1 to 4 of a layer. Those of `app` begin with `V1` and `V2`. */
+export const imagesOf = (layer: string): readonly Digest[] => IMAGES.get(layer)!
+const VERSIONS = new Map([...IMAGES.values()].flatMap(images => images.map((image, index) => [image, index + 1])))
+export const versionOf = (image: Digest): number => VERSIONS.get(image) ?? 0
 /** The policy's limit on a plan's K. */
 export const POLICY_BUDGET = 2
 
@@ -58,7 +67,7 @@ const policy = sign(
 export const AUTHORITY = authorityFrom([policy.bytes])
 
 /** What differs between the plans of schedules. */
-export interface Shape {
+export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure'> {
   readonly hosts: number
   readonly k: number
   readonly canary: number
@@ -85,7 +94,7 @@ const bodyOf = ({ hosts, k, notAfter, group, reason, minHealthy = 100, ...rest }
   roster: [...nodesOf(hosts)],
   ...rest,
   group: group ?? 'web',
-  version: `shop:v${IMAGES.indexOf(rest.image) + 1}`,
+  version: `shop:v${versionOf(rest.image)}`,
   strategy: rest.canary > 0 ? 'canary' : 'rolling',
   maxUnavailable: k,
   minHealthy,

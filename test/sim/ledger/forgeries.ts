@@ -1,5 +1,6 @@
 import { millis, type Order } from '../../../protocol/index.ts'
 import type { LedgerAction, LedgerValue } from '../../../rollout/index.ts'
+import { hasApps, type Rollout, rolloutsOf } from './checks/read.ts'
 import { orderOf, V2 } from './fleet.ts'
 import type { World } from './types.ts'
 
@@ -10,10 +11,10 @@ const VERBS = ['pause', 'resume', 'promote', 'abort', 'undo'] as const
 /** A false value of the current epoch, or of a later one in which the rogue may be the voter. */
 export function forge({ random, watch, steering, rogue }: World): LedgerValue {
   const value = watch.newest()
-  const lies: Partial<LedgerValue>[] = [
+  const lies: object[] = [
     { permits: [] },
     { permits: [], nextToken: 1 },
-    { phase: 'aborted', resumeTo: null },
+    hasApps(value) ? { apps: [] } : { phase: 'aborted', resumeTo: null },
     { permits: [], epoch: value.epoch + 1 },
     { epoch: value.epoch + 1 + random.int(3), voters: [rogue!.node] },
     { epoch: value.epoch + 1, voters: [rogue!.node, ...value.voters.slice(1)] },
@@ -22,8 +23,27 @@ export function forge({ random, watch, steering, rogue }: World): LedgerValue {
 }
 
 export function rogueAction(world: World): LedgerAction {
-  const draw = world.random.pick([forItself, forItself, forOther, forOther, asVoter, unsigned, altered, replayed])!
+  const draw = world.random.pick([
+    forItself,
+    forItself,
+    forOther,
+    forOther,
+    asVoter,
+    converting,
+    unsigned,
+    altered,
+    replayed,
+  ])!
   return draw(world)
+}
+
+const anyRollout = ({ random, watch }: World): Pick<Rollout, 'layer' | 'generation' | 'plan' | 'wave'> =>
+  random.pick(rolloutsOf(watch.newest())) ?? { layer: 'app', generation: 0, plan: null, wave: 0 }
+
+/** Submits the newest plan, with a conversion that would drop what the earlier plans said. */
+function converting(world: World): LedgerAction {
+  world.tally['rogue-convert'] += 1
+  return { type: 'start', plan: [...world.plans.values()].at(-1)!, convert: [], now: millis(0) }
 }
 
 function forItself(world: World): LedgerAction {
@@ -50,11 +70,11 @@ function release({ random }: World, { node, token }: Pick<LedgerValue['permits']
 
 function hostAction(world: World, who: Pick<LedgerValue['permits'][number], 'node' | 'seat'>): LedgerAction {
   const { random } = world
-  const { generation, plan } = world.watch.newest()
+  const { layer: app, generation, plan } = anyRollout(world)
   const now = millis(0)
-  const kind = random.pick([{}, {}, { drain: true }, { reboot: 'x' }, { converge: 'app' }, { failing: true }] as const)
+  const kind = random.pick([{}, {}, { drain: true }, { reboot: 'x' }, { converge: app }, { failing: true }] as const)
   return random.pick<LedgerAction>([
-    { type: 'grant', ...who, zone: 'z', unavailable: [], ...kind, now },
+    { type: 'grant', ...who, zone: 'z', unavailable: [], app, apps: random.pick([[], [app]]), cap: 99, ...kind, now },
     { type: 'already', ...who, generation, image: world.plan(plan)?.body.image ?? V2, now },
     { type: 'unwell', ...who, generation, reason: '', now },
   ])!
@@ -63,17 +83,20 @@ function hostAction(world: World, who: Pick<LedgerValue['permits'][number], 'nod
 function asVoter(world: World): LedgerAction {
   const { random, rogue } = world
   world.tally['rogue-as-voter'] += 1
+  const { layer: app, generation } = anyRollout(world)
   const now = millis(2 * world.now)
   return random.pick<LedgerAction>([
     { type: 'reconfigure', voters: [rogue!.node] },
-    { type: 'skip', nodes: [random.pick(world.all)!.node], generation: world.watch.newest().generation, now },
+    { type: 'skip', nodes: [random.pick(world.all)!.node], generation, now },
+    { type: 'assign', app, generation, from: [], to: [rogue!.node] },
     { type: 'stall', reason: '', now },
     { type: 'soaked', now },
   ])!
 }
 
 function command(world: World, verb: Order['verb'], proof: object): LedgerAction {
-  const { generation, wave, permits } = world.watch.newest()
+  const { generation, wave } = anyRollout(world)
+  const { permits } = world.watch.newest()
   const rest = { reason: '', now: millis(0), ...proof }
   if (verb !== 'write-off') return { type: verb, meant: { generation, wave }, ...rest }
   return { type: verb, node: (world.random.pick(permits) ?? world.all[0]!).node, ...rest }

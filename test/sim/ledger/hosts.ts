@@ -1,8 +1,23 @@
 import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
-import type { Plan } from '../../../protocol/index.ts'
-import { isHostPermit, isOver, type LedgerValue, skippable, stalled, vacantSeat } from '../../../rollout/index.ts'
+import type { Digest, NodeId, Plan } from '../../../protocol/index.ts'
+import {
+  type AppState,
+  appState,
+  isActive,
+  isHostPermit,
+  isOver,
+  isPlaced,
+  type LedgerValue,
+  type Permit,
+  placementAfter,
+  rolloutsIn,
+  skippable,
+  stalled,
+  vacantSeat,
+} from '../../../rollout/index.ts'
 import { adopt, discover } from './claims.ts'
 import { bootDrain, drainInput } from './drains.ts'
+import { keepReplicas } from './failover.ts'
 import { bootLayer, input } from './layers.ts'
 import { createMemberView } from './member-view.ts'
 import { asHeard } from './planted.ts'
@@ -21,20 +36,29 @@ export function hear(world: World, host: Host, value: LedgerValue): void {
   // The daemon's cache never goes back. Schedules without churn show that safety does not depend on it.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
-  const plan = asHeard(world, world.plan(value.plan))
-  const { plans, presence } = host.member.view
-  const self = { node: host.node, selected: plan !== undefined && plans(plan.id)?.selects === true }
-  const seat = hasChurn && plan !== undefined ? vacantSeat(value, plan.body, self, presence(plan.body)) : undefined
+  const plans = (id: Digest) => asHeard(world, world.plan(id))
   for (const layer of host.layers) {
+    const seat = hasChurn ? standIn(world, host, appState(value, layer.name, plans)) : undefined
     layer.position = seat === undefined ? {} : { seat }
-    input(world, host, layer, { type: 'ledger', value, plan, plans, seat })
+    input(world, host, layer, { type: 'ledger', value, plans, host: host.member.view.labels, seat })
   }
   drainInput(world, host, { type: 'ledger', value })
 }
 
-function skipAbsent(world: World, host: Host, value: LedgerValue, plan: Plan): void {
+function standIn(world: World, { node, member }: Host, app: AppState): NodeId | undefined {
+  const plan = world.plan(app.plan)?.body
+  if (plan === undefined) return undefined
+  const { labels, presence } = member.view
+  const selected =
+    plan.select !== undefined &&
+    labels.matches(plan.select) === true &&
+    [app, placementAfter(app, plan)].every(each => isPlaced(each, node, labels))
+  return vacantSeat(app, plan, { node, selected }, presence(plan))
+}
+
+function skipAbsent(world: World, host: Host, value: AppState, plan: Plan): void {
   if (world.schedule.churn === undefined || world.broken === 'leavers-awaited') return
-  if (host.busy || !value.voters.includes(host.node)) return
+  if (host.busy) return
   const nodes = skippable(value, plan).filter(host.member.view.presence(plan).isGone)
   if (nodes.length > 0)
     propose(world, host, { type: 'skip', nodes, generation: value.generation, now: host.clock() }, () => undefined)
@@ -66,17 +90,19 @@ export function boot(world: World, host: Host): void {
   host.lock = createHostLock()
   Object.assign(host.member, { since: world.now, state: 'member', accepted: undefined })
   host.member.view = createMemberView(world, host)
-  for (const { name, intent } of host.layers) if (intent !== null) host.lock.resume(name)
+  for (const { name, intent } of host.layers)
+    if (intent !== null) host.lock.resume(name, intent.act === 'release' ? 'exclusive' : 'shared')
   for (const layer of host.layers) bootLayer(world, host, layer)
   bootDrain(world, host)
   beat(world, host)
   if (world.schedule.churn !== undefined) keepVoters(world, host)
+  if (host.layers.some(({ isRelease }) => isRelease)) keepReplicas(world, host)
 }
 
 function askNeighbour(world: World, host: Host): void {
   const { heard } = host
   // The daemon repeats the last value during a rollout.
-  const repeats = world.schedule.churn !== undefined && heard !== undefined && !isOver(heard.phase)
+  const repeats = world.schedule.churn !== undefined && heard !== undefined && isActive(heard)
   if (repeats || heard?.permits.some(({ node }) => node === host.node)) look(world, host, heard!)
   const neighbour = world.random.pick(world.all)!
   world.deliver(host, neighbour, () => {
@@ -92,16 +118,23 @@ function askNeighbour(world: World, host: Host): void {
 
 export function look(world: World, host: Host, value: LedgerValue): void {
   hear(world, host, value)
-  const plan = world.plan(value.plan)
-  const reason = plan === undefined ? undefined : stalled(value, plan.body, host.clock())
-  if (reason !== undefined && value.voters.includes(host.node))
-    propose(world, host, { type: 'stall', reason, now: host.clock() }, () => undefined)
-  const permit = value.permits.find(held => held.node === host.node)
-  if (plan !== undefined) skipAbsent(world, host, value, plan.body)
-  if (permit === undefined || isHostPermit(permit)) return
-  const layer = host.layers[0]!
-  if (host.layers.every(({ machine }) => machine.view().needsNoPermit) && host.lock.take(layer.name) === undefined)
-    input(world, host, layer, { type: 'forgotten', permit })
+  for (const app of value.voters.includes(host.node) ? rolloutsIn(value, world.plan) : []) {
+    if (isOver(app.phase)) continue
+    const plan = world.plan(app.plan)!.body
+    const reason = stalled(app, plan, host.clock())
+    if (reason !== undefined)
+      propose(world, host, { type: 'stall', generation: app.generation, reason, now: host.clock() }, () => undefined)
+    skipAbsent(world, host, app, plan)
+  }
+  for (const permit of value.permits)
+    if (permit.node === host.node && !isHostPermit(permit)) releaseIfOrphaned(world, host, permit)
+}
+
+function releaseIfOrphaned(world: World, host: Host, permit: Permit): void {
+  const owners = host.layers.filter(({ name }) => name === (permit.app ?? name))
+  if (!owners.every(({ machine }) => machine.view().needsNoPermit)) return
+  if (host.lock.take(owners[0]!.name, permit.app === undefined ? 'exclusive' : 'shared') === undefined)
+    input(world, host, owners[0]!, { type: 'forgotten', permit })
 }
 
 /** Polls the ledger. */

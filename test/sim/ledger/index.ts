@@ -1,9 +1,12 @@
 // Simulates a group with the real voters, proposers, reducer and replacement machines on a virtual clock, under faults
 // of the network, processes, disks and clocks, with churn, operators and an intruder. One seed is one schedule.
+
 import { seededRandom } from '../../../protocol/index.ts'
-import { isBehind, isOver } from '../../../rollout/index.ts'
+import { isBehind, rolloutsIn } from '../../../rollout/index.ts'
+import { lateViolation } from './checks/independence.ts'
+import { isActive, rolloutsOf } from './checks/read.ts'
 import { startChurn } from './churn.ts'
-import { EPOCH_START, V2 } from './fleet.ts'
+import { EPOCH_START } from './fleet.ts'
 import { hear } from './hosts.ts'
 import { intrude } from './intruder.ts'
 import { loseFiles } from './lost-files.ts'
@@ -67,7 +70,7 @@ export function runSchedule(
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()
-    watch.committed(value, world.plan, world.now)
+    watch.committed(value, world.now)
     world.steering.committed(value)
     const isNews = watch.newest() !== before
     if (isNews) tallyCommitted(world, before, value)
@@ -89,7 +92,7 @@ export function runSchedule(
   if (world.schedule.losesMajority) {
     agenda.add(world.now + random.int(8_000), () => loseMajority(world))
     // A recovery aborts the rollout, so start another.
-    agenda.add(EPOCH_START + FAULTS_FOR, () => submit(world, undefined, EPOCH_START + 3 * FAULTS_FOR))
+    agenda.add(EPOCH_START + FAULTS_FOR, () => submit(world, 'other', EPOCH_START + 3 * FAULTS_FOR))
   }
   agenda.add(EPOCH_START + FAULTS_FOR, () => {
     clearUp(world)
@@ -112,18 +115,14 @@ export function runSchedule(
     world.now = Math.max(world.now, event.at)
     events += 1
     event.run()
+    world.checks.disruption.look()
     watch.look(world)
     if (inOneMoment === BUSY) watch.violations.push(`I5: ${BUSY} events in one moment: a machine is in a busy loop`)
   }
   const finished = hasEnded(world)
-  const { phase, permits } = watch.newest()
   if (finished && churn) world.tally['stayed-with-reason'] += world.checks.targets.countOffTarget()
   else if (finished) watch.atEnd(world)
-  else if (watch.violations.length === 0 && !rogue)
-    watch.violations.push(
-      (churn && isOver(phase) ? world.checks.targets.straggler() : undefined) ??
-        `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phase}, permits ${permits.length}`,
-    )
+  else if (watch.violations.length === 0 && !rogue) watch.violations.push(lateViolation(world, whyNotEnded(world)))
   return {
     violations: watch.violations,
     took: world.now - EPOCH_START,
@@ -134,39 +133,44 @@ export function runSchedule(
   }
 }
 
+function whyNotEnded({ schedule, checks, watch }: World): string {
+  const phases = rolloutsOf(watch.newest()).map(({ phase }) => phase)
+  return (
+    (schedule.churn && checks.unsettled()) ??
+    `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phases}, permits ${watch.newest().permits.length}`
+  )
+}
+
 function submitPlans(world: World): void {
   const { agenda, random } = world
-  submit(world, V2, Number.POSITIVE_INFINITY)
-  // More plans, at nearly the same moment or much later. Each may start only when the one before is over.
+  submit(world, 'second', Number.POSITIVE_INFINITY)
+  if (world.schedule.apps.length > 1)
+    agenda.add(world.now + random.int(2_000), () => submit(world, 'second', EPOCH_START + FAULTS_FOR))
+  // More plans, at nearly the same moment or much later. Each may start only when its app's last is over.
   for (let more = random.int(3); more > 0; more--)
     agenda.add(world.now + random.int(16_000), () =>
-      submit(world, random.int(2) === 0 ? V2 : undefined, EPOCH_START + 3 * FAULTS_FOR),
+      submit(world, random.int(2) === 0 ? 'second' : 'other', EPOCH_START + 3 * FAULTS_FOR),
     )
 }
 
-/** With churn: no host is still on its way out or back, and the ledger is at rest. */
-function isAtRest({ watch, all, now }: World): boolean {
-  const { phase, permits } = watch.newest()
+/** With churn: no host is still on its way out or back, and no app waits for an operator. */
+function isAtRest({ neglected, all, now }: World): boolean {
   const isSettled = (host: Host): boolean =>
     host.gone || (host.alive && host.pausedUntil <= now && host.member.state === 'member')
-  return permits.length === 0 && isOver(phase) && all.every(isSettled)
+  return neglected === undefined && all.every(isSettled)
 }
 
 /** No rollout is active, every remaining host is up, and none has to catch up. */
 function hasEnded(world: World): boolean {
   const { faulty, watch, all, now, schedule, plan } = world
-  if (faulty) return false
-  if (schedule.churn !== undefined) return isAtRest(world) && world.checks.targets.straggler() === undefined
   const value = watch.newest()
-  const { phase, permits } = value
-  const body = plan(value.plan)?.body
-  const mayGo = body !== undefined && (phase === 'rolled-back' || now <= body.notAfter)
-  if (mayGo && all.some((host, at) => !host.gone && isBehind(value, body, at))) return false
-  const neverBegan = phase === 'idle' && schedule.notAfter !== undefined && now > EPOCH_START + schedule.notAfter
-  return (
-    permits.length === 0 &&
-    isOver(phase) &&
-    (phase !== 'idle' || neverBegan) &&
-    all.every(host => host.gone || (host.alive && host.pausedUntil <= now))
-  )
+  if (faulty || value.permits.length > 0 || rolloutsOf(value).some(isActive)) return false
+  if (schedule.churn !== undefined) return isAtRest(world) && world.checks.unsettled() === undefined
+  if (!all.every(host => host.gone || (host.alive && host.pausedUntil <= now))) return false
+  for (const app of rolloutsIn(value, plan)) {
+    const { body } = plan(app.plan)!
+    const mayGo = app.phase === 'rolled-back' || now <= body.notAfter
+    if (mayGo && all.some((host, at) => !host.gone && isBehind(app, body, at))) return false
+  }
+  return value.generation > 0 || (schedule.notAfter !== undefined && now > EPOCH_START + schedule.notAfter)
 }

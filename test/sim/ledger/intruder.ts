@@ -1,4 +1,5 @@
 import { millis, type Plan, type Statement } from '../../../protocol/index.ts'
+import { historyOf, storedTarget } from './checks/read.ts'
 import { POLICY_BUDGET, planOf, type Shape, V2 } from './fleet.ts'
 import { spread } from './operator.ts'
 import { drive } from './proposals.ts'
@@ -34,7 +35,7 @@ function badPlan({ schedule, watch, plan, begin }: World, kind: Kind): Statement
     maxFailed: 1,
     generation: value.generation + 1,
     image: V2,
-    previous: value.targets.app ?? null,
+    previous: storedTarget(value, 'app'),
     force: true,
     reason: kind,
   }
@@ -46,7 +47,7 @@ function badPlan({ schedule, watch, plan, begin }: World, kind: Kind): Statement
     case 'expired':
       return planOf({ ...shape, notAfter: -60_000 })
     case 'replayed':
-      return plan(value.history[0]?.plan ?? null)
+      return plan(historyOf(value, schedule.apps[0]!.name)[0]?.plan ?? null)
     case 'lower-generation':
       return value.generation === begin.generation ? undefined : planOf({ ...shape, generation: value.generation })
     case 'wrong-group':

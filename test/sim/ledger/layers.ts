@@ -1,9 +1,9 @@
+import { lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
 import type { PermitRequest } from '../../../daemon/rollout/layer/ledger.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
   createReplacement,
   type Intent,
-  isHostPermit,
   type LedgerAction,
   type Permit,
   type Refusal,
@@ -11,7 +11,7 @@ import {
   type ReplacementInput,
 } from '../../../rollout/index.ts'
 import { unavailableTo } from './member-view.ts'
-import { ownPermit } from './planted.ts'
+import { ownPermit, waitsForOtherApp } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
 import { pauseFor } from './world.ts'
@@ -50,7 +50,8 @@ export function bootLayer(world: World, host: Host, layer: Layer): void {
   layer.asking = false
   layer.reporting = false
   layer.position = {}
-  layer.machine = createReplacement({ node: host.node, layer: name, current, intent, random: world.random })
+  const removable = layer.isRelease && world.broken !== 'never-stopped'
+  layer.machine = createReplacement({ node: host.node, layer: name, removable, current, intent, random: world.random })
   reportHealth(world, host, layer)
   input(world, host, layer, { type: 'wake' })
 }
@@ -154,6 +155,13 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         return { type: 'flipped', image: effect.image }
       })
     }
+    case 'remove':
+      return later(random.int(100), () => {
+        if (faulty && random.int(20) === 0) return { type: 'remove-failed', reason: '' }
+        tally.removed += 1
+        Object.assign(layer, { current: null, drained: false, faulty: false, failingSince: Number.POSITIVE_INFINITY })
+        return { type: 'removed' }
+      })
     case 'confirm':
       return later(1, () => ({ type: 'confirmed', enough: true, reason: '' }))
     case 'release': {
@@ -168,7 +176,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
           tally['crash-at-release'] += 1
           host.kill()
         })
-      if (ownPermit(world, host) !== undefined) return later(1, () => ({ type: 'released' }))
+      if (ownPermit(world, host, layer) !== undefined) return later(1, () => ({ type: 'released' }))
       const action: LedgerAction = { type: 'release', node: host.node, token, outcome, reason: '', now: host.clock() }
       return propose(world, host, action, answer => {
         if (answer.type === 'no-quorum')
@@ -194,9 +202,10 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
 
 function askPermit(world: World, host: Host, layer: Layer, request: PermitRequest): void {
   world.onTurn?.(host, 'asks')
-  const own = ownPermit(world, host)
+  const own = ownPermit(world, host, layer)
   if (own !== undefined) return world.at(host, 1, () => input(world, host, layer, { type: 'granted', permit: own }))
-  if (host.lock.take(layer.name) !== undefined) {
+  const mode = lockModeFor(host.heard, host.node)
+  if (waitsForOtherApp(world, host) || host.lock.take(layer.name, mode) !== undefined) {
     if (host.layers.some(other => other !== layer && other.intent !== null)) world.tally['layer-waited'] += 1
     return world.at(host, 1, () => input(world, host, layer, notGranted(world, { refused: 'turn', reason: 'locked' })))
   }
@@ -205,18 +214,15 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
     return world.at(host, 1, () => input(world, host, layer, { type: 'not-granted', refusal: 'no-quorum', reason: '' }))
   const { converges, failing } = request
   const action = {
-    ...({ type: 'grant', node: host.node, zone: 'z', now: host.clock() } as const),
-    unavailable: failing ? [] : unavailableTo(world, host),
+    ...({ type: 'grant', node: host.node, zone: 'z', app: layer.name, now: host.clock() } as const),
+    unavailable: failing ? [] : unavailableTo(world, host, mode === 'exclusive' ? layer : undefined),
     ...(converges ? { converge: layer.name } : layer.position),
     ...(failing ? { failing } : {}),
   }
   if (failing) world.tally['asked-while-failing'] += 1
-  world.checks.budget.requested(host, action.now)
+  world.checks.budget.requested(host, action.now, layer)
   propose(world, host, action, outcome => {
-    const permit =
-      outcome.type === 'no-quorum'
-        ? undefined
-        : outcome.value.permits.find(held => held.node === host.node && !isHostPermit(held))
+    const permit = outcome.type === 'no-quorum' ? undefined : permitOfLayer(outcome.value, host.node, layer.name, mode)
     if (permit === undefined)
       return input(world, host, layer, notGranted(world, outcome.type === 'refused' ? outcome.refusal : undefined))
     input(world, host, layer, { type: 'granted', permit })
@@ -225,7 +231,7 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
 
 function reread(world: World, host: Host, layer: Layer, asked: Millis): void {
   const { heard } = host
-  const own = ownPermit(world, host)
+  const own = ownPermit(world, host, layer)
   const token = layer.machine.view().token
   // A planted fault: it trusts its memory instead of the register.
   const remembered = own ?? (world.broken === 'grant-without-re-read' ? permitOf(host, layer, token) : undefined)

@@ -1,11 +1,13 @@
 import { createMemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { Members } from '../../../daemon/cluster/members/members.ts'
 import { electorateOf } from '../../../daemon/ledger/electorate.ts'
+import { mayConvert } from '../../../daemon/ledger/legacy/format.ts'
 import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { millis, type NodeId } from '../../../protocol/index.ts'
+import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
 import type { UnavailableMember } from '../../../rollout/index.ts'
-import type { Host, MemberView, World } from './types.ts'
+import type { Host, Layer, MemberView, World } from './types.ts'
+import { isUpgraded } from './world.ts'
 
 // Stands in for the membership protocol. The daemon's own code draws its conclusions from the list that this makes.
 
@@ -13,7 +15,12 @@ import type { Host, MemberView, World } from './types.ts'
 export const DETECTION_MS = 300
 /** Shorter than in the daemon, because churn lasts for 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
-const FEATURES = ['releases', 'converge']
+const OLD_FEATURES = ['releases', 'converge']
+const FEATURES = [...OLD_FEATURES, 'app-ledger', RUNS_RELEASES]
+
+/** A host does not report an app that it neither runs nor is about to. */
+export const reportedLayers = ({ layers }: Host): Layer[] =>
+  layers.filter(({ isRelease, current, machine }) => !isRelease || current !== null || machine.view().stage !== 'idle')
 
 function statusOf(world: World, observer: Host, { node, alive, member }: Host): MemberSnapshot['status'] | undefined {
   if (member.state === 'left') return 'left'
@@ -27,7 +34,8 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
   const status = host && statusOf(world, observer, host)
   if (host === undefined || status === undefined) return undefined
   const knownUntil = host === observer ? world.now : world.now - DETECTION_MS
-  const layers = host.layers.map(({ name, failingSince }) => ({
+  const layers = reportedLayers(host).map(({ name, current, failingSince }) => ({
+    digest: current,
     layer: name,
     health: failingSince <= knownUntil ? 'failing' : 'passing',
   }))
@@ -39,7 +47,7 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
     status,
     since: host.member.since + observer.skew,
     layers,
-    features: FEATURES,
+    features: isUpgraded(world) ? FEATURES : OLD_FEATURES,
     replaces: null,
     drained: host.drained ? {} : null,
   }
@@ -59,20 +67,31 @@ export function createMemberView(world: World, host: Host): MemberView {
     directory,
     presence: createPresence(directory, now, () => world.now),
     electorate: value => electorateOf(init, value),
-    plans(id) {
-      const plan = world.plan(id)
-      if (plan === undefined) return undefined
-      if (world.broken === 'roster-only' && !plan.body.roster.includes(host.node)) return { plan, selects: false }
-      const matches = ([, rack]: readonly string[]) => rack === host.member.rack || world.broken === 'selector-ignored'
-      return { plan, selects: plan.body.select?.every(matches) === true }
+    now,
+    labels: {
+      name: host.node,
+      matches(selector) {
+        if (world.broken === 'roster-only' && world.all.indexOf(host) >= world.schedule.hosts) return false
+        const { rack, disk } = host.member
+        return selector.every(([tag, wanted]) =>
+          tag === 'disk' ? wanted === disk : wanted === rack || world.broken === 'selector-ignored',
+        )
+      },
+    },
+    rules: {
+      cap: () => (world.broken === 'cap-ignored' ? undefined : world.schedule.cap),
+      mayConvert: (value, layer) =>
+        world.schedule.churn === undefined ? isUpgraded(world) : mayConvert(value, layer, directory.all()),
     },
   }
 }
 
-/** The members that `host` reports as not serving when it asks for a permit. */
-export function unavailableTo(world: World, host: Host): readonly UnavailableMember[] {
+/** The members that `host` reports as not serving when it asks for a permit. `exclusive` has locked the whole host. */
+export function unavailableTo(world: World, host: Host, exclusive?: Layer): readonly UnavailableMember[] {
   if (world.schedule.churn === undefined)
     return world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))
   const { directory } = host.member.view
-  return world.broken === 'failing-uncounted' ? directory.down('web') : directory.notServing('web', host.node)
+  if (world.broken === 'failing-uncounted') return directory.down('web')
+  if (exclusive === undefined) return directory.notServingByApp('web', host.node)
+  return directory.notServing('web', host.node, exclusive.isRelease ? exclusive.name : undefined)
 }

@@ -1,9 +1,20 @@
-import { type Digest, millis, type Order, type Plan, type Statement } from '../../../protocol/index.ts'
-import { hasFailed, isOver, type LedgerAction, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
+import { millis, type Order, type Plan, type Statement } from '../../../protocol/index.ts'
+import {
+  type AppState,
+  hasFailed,
+  isOver,
+  type LedgerAction,
+  PERMIT_READ_VALID_MS,
+  type ProposerOutcome,
+  rolloutsIn,
+} from '../../../rollout/index.ts'
+import { isInTrouble } from './checks/independence.ts'
+import { hasApps, isActive, rolloutOf, rolloutsOf, storedTarget } from './checks/read.ts'
 import { drainInput } from './drains.ts'
-import { NODES, orderOf, planOf, type Shape, V1, V2 } from './fleet.ts'
+import { imagesOf, NODES, orderOf, planOf, type Shape } from './fleet.ts'
 import { repair } from './layers.ts'
 import { propose } from './proposals.ts'
+import type { AppSpec } from './schedule.ts'
 import type { World } from './types.ts'
 
 // Operators submit plans, give orders and write off hosts that stay away. After the faults they end a stuck rollout.
@@ -12,11 +23,15 @@ import type { World } from './types.ts'
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
 /** Proposes something at any host that is up. Only a voter changes the voters. */
-export function at(world: World, action: LedgerAction): void {
+export function at(
+  world: World,
+  action: LedgerAction,
+  done: (outcome: ProposerOutcome) => void = () => undefined,
+): void {
   const able = world.all.filter(({ node, first }) => action.type !== 'reconfigure' || first.voters.includes(node))
   const hosts = world.schedule.churn === undefined ? able : able.filter(({ alive }) => alive)
   const host = hosts[world.random.int(hosts.length || 1)]
-  if (host?.alive) propose(world, host, action, () => undefined)
+  if (host?.alive) propose(world, host, action, done)
 }
 
 const ORDERS = {
@@ -34,9 +49,11 @@ function signed(world: World, body: Pick<Order, 'verb' | 'generation' | 'node'>)
   return { reason: '', now: millis(world.now), order: order.bytes, signedAt: order.clock }
 }
 
-/** Gives an order for the newest known generation. */
-export function say(world: World, type: keyof typeof ORDERS): void {
-  const { generation, wave } = world.watch.newest()
+/** Gives an order for the newest rollout of this app, or of any. */
+export function say(world: World, type: keyof typeof ORDERS, app?: string): void {
+  const value = world.watch.newest()
+  const rollout = app === undefined ? world.random.pick(rolloutsOf(value)) : rolloutOf(value, app)
+  const { generation, wave } = rollout ?? { generation: value.generation, wave: 0 }
   world.watch.ordered(type, generation)
   world.tally[ORDERS[type]] += 1
   const meant = world.broken === 'orders-unaddressed' ? undefined : { generation, wave }
@@ -47,18 +64,25 @@ export function spread(world: World, plan: Statement<Plan>): void {
   world.plans.set(plan.id, plan)
 }
 
-/** Drafts the next plan, and submits it until any plan has started or `until` has passed. */
-export function submit(world: World, image: Digest | undefined, until: number): void {
+export const budgetFor = ({ watch, schedule }: World, { k }: AppSpec): number =>
+  hasApps(watch.newest()) ? k : schedule.k
+
+/** Drafts the next plan of some app, and submits it until any plan has started or `until` has passed. */
+export function submit(world: World, version: 'second' | 'other', until: number): void {
   const { schedule, random, watch } = world
-  const { generation, targets } = watch.newest()
-  const running = targets.app ?? null
+  const { generation } = watch.newest()
+  const idle = schedule.apps.filter(({ name }) => !isActive(rolloutOf(watch.newest(), name)))
+  const app = random.pick(idle) ?? schedule.apps[0]!
+  const [first, second] = imagesOf(app.name)
+  const running = storedTarget(watch.newest(), app.name)
   const shape: Shape = {
     hosts: schedule.hosts + (world.rogue === undefined ? 0 : 1),
-    k: schedule.k,
+    layer: app.name,
+    k: budgetFor(world, app),
     canary: generation === 0 ? schedule.canary : 0,
     maxFailed: schedule.maxFailed,
     generation: generation + 1,
-    image: image ?? (running === V2 ? V1 : V2),
+    image: version === 'other' && running === second ? first! : second!,
     previous: running,
     force: random.int(3) === 0,
     ...(generation > 0 || schedule.notAfter === undefined ? {} : { notAfter: schedule.notAfter }),
@@ -144,11 +168,21 @@ export function tendToEnd(world: World): void {
   world.agenda.add(world.now + 2_000 + world.random.int(1_000), () => tendToEnd(world))
   for (const host of world.all)
     if (host.drainIntent !== null) world.at(host, 0, () => drainInput(world, host, { type: 'undrain' }))
-  for (const host of world.all) for (const layer of host.layers) repair(world, host, layer)
   const value = world.watch.newest()
-  const plan = world.plan(value.plan)?.body
-  if (plan === undefined || isOver(value.phase)) return
-  const order = (type: 'resume' | 'undo' | 'abort'): void => say(world, type)
+  if (world.neglected !== undefined && (!hasApps(value) || world.checks.unsettled() === undefined)) {
+    if (hasApps(value) && isInTrouble(world, world.neglected)) world.tally['settled-beside-trouble'] += 1
+    world.neglected = undefined
+    world.calmSince = Math.max(world.calmSince, world.now)
+  }
+  for (const host of world.all)
+    for (const layer of host.layers) if (layer.name !== world.neglected) repair(world, host, layer)
+  for (const app of rolloutsIn(value, world.plan))
+    if (!isOver(app.phase) && app.layer !== world.neglected) tendRollout(world, app)
+}
+
+function tendRollout(world: World, value: AppState): void {
+  const plan = world.plan(value.plan)!.body
+  const order = (type: 'resume' | 'undo' | 'abort'): void => say(world, type, value.layer)
   const dead = hasFailed(value, plan) || world.now > plan.notAfter
   if (dead && value.phase !== 'reversing' && value.resumeTo !== 'reversing')
     order(plan.previous === null ? 'abort' : 'undo')

@@ -1,6 +1,7 @@
-import { type Digest, millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
+import { millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../../../rollout/index.ts'
-import type { Host, World } from './types.ts'
+import { rolloutOf, rolloutsOf } from './checks/read.ts'
+import type { Host, Layer, World } from './types.ts'
 
 const PERMIT_TTL = 1_500
 
@@ -22,9 +23,12 @@ export function asHeard({ broken }: World, plan: Statement<Plan> | undefined): S
   return { ...plan, body: { ...plan.body, notAfter: millis(Number.MAX_SAFE_INTEGER) } }
 }
 
+export const waitsForOtherApp = ({ broken }: World, { heard }: Host): boolean =>
+  broken === 'pause-shared' && heard !== undefined && rolloutsOf(heard).some(({ phase }) => phase === 'paused')
+
 /** A permit that a host gives to itself; undefined where it asks the register as it should. */
-export function ownPermit(world: World, host: Host): Permit | undefined {
-  const { heard } = host
+export function ownPermit(world: World, host: Host, layer: Layer): Permit | undefined {
+  const heard = world.broken && host.heard && rolloutOf(host.heard, layer.name)
   if (heard === undefined) return undefined
   const undo = world.broken === 'undo-outside-the-budget' && heard.phase === 'reversing'
   const turn = world.broken === 'turn-by-gossip' && isTurn(world, host, world.plan(heard.plan))
@@ -45,7 +49,7 @@ function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): bo
   const { roster, image } = plan.body
   const before = roster.slice(0, roster.indexOf(host.node)).toReversed()
   const previous = before.find(node => believesAlive(world, host, node))
-  return previous === undefined || imageOf(world, previous) === image
+  return previous === undefined || world.hosts.get(previous)!.layers.some(({ current }) => current === image)
 }
 
 /** A member that cannot be reached is soon held to be dead. */
@@ -53,4 +57,3 @@ function believesAlive(world: World, host: Host, node: NodeId): boolean {
   const other = world.hosts.get(node)
   return other?.alive === true && other.pausedUntil <= world.now && world.reaches(node, host.node)
 }
-const imageOf = (world: World, node: NodeId): Digest | null | undefined => world.hosts.get(node)?.layers[0]?.current

@@ -1,11 +1,10 @@
 import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
-import { eraOf, type Plan } from '../../../protocol/index.ts'
+import { eraOf } from '../../../protocol/index.ts'
 import {
   createProposer,
   fastReject,
   isForwardableToAll,
   type LedgerAction,
-  type LedgerValue,
   type ProposerInput,
   type ProposerOutcome,
   type VoterReply,
@@ -118,8 +117,10 @@ export function proposeFor(
   world.tally.delegated += 1
   if (action?.type === 'release') world.tally['release-forwarded'] += 1
   if (action?.type === 'grant' && action.drain === true) world.tally['drain-forwarded'] += 1
-  const planOf = ({ plan }: LedgerValue): Plan | undefined => judged(world, world.plan(plan))?.body
-  const vain = action === null ? undefined : fastReject(voter.committed, action, planOf, voter.clock())
+  const vain =
+    action === null
+      ? undefined
+      : fastReject(voter.committed, action, id => judged(world, world.plan(id)), voter.clock())
   if (vain !== undefined) {
     world.tally['refused-in-vain'] += 1
     return done(vain)
@@ -190,6 +191,7 @@ export function drive(
     round: host.round,
     action: action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action,
     plan: id => judged(world, world.plan(id)),
+    rules: host.member.view.rules,
     random: world.random,
   })
   const { life } = host

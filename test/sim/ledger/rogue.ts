@@ -45,7 +45,7 @@ function change(world: World): void {
   const from = world.random.int(3) === 0 ? forge(world) : world.watch.newest()
   const action = rogueAction(world)
   const plan = world.plan(from.plan) ?? null
-  const result = apply(from, action, plan?.body)
+  const result = apply(from, action, world.plan)
   if (isRefusal(result)) return
   world.tally['rogue-change'] += 1
   const value = world.steering.forged(result)

@@ -1,8 +1,17 @@
 import type { Digest, Random } from '../../../protocol/index.ts'
-import { V2 } from './fleet.ts'
+import { EPOCH_START, POLICY_BUDGET, versionOf } from './fleet.ts'
+
+export interface AppSpec {
+  readonly name: string
+  /** Its budget once the ledger has one per app. */
+  readonly k: number
+  /** It begins on no host, and can be placed and stopped. Otherwise it is a layer in every host's configuration. */
+  readonly isRelease: boolean
+}
 
 export interface Churn {
-  readonly layers: readonly string[]
+  /** The app that operators attend to last. */
+  readonly neglected: string | undefined
   /** How long a failed member stays listed. */
   readonly listedMs: number
   /** The mean time between two changes of the members. */
@@ -15,7 +24,13 @@ export interface Churn {
 export interface Schedule {
   readonly voters: number
   readonly hosts: number
+  /** The budget that all layers share in the old format. No app's own budget is lower, and neither is the cap. */
   readonly k: number
+  readonly apps: readonly AppSpec[]
+  /** How many hosts the policy allows to hold permits. */
+  readonly cap: number | undefined
+  /** From when no host is too old for the per-app format. May be infinite. */
+  readonly upgradedAt: number
   readonly canary: number
   readonly maxFailed: number
   /** Share of messages that are lost while there are faults. */
@@ -38,7 +53,7 @@ export interface Schedule {
   readonly readEvery?: number
   /** While there are faults, every drain hook fails and every release is followed by a crash. */
   readonly harshReleases?: boolean
-  /** Undefined: the members never change, and each has one layer. */
+  /** Undefined: the members never change. */
   readonly churn?: Churn | undefined
   /** One member is compromised, and voters lose their files. */
   readonly rogue?: { readonly posesAsOld: boolean }
@@ -46,16 +61,27 @@ export interface Schedule {
   isHealthy(image: Digest, host: number): boolean
 }
 
+const RELEASES = ['api', 'db']
+const APPS_WITH_CHURN = [['app'], ['app', 'base'], ['api'], ['app', 'api'], ['api', 'db'], ['api', 'db', 'app']]
+
+const drawApps = (random: Random, k: number, names: readonly string[]): AppSpec[] =>
+  names.map((name, index) => ({
+    name,
+    k: index > 0 && random.int(3) > 0 ? POLICY_BUDGET : k,
+    isRelease: RELEASES.includes(name),
+  }))
+
 /** `apart` is a second stream, so that a new draw does not change the schedule of a known seed. */
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
   const hosts = Math.max(3, voters) + random.int(2)
   // Mostly the new image is good; otherwise it is bad everywhere, or on one host.
   const bad = [hosts, hosts, hosts, hosts, -1, random.int(hosts)][random.int(6)]!
+  const k = 1 + random.int(2)
   return {
     voters,
     hosts,
-    k: 1 + random.int(2),
+    k,
     canary: random.int(3) === 0 ? 1 : 0,
     maxFailed: 1 + random.int(2),
     loss: [0, 0.02, 0.1, 0.3][random.int(4)]!,
@@ -65,21 +91,28 @@ export function drawSchedule(random: Random, wanted: number | undefined, apart: 
     losesMajority: voters <= 5 && apart.int(5) === 0,
     drains: apart.int(4) === 2,
     delegates: apart.int(2) === 0,
+    apps: drawApps(apart, k, apart.int(3) === 0 ? ['app', 'base'] : ['app']),
+    cap: apart.pick([undefined, undefined, undefined, k, POLICY_BUDGET]),
+    upgradedAt: EPOCH_START + apart.pick([0, 0, 0, 0, 0, 500, 1 + apart.int(8_000), Number.POSITIVE_INFINITY])!,
     clocksJump: random.int(3) === 0,
-    isHealthy: (image, host) => image !== V2 || (bad !== -1 && bad !== host),
+    isHealthy: (image, host) => versionOf(image) !== 2 || (bad !== -1 && bad !== host),
   }
 }
 
 /** Adds churn. The voters follow the members then, and terminations replace the other ways of losing a host. */
 export function withChurn(schedule: Schedule, random: Random): Schedule {
   const hosts = Math.max(schedule.voters, 2 + random.int(3))
+  const names = random.pick(APPS_WITH_CHURN)!
+  const k = names.length > 1 && random.int(2) === 0 ? 1 : schedule.k
+  const apps = drawApps(random, k, names)
+  const drains = schedule.drains || random.int(4) === 0
   const churn: Churn = {
-    layers: random.int(2) === 0 ? ['app'] : ['app', 'base'],
+    neglected: names.length > 1 && schedule.cap === undefined ? random.pick(names) : undefined,
     listedMs: 1_000 + random.int(6_000),
     everyMs: 600 + random.int(2_000),
     oldPlansInFour: [0, 0, 1, 4][random.int(4)]!,
   }
-  return { ...schedule, hosts, churn, losesOne: false, losesMajority: false, notAfter: undefined }
+  return { ...schedule, hosts, k, apps, drains, churn, losesOne: false, losesMajority: false, notAfter: undefined }
 }
 
 /** Adds a compromised member and voters that lose their files. At least one other host is no voter. */

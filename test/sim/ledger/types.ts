@@ -5,8 +5,9 @@ import type {
   Drain,
   DrainIntent,
   Electorate,
+  GroupRules,
+  HostLabels,
   Intent,
-  KnownPlans,
   LedgerAction,
   LedgerValue,
   Presence,
@@ -15,12 +16,14 @@ import type {
   VoterState,
 } from '../../../rollout/index.ts'
 import type { Agenda } from '../heap.ts'
+import type { Rollout } from './checks/read.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
 
 export interface Layer {
   readonly name: string
+  readonly isRelease: boolean
   machine: Replacement
   /** What the slot and the intent file hold. Both survive a restart. */
   current: Digest | null
@@ -33,6 +36,8 @@ export interface Layer {
   wakes: number
   /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
   disrupted: boolean
+  /** It was running when its host was drained. */
+  drained: boolean
   /** Its checks fail whatever it runs, until it is replaced or repaired. */
   faulty: boolean
   /** An operator has repaired it, so it is healthy with any image. */
@@ -47,6 +52,9 @@ export interface Layer {
 export interface Member {
   /** The tag that plans select by. */
   readonly rack: 'a' | 'b'
+  /** The tag that apps are placed by. */
+  disk: 'ssd' | 'hdd'
+  wasRetagged: boolean
   /** When its daemon last started or stopped. */
   since: number
   /** Switched off, or stopped by a leave: it does not restart by itself. */
@@ -131,7 +139,7 @@ export interface World {
   readonly all: Host[]
   readonly begin: LedgerValue
   readonly watch: Watch
-  readonly checks: ChurnChecks
+  readonly checks: Checks
   /** The compromised member, if there is one. Plans name it, but it is not among `hosts` and runs no daemon. */
   rogue: Host | undefined
   readonly steering: SteeringCheck
@@ -144,6 +152,8 @@ export interface World {
   faulty: boolean
   /** Since when there has been neither fault nor order. */
   calmSince: number
+  /** The app that operators neither resume nor repair until the others have settled. */
+  neglected: string | undefined
   /** What has taken place so far. */
   readonly tally: Tally
   /** Hosts of another side do not reach each other. */
@@ -167,7 +177,7 @@ export interface World {
   onTurn: ((host: Host, what: 'asks' | 'down' | 'up') => void) | undefined
 }
 
-/** Checks I1 to I7 at every event, committed value and flip. Each violation begins with its invariant's name. */
+/** Checks I2 to I7 at every event, committed value and flip. Each violation begins with its invariant's name. */
 export interface Watch {
   readonly violations: string[]
   readonly grants: number
@@ -181,7 +191,7 @@ export interface Watch {
   /** Records a recovery that an operator signed. */
   recovered(first: LedgerValue): void
   /** Somebody learned that this value is committed. */
-  committed(value: LedgerValue, plan: (id: Digest | null) => Statement<Plan> | undefined, now: number): void
+  committed(value: LedgerValue, now: number): void
   /** A host begins to change what it runs, under its permit. */
   flips(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined, now: number): void
   /** A host begins to go out of service for this. */
@@ -194,37 +204,51 @@ export interface Watch {
 
 export interface MemberView {
   readonly directory: MemberDirectory
-  readonly plans: KnownPlans
+  readonly labels: HostLabels
+  readonly rules: GroupRules
+  /** The clock of the member list. */
+  now(): Millis
   presence(plan: Plan): Presence
   electorate(value: LedgerValue): Electorate
 }
 
-export interface ChurnChecks {
+export interface Checks {
+  readonly disruption: DisruptionCheck
   readonly targets: TargetCheck
   readonly budget: BudgetCheck
   readonly leaves: LeaveCheck
   /** Call with each committed value that is newer than all before it. */
   committed(before: LedgerValue, value: LedgerValue): void
+  /** With churn: the violation that there would be if the schedule ended now, apart from the neglected app. */
+  unsettled(): string | undefined
 }
 
-/** I8: in the end every live member runs its target or says why not, and none converges to any other image. */
+/** I1: no app has more than its K hosts disrupted, and the group no more than its cap. */
+export interface DisruptionCheck {
+  isDown(layer: Layer): boolean
+  committed(before: LedgerValue, value: LedgerValue): void
+  /** After every event. */
+  look(): void
+}
+
+/** I8: in the end each live member runs its targets and nothing else, or says why. None converges to another image. */
 export interface TargetCheck {
   committed(value: LedgerValue): void
   /** A layer begins to flip under its permit. */
   flips(host: Host, layer: Layer): void
   /** The violation that there would be if the schedule ended now. */
-  straggler(): string | undefined
+  straggler(app: string): string | undefined
   countOffTarget(): number
   /** The plan made its image the target, whatever was ordered afterwards. */
   hadCompleted(plan: Plan): boolean
-  /** Another host has taken this one's place in the newest generation. */
-  wasStoodInFor(host: Host): boolean
+  /** Another host has taken this one's place in the rollout. */
+  wasStoodInFor(host: Host, rollout: Rollout): boolean
 }
 
-/** I9: a serving host gets no permit while K others hold one, or were known not to serve when it asked. */
+/** I9: a serving host gets no permit while K others of its app hold one, or were known not to serve. */
 export interface BudgetCheck {
-  /** `at` is the time in the request, which the permit repeats. */
-  requested(host: Host, at: Millis): void
+  /** `at` is the time in the request, which the permit repeats. A drain has no `layer`. */
+  requested(host: Host, at: Millis, layer?: Layer): void
   committed(before: LedgerValue, value: LedgerValue): void
 }
 
@@ -244,17 +268,17 @@ export interface LeaveCheck {
   left(host: Host, version: number): void
   committed(before: LedgerValue, value: LedgerValue): void
   /** The violation, if a rollout that is overdue waits for a host that has left. */
-  stall(value: LedgerValue, plan: Plan): string | undefined
+  stall(rollout: Rollout, plan: Plan): string | undefined
   /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
-  hasNobodyToTry(value: LedgerValue, plan: Plan): boolean
+  hasNobodyToTry(rollout: Rollout, plan: Plan): boolean
 }
 
 /** S2: a member that is no voter changes the ledger only for itself, or by an order that an operator signed. */
 export interface SteeringCheck {
   /** Marks a value that the rogue made up. */
   forged(value: LedgerValue): LedgerValue
-  /** A voter is about to propose this action for the rogue. */
-  proposedForRogue(action: LedgerAction): void
+  /** Marks an action that a voter is about to propose for the rogue. */
+  proposedForRogue(action: LedgerAction): LedgerAction
   /** A voter's state has changed, by this request if there was one. */
   stored(state: VoterState, request?: VoterRequest): void
   /** A host takes a value for committed, or asks the voters that it names. */

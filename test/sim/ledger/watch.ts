@@ -1,37 +1,45 @@
-import { type Digest, eraOf, millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
+import { type Digest, eraOf, type NodeId, type Plan } from '../../../protocol/index.ts'
+import { countBits, invariants, type LedgerValue, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
+import { lateViolation } from './checks/independence.ts'
 import {
-  countBits,
-  hasFailed,
-  invariants,
-  isOver,
-  type LedgerValue,
-  PERMIT_READ_VALID_MS,
-} from '../../../rollout/index.ts'
-import type { Watch } from './types.ts'
+  appOf,
+  historyOf,
+  isActive,
+  isPastFailureLimit,
+  isSet,
+  type Rollout,
+  rolloutOf,
+  rolloutsOf,
+} from './checks/read.ts'
+import { type Signed, violationsBetween } from './checks/transitions.ts'
+import type { Watch, World } from './types.ts'
 
 /** After the faults, a generation must end within this plus ⌈N/K⌉ · two deadlines (to the new image, and back). */
 const SLACK = 30_000
 
-export function createWatch(begin: LedgerValue, k: number): Watch {
+export function createWatch(begin: LedgerValue): Watch {
   const violations: string[] = []
   const texts = new Map<string, string>()
   const owners = new Map<number, NodeId>()
-  const meant = new Set<Digest>()
+  const meant = new Map<Digest | null, Plan>()
   const said = new Set<string>()
   const recoveries = new Set<number>()
   /** Committed values of the last seconds, with when they were learned, oldest first; never empty. */
   const recent: { at: number; value: LedgerValue }[] = [{ at: 0, value: begin }]
   let newest = begin
-  /** Hosts that were written off and have not served since. A recovery from an older value may forget them. */
-  const writtenOff = new Set<NodeId>()
-  let quietSince = 0
-  /** Bitmap of the hosts that failed in a generation which is over, or were passed over by it. */
-  const leftBehind: number[] = []
+  /** The rollouts that should be moving, and since when each has been in its phase. */
+  let moving: { readonly rollout: Rollout; readonly since: number }[] = []
+  /** The last known state of each rollout, by generation. */
+  const seen = new Map<number, Rollout>()
+  const signed: Signed = {
+    plan: id => meant.get(id),
+    wasOrdered: (verb, generation) => said.has(`${verb} ${generation}`),
+  }
   let grants = 0
   const found = (text: string): void => void violations.push(text)
 
   /** Checks the change from `before` to `value`, which may be several steps. */
-  const compare = (before: LedgerValue, value: LedgerValue, plan: Statement<Plan> | undefined): void => {
+  const compare = (before: LedgerValue, value: LedgerValue): void => {
     if (value.generation < before.generation) found(`I4: generation ${value.generation} after ${before.generation}`)
     // A recovery may start from an old value, but generations and tokens must still grow.
     if (eraOf(value.epoch) !== eraOf(before.epoch)) {
@@ -41,23 +49,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
         found('I3: nobody has ordered this recovery')
       return
     }
-    if (value.plan !== before.plan) {
-      if (value.plan === null || !meant.has(value.plan)) found(`I3: a plan has begun that no two operators meant`)
-      if (value.generation <= before.generation)
-        found(`I3: generation ${value.generation} has begun after ${before.generation}`)
-      const next = value.version === before.version + 1
-      if (next && !isOver(before.phase)) found(`I4: a generation has begun while another was ${before.phase}`)
-      if (next && plan !== undefined && before.denied.includes(plan.body.image) && !plan.body.force)
-        found('I6: a generation has begun for an image that is denied')
-    }
-    if (value.phase === 'aborted' && before.phase !== 'aborted' && !said.has(`abort ${value.generation}`))
-      found(`I4: generation ${value.generation} is aborted, and nobody has said so`)
-    const sameBefore = value.plan === before.plan
-    for (const permit of value.permits) {
-      if (permit.token < before.nextToken) continue
-      if (sameBefore && plan !== undefined && permit.kind === 'replace' && hasFailed(before, plan.body))
-        found(`I7: token ${permit.token} was granted past the failure limit`)
-    }
+    violations.push(...violationsBetween(before, value, signed))
   }
 
   return {
@@ -66,15 +58,13 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       return grants
     },
     newest: () => newest,
-    meant: plan => void meant.add(plan.id),
+    meant: plan => void meant.set(plan.id, plan.body),
     ordered: (verb, generation) => void said.add(`${verb} ${generation}`),
-    recovered(first) {
-      recoveries.add(first.epoch)
-      said.add(`abort ${first.generation}`)
-    },
-    wasOrdered: (verb, generation) => said.has(`${verb} ${generation}`),
+    recovered: first => void recoveries.add(first.epoch),
+    wasOrdered: signed.wasOrdered,
 
-    committed(value, planOf, now) {
+    committed(value, now) {
+      if (value === newest) return
       const name = `${value.epoch}.${value.version}`
       const text = textOf(value)
       const known = texts.get(name)
@@ -95,15 +85,14 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
         if (after > 0) recent.splice(after, 0, { at: recent[after]!.at, value })
         return
       }
-      compare(newest, value, planOf(value.plan))
-      if (value.phase !== newest.phase || value.plan !== newest.plan) quietSince = now
-      if (value.generation !== newest.generation)
-        for (const [at, bits] of newest.failed.entries()) {
-          // Drained hosts that had not caught up when the next generation started.
-          const ok = newest.ok[at] ?? 0
-          const behind = newest.phase === 'done' ? ~ok & 0xff : newest.phase === 'rolled-back' ? ok : 0
-          leftBehind[at] = (leftBehind[at] ?? 0) | bits | behind
-        }
+      compare(newest, value)
+      moving = rolloutsOf(value)
+        .filter(rollout => isActive(rollout) && rollout.phase !== 'paused')
+        .map(rollout => {
+          const same = moving.find(each => each.rollout.plan === rollout.plan && each.rollout.phase === rollout.phase)
+          return { rollout, since: same?.since ?? now }
+        })
+      for (const rollout of rolloutsOf(value)) seen.set(rollout.generation, rollout)
       newest = value
       recent.push({ at: now, value })
       while (recent.length > 1 && recent[1]!.at < now - 2 * PERMIT_READ_VALID_MS) recent.shift()
@@ -119,23 +108,25 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       if (!current.some(held))
         return found(`I2: a host goes down under token ${intent.token}, which the register does not have`)
       if (plan === undefined) return found('I3: a host goes down for a plan that nobody has spread')
+      const isNewest = (value: LedgerValue): boolean => rolloutOf(value, plan.body.layer)?.plan === plan.id
+      const hasFailed = (value: LedgerValue): boolean =>
+        isNewest(value) && isPastFailureLimit(rolloutOf(value, plan.body.layer)!, plan.body)
       // A converging host follows an earlier plan, expired or not. checks/targets.ts checks that it is the right one.
       if (intent.converges === true) {
         const { image, force } = plan.body
         if (intent.kind !== 'replace') return
         if (!force && current.every(value => value.denied.includes(image)))
           found('I6: a host converges to a denied image')
-        if (current.every(value => value.plan === plan.id && hasFailed(value, plan.body)))
-          found('I7: a host converges past the failure limit')
+        if (current.every(hasFailed)) found('I7: a host converges past the failure limit')
         return
       }
-      const under = current.filter(value => held(value) && value.plan === intent.plan)
+      const under = current.filter(value => held(value) && isNewest(value))
       if (under.length === 0) return found('I3: a host goes down for a plan that is not the newest')
       if (intent.kind === 'revert') return
       const { body } = plan
       if (host.clock() > body.notAfter + PERMIT_READ_VALID_MS)
         found('I3: a host goes down for a plan that has expired by its own clock')
-      if (under.every(value => hasFailed(value, body))) found('I7: a host goes forward past the failure limit')
+      if (under.every(hasFailed)) found('I7: a host goes forward past the failure limit')
       if (under.every(value => value.denied.includes(body.image) && !body.force))
         found('I6: a denied image is activated')
     },
@@ -147,56 +138,61 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
     },
 
     look(world) {
-      let disrupted = 0
-      for (const host of world.all) {
-        // A host that leaves is no longer its group's capacity.
-        const isDown = host.member.state === 'member' && (host.drained || host.layers.some(layer => layer.disrupted))
-        if (!isDown && writtenOff.size === 0) continue
-        if (!isDown) writtenOff.delete(host.node)
-        else if (newest.fenced.includes(host.node)) writtenOff.add(host.node)
-        if (!isDown || writtenOff.has(host.node)) continue
-        disrupted += 1
-        if (!newest.permits.some(({ node }) => node === host.node))
-          found('I2: a host is out of service without a permit')
-      }
-      if (disrupted > k) found(`I1: ${disrupted} are disrupted and K is ${k}`)
-      if (world.faulty || isOver(newest.phase) || newest.phase === 'paused') return
-      const plan = world.plan(newest.plan)
-      if (plan === undefined) return
-      const since = Math.max(quietSince, world.calmSince)
-      const rounds = Math.ceil(world.all.length / k)
-      if (world.now - since > rounds * plan.body.deadline * 2 + SLACK)
-        found(
-          world.checks.leaves.stall(newest, plan.body) ??
-            `I5: generation ${newest.generation} is ${newest.phase} for longer than ${rounds} rounds may take`,
-        )
+      if (!world.faulty) for (const { rollout, since } of moving) checkPace(world, rollout, since)
     },
 
     atEnd(world) {
-      const plan = world.plan(newest.plan)?.body
-      if (plan === undefined || newest.phase === 'aborted') return
-      // A plan without `select` does not revert what an aborted one left behind. A recovery aborts too.
-      const aborted = recoveries.size > 0 || newest.history.some(past => past.end?.phase === 'aborted')
-      if (newest.phase === 'rolled-back' && aborted) return
-      const target = newest.phase === 'done' ? plan.image : plan.previous
-      const astray = world.all.filter((host, at) => {
-        const bit = (bits: ArrayLike<number>): boolean => ((bits[at >> 3] ?? 0) & (1 << (at & 7))) !== 0
-        // Nor does it move a host that an earlier generation left behind.
-        if (newest.phase === 'rolled-back' && bit(leftBehind)) return false
-        // It was drained, and too many have failed since, or the plan's time is over: it waits for the next.
-        const late = newest.phase === 'done' && !bit(newest.ok) && world.schedule.drains
-        if (late && (hasFailed(newest, plan) || world.now > plan.notAfter)) return false
-        return !bit(newest.failed) && !newest.fenced.includes(host.node) && host.layers[0]!.current !== target
-      })
-      if (astray.length > 0)
-        found(
-          `I5: generation ${newest.generation} is ${newest.phase} and ${astray.length} of its hosts run something else`,
+      for (const rollout of rolloutsOf(newest))
+        checkResult(
+          world,
+          rollout,
+          [...seen.values()].filter(({ layer, plan }) => layer === rollout.layer && plan !== rollout.plan),
         )
-      // A host that catches up after a drain may fail when the generation is done already.
-      if (countBits(newest.failed) >= plan.maxFailed && newest.phase === 'done' && !world.schedule.drains)
-        found('I7: a generation is done past its failure limit')
     },
   }
+}
+
+function checkPace(world: World, rollout: Rollout, since: number): void {
+  const elapsedMs = world.now - Math.max(since, world.calmSince)
+  if (elapsedMs <= SLACK || rollout.layer === world.neglected) return
+  const plan = world.plan(rollout.plan)!.body
+  const { cap, apps } = world.schedule
+  // Under a cap the apps take turns.
+  const rounds = Math.ceil(world.all.length / plan.maxUnavailable) * (cap === undefined ? 1 : apps.length)
+  if (elapsedMs <= rounds * plan.deadline * 2 + SLACK) return
+  const late = `I5: generation ${rollout.generation} is ${rollout.phase} for longer than ${rounds} rounds may take`
+  world.watch.violations.push(world.checks.leaves.stall(rollout, plan) ?? lateViolation(world, late))
+}
+
+/** Without churn, the hosts of a rollout that is over run what it ended with. `earlier` are its app's other rollouts. */
+function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]): void {
+  const { watch, schedule } = world
+  const { layer, generation, phase, ok, failed } = rollout
+  const plan = world.plan(rollout.plan)!.body
+  // A plan without `select` does not revert what an aborted one left behind. A recovery aborts too.
+  const aborted =
+    world.recovery !== undefined || historyOf(watch.newest(), layer).some(past => past.phase === 'aborted')
+  if (phase === 'aborted' || (phase === 'rolled-back' && aborted)) return
+  const target = phase === 'done' ? plan.image : plan.previous
+  const astray = world.all.filter(({ node, layers }, at) => {
+    // Nor does it move a host that failed in an earlier generation, or was drained and had not caught up.
+    const leftBehind = (past: Rollout): boolean =>
+      isSet(past.failed, at) || past.phase === (isSet(past.ok, at) ? 'rolled-back' : 'done')
+    if (phase === 'rolled-back' && earlier.some(leftBehind)) return false
+    // It was drained, and too many have failed since, or the plan's time is over: it waits for the next.
+    const late = phase === 'done' && !isSet(ok, at) && schedule.drains
+    if (late && (isPastFailureLimit(rollout, plan) || world.now > plan.notAfter)) return false
+    return (
+      !isSet(failed, at) && !watch.newest().fenced.includes(node) && !layers.some(({ current }) => current === target)
+    )
+  })
+  if (astray.length > 0)
+    watch.violations.push(
+      `I5: generation ${generation} is ${phase} and ${astray.length} of its hosts run something else`,
+    )
+  // A host that catches up after a drain may fail when the generation is done already.
+  if (countBits(failed) >= plan.maxFailed && phase === 'done' && !schedule.drains)
+    watch.violations.push('I7: a generation is done past its failure limit')
 }
 
 const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
@@ -204,7 +200,10 @@ const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
 
 /** The fields of a value that decide anything. */
 function textOf(value: LedgerValue): string {
-  const bits = (of: Uint8Array): string => Buffer.from(of).toString('hex')
-  const permits = value.permits.map(({ token, node, kind }) => `${token}:${node.slice(-4)}:${kind}`)
-  return `${value.generation} ${value.plan?.slice(0, 8)} ${value.phase}/${value.resumeTo} ${value.wave} ${value.nextToken} [${permits}] ${bits(value.ok)} ${bits(value.failed)} ${bits(value.writtenOff)} ${value.fenced.length} ${value.denied.length} ${value.voters.length} ${value.successors?.length} ${millis(value.progressAt)}`
+  const permits = value.permits.map(({ token, node, kind, app }) => `${token}:${node.slice(-4)}:${kind}:${app}`)
+  const rollouts = rolloutsOf(value).map(
+    ({ layer, plan, phase, resumeTo, wave, ok, failed, writtenOff }) =>
+      `${plan?.slice(0, 8)} ${phase}/${resumeTo} ${wave} ${ok} ${failed} ${writtenOff} ${appOf(value, layer)?.assignment}`,
+  )
+  return `${value.generation} [${rollouts}] ${value.nextToken} [${permits}] ${value.fenced.length} ${value.denied.length} ${value.voters.length} ${value.successors?.length} ${value.progressAt}`
 }

@@ -3,11 +3,11 @@ import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import { type Digest, eraOf, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
 import { genesis, type LedgerValue, type VoterState } from '../../../rollout/index.ts'
 import { createAgenda } from '../heap.ts'
-import { createChurnChecks } from './checks/index.ts'
+import { createChecks } from './checks/index.ts'
 import { createSteeringCheck } from './checks/steering.ts'
-import { EPOCH_START, NODES, nodesOf, V1 } from './fleet.ts'
+import { EPOCH_START, imagesOf, NODES, nodesOf } from './fleet.ts'
 import type { Broken } from './planted-faults.ts'
-import type { Schedule } from './schedule.ts'
+import type { AppSpec, Schedule } from './schedule.ts'
 import { newTally } from './tally.ts'
 import type { Host, Layer, Member, World } from './types.ts'
 import { createWatch } from './watch.ts'
@@ -16,7 +16,8 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
   const agenda = createAgenda()
   const nodes = nodesOf(schedule.hosts)
   const voters = nodes.slice(0, schedule.voters)
-  const targets = Object.fromEntries((schedule.churn?.layers ?? ['app']).map(layer => [layer, V1]))
+  const configured = schedule.apps.filter(({ isRelease }) => !isRelease)
+  const targets = Object.fromEntries(configured.map(({ name }) => [name, imagesOf(name)[0]!]))
   const begin: LedgerValue = { ...genesis('web', voters), targets: schedule.firstEver ? {} : targets }
   const world: World = {
     random,
@@ -26,8 +27,8 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     hosts: new Map(),
     all: [],
     begin,
-    watch: createWatch(begin, schedule.k),
-    checks: createChurnChecks(() => world),
+    watch: createWatch(begin),
+    checks: createChecks(() => world),
     rogue: undefined,
     steering: createSteeringCheck(() => world),
     orders: [],
@@ -35,6 +36,7 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     recovery: undefined,
     faulty: true,
     calmSince: EPOCH_START,
+    neglected: schedule.churn?.neglected,
     tally: newTally(),
     sides: new Map(),
     sideOf: node => world.sides.get(node) ?? 0,
@@ -72,10 +74,12 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     learn: () => {},
     onTurn: undefined,
   }
-  for (const node of nodes) addHost(world, node, V1)
+  for (const node of nodes) addHost(world, node, 1)
   if (schedule.rogue !== undefined) world.rogue = newHost(NODES[schedule.hosts]!, begin, [], undefined as never)
   return world
 }
+
+export const isUpgraded = ({ now, schedule }: World): boolean => now >= schedule.upgradedAt
 
 /** A host may use a value of a recovered ledger only once it has the recovery. */
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
@@ -118,20 +122,23 @@ export function pauseFor(
   host.absentSince = world.now
 }
 
-function newLayer(name: string, current: Digest | null): Layer {
+function newLayer({ name, isRelease }: AppSpec, current: Digest | null): Layer {
   return {
     ...{ name, current, machine: undefined as never, intent: null, asking: false, wakes: 0, disrupted: false },
-    ...{ reporting: false, position: {} },
+    ...{ isRelease, drained: false, reporting: false, position: {} },
     ...{ faulty: false, repaired: false, failingSince: Number.POSITIVE_INFINITY, hasFailedOnce: false },
   }
 }
 
-/** Adds a host whose layers all run `image`. Its daemon is not started yet. */
-export function addHost(world: World, node: NodeId, image: Digest | null): Host {
-  const layers = (world.schedule.churn?.layers ?? ['app']).map(name => newLayer(name, image))
+/** Adds a host whose configured layers run this version, or nothing for 0. Its daemon is not started yet. */
+export function addHost(world: World, node: NodeId, version: number): Host {
+  const layers = world.schedule.apps.map(app =>
+    newLayer(app, app.isRelease ? null : (imagesOf(app.name)[version - 1] ?? null)),
+  )
   const rack = world.all.length % 3 === 1 ? 'b' : 'a'
   const member: Member = {
     ...{ rack, since: world.now, off: false, state: 'member', accepted: undefined, view: undefined as never },
+    ...{ disk: world.all.length % 3 === 0 ? 'hdd' : 'ssd', wasRetagged: false },
   }
   const host = newHost(node, world.begin, layers, member)
   host.clock = clockOf(world, host)

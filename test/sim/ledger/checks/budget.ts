@@ -1,36 +1,77 @@
-import type { NodeId } from '../../../../protocol/index.ts'
+import type { LedgerValue, Permit } from '../../../../rollout/index.ts'
 import { DETECTION_MS } from '../member-view.ts'
-import type { BudgetCheck, Host, World } from '../types.ts'
+import type { BudgetCheck, Host, Layer, World } from '../types.ts'
+import { hasApps, isCapacity } from './read.ts'
 
-const failingSince = ({ layers }: Host): number => Math.min(...layers.map(layer => layer.failingSince))
+/** The others that a host knew not to serve when it asked. An entry is missing where it did not serve itself. */
+interface Known {
+  /** For the old format, in which all layers share one budget. */
+  readonly inGroup: readonly Host[] | undefined
+  readonly byApp: ReadonlyMap<string, readonly Host[]>
+}
 
-function isKnownNotToServe({ now, schedule }: World, host: Host): boolean {
+const layerOf = ({ layers }: Host, name: string): Layer => layers.find(layer => layer.name === name)!
+const isFailing = ({ failingSince }: Layer): boolean => Number.isFinite(failingSince)
+
+function isKnownNotToServe({ now, schedule }: World, host: Host, layers: readonly Layer[]): boolean {
   if (host.member.state === 'left') return false
-  if (host.alive) return now - failingSince(host) >= DETECTION_MS
+  if (host.alive) return layers.some(({ failingSince }) => now - failingSince >= DETECTION_MS)
   const downMs = now - host.member.since
   return downMs >= DETECTION_MS && downMs < schedule.churn!.listedMs
 }
 
-export function createBudgetCheck(world: () => World): BudgetCheck {
-  const requests = new Map<string, readonly NodeId[]>()
+function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
+  const others = world.all.filter(other => other !== host)
+  const notServing = (name: string): Host[] =>
+    others.filter(
+      other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
+    )
+  const serving = (asker === undefined ? host.layers : [asker]).filter(
+    each => each.current !== null && !isFailing(each),
+  )
+  const inGroup = others.filter(other =>
+    isKnownNotToServe(world, other, asker?.isRelease ? [layerOf(other, asker.name)] : other.layers),
+  )
   return {
-    requested(host, at) {
-      if (world().schedule.churn === undefined || Number.isFinite(failingSince(host))) return
-      const others = world().all.filter(other => other !== host && isKnownNotToServe(world(), other))
-      requests.set(
-        `${host.node} ${at}`,
-        others.map(({ node }) => node),
-      )
+    inGroup: host.layers.some(isFailing) ? undefined : inGroup,
+    byApp: new Map(serving.map(({ name }) => [name, notServing(name)])),
+  }
+}
+
+function checkGrant(world: World, before: LedgerValue, value: LedgerValue, permit: Permit, known: Known): void {
+  const { schedule, watch, hosts, checks } = world
+  const earlier = value.permits.filter(({ token }) => token < permit.token)
+  const check = (holders: readonly Permit[], others: readonly Host[], k: number, what: string): void => {
+    const down = new Set([...holders, ...others].map(({ node }) => node).filter(node => !value.fenced.includes(node)))
+    if (down.size >= k)
+      watch.violations.push(`I9: a serving host got permit ${permit.token} while ${down.size} others did not ${what}`)
+  }
+  if (!hasApps(value) && known.inGroup !== undefined) check(earlier, known.inGroup, schedule.k, 'serve')
+  for (const { name, k } of schedule.apps) {
+    // The grant was somewhere between the two values.
+    const counts = (host: Host): boolean => [before, value].every(each => isCapacity(world, each, name, host))
+    const others = known.byApp.get(name)
+    if (others === undefined || !counts(hosts.get(permit.node)!)) continue
+    const holders = earlier.filter(({ node, app }) =>
+      app === undefined ? checks.disruption.isDown(layerOf(hosts.get(node)!, name)) : app === name,
+    )
+    check(holders, others.filter(counts), k, `serve ${name}`)
+  }
+}
+
+export function createBudgetCheck(world: () => World): BudgetCheck {
+  const requests = new Map<string, Known>()
+  return {
+    requested(host, at, layer) {
+      if (world().schedule.churn === undefined) return
+      const known = knownTo(world(), host, layer)
+      // A permit of the old format names no app.
+      for (const app of [layer?.name, undefined]) requests.set(`${host.node} ${at} ${app}`, known)
     },
     committed(before, value) {
-      const { schedule, watch } = world()
-      for (const { node, token, since } of value.permits) {
-        const known = token >= before.nextToken ? requests.get(`${node} ${since}`) : undefined
-        if (known === undefined) continue
-        const holders = value.permits.filter(permit => permit.token < token).map(permit => permit.node)
-        const down = new Set([...holders, ...known.filter(other => !value.fenced.includes(other))])
-        if (down.size >= schedule.k)
-          watch.violations.push(`I9: a serving host got permit ${token} while ${down.size} others did not serve`)
+      for (const permit of value.permits) {
+        const known = requests.get(`${permit.node} ${permit.since} ${permit.app}`)
+        if (permit.token >= before.nextToken && known !== undefined) checkGrant(world(), before, value, permit, known)
       }
     },
   }

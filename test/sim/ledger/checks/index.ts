@@ -1,19 +1,36 @@
-import type { ChurnChecks, World } from '../types.ts'
+import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
+import { createDisruptionCheck } from './disruption.ts'
 import { createLeaveCheck } from './leaves.ts'
+import { isActive, rolloutOf } from './read.ts'
+import { checkPlacements, misplaced } from './replicas.ts'
 import { createTargetCheck } from './targets.ts'
 
-export function createChurnChecks(world: () => World): ChurnChecks {
+export function createChecks(world: () => World): Checks {
+  const disruption = createDisruptionCheck(world)
   const targets = createTargetCheck(world)
   const budget = createBudgetCheck(world)
   const leaves = createLeaveCheck(world)
   return {
-    ...{ targets, budget, leaves },
+    ...{ disruption, targets, budget, leaves },
     committed(before, value) {
+      disruption.committed(before, value)
       if (world().schedule.churn === undefined) return
       targets.committed(value)
       budget.committed(before, value)
       leaves.committed(before, value)
+      checkPlacements(world(), before, value)
+    },
+    unsettled() {
+      const { schedule, neglected, watch } = world()
+      for (const { name } of schedule.apps) {
+        if (name === neglected) continue
+        const rollout = rolloutOf(watch.newest(), name)
+        if (isActive(rollout)) return `I5: the rollout of ${name} is still ${rollout!.phase}`
+        const violation = targets.straggler(name) ?? misplaced(world(), name)
+        if (violation !== undefined) return violation
+      }
+      return undefined
     },
   }
 }

@@ -1,6 +1,7 @@
 import type { NodeId } from '../../../../protocol/index.ts'
 import { countBits, hasBit, type LedgerValue } from '../../../../rollout/index.ts'
 import type { Host, LeaveCheck, Offer, World } from '../types.ts'
+import { appOf, includes } from './read.ts'
 
 export function createLeaveCheck(world: () => World): LeaveCheck {
   const offers: Offer[] = []
@@ -49,11 +50,15 @@ export function createLeaveCheck(world: () => World): LeaveCheck {
         ? `I10: generation ${generation} waits for a host that has left`
         : undefined
     },
-    hasNobodyToTry({ phase, ok, failed, fenced }, { roster, select }) {
-      const mayTry = ({ node, gone, member }: Host): boolean => {
-        if (gone || fenced.includes(node)) return false
+    hasNobodyToTry({ phase, ok, failed, layer }, plan) {
+      const { roster, select } = plan
+      const value = world().watch.newest()
+      const mayTry = (host: Host): boolean => {
+        const { node, gone, member } = host
+        if (gone || value.fenced.includes(node)) return false
         if (roster.includes(node)) return !hasBit(failed, roster.indexOf(node))
-        return select?.every(([, rack]) => rack === member.rack) === true
+        const isPlaced = includes(appOf(value, layer), host) && includes(plan, host)
+        return isPlaced && select?.every(([, rack]) => rack === member.rack) === true
       }
       const isUntested = phase !== 'reversing' && countBits(ok) === 0
       return world().schedule.churn !== undefined && isUntested && !world().all.some(mayTry)

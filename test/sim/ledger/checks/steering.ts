@@ -1,6 +1,7 @@
 import type { NodeId, Order, Statement } from '../../../../protocol/index.ts'
 import type { LedgerAction, LedgerValue } from '../../../../rollout/index.ts'
 import type { SteeringCheck, World } from '../types.ts'
+import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 // Judges what a change did to the value, by what the simulator knows to be true. It runs no code of the product.
 
@@ -14,14 +15,20 @@ const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   'write-off': undefined,
 }
 
-const isSet = (bits: Uint8Array, index: number): boolean => ((bits[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
+/** Marks the rogue's actions. Unlike their identity, it survives the copy in which a voter fills in its own fields. */
+const ASKED = Symbol('asked')
+interface Asked {
+  readonly action: LedgerAction
+  /** The hosts that some voter could not reach at the time. */
+  readonly absent: readonly NodeId[]
+}
+const askedOf = (action: LedgerAction & { [ASKED]?: Asked }): Asked | undefined => action[ASKED]
+
 const differ = (a: unknown, b: unknown): boolean => JSON.stringify(a) !== JSON.stringify(b)
 const permitsBut = ({ permits }: LedgerValue, node: NodeId | undefined) => permits.filter(held => held.node !== node)
 
 export function createSteeringCheck(world: () => World): SteeringCheck {
   const forged = new WeakSet<LedgerValue>()
-  /** The rogue's actions, each with the hosts that some voter could not reach when it was asked. */
-  const asked = new WeakMap<LedgerAction, readonly NodeId[]>()
   /** How each stored value was made, until it is known to be committed. */
   const steps = new Map<LedgerValue, { readonly from: LedgerValue; readonly action: LedgerAction }>()
   const stored = new WeakSet<LedgerValue>()
@@ -39,13 +46,21 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
 
   function offenceOf(from: LedgerValue, to: LedgerValue, action: LedgerAction): string | undefined {
     if (differ([from.voters, from.successors], [to.voters, to.successors])) return 'changed the voters'
+    const { action: asked, absent } = askedOf(action)!
+    if (action.type === 'grant' && hasApps(from) && action.cap !== world().schedule.cap) return 'chose the cap'
+    // Any member may submit a signed plan.
+    if (action.type === 'start' && asked.type === 'start')
+      return action.convert === asked.convert ? 'converted the ledger' : undefined
     const order = orderOf(action)?.body
-    if (order === undefined) return offenceWithoutOrder(from, to, asked.get(action)!)
+    if (order === undefined) return offenceWithoutOrder(from, to, absent)
+    const isObeyed = (before: Rollout): boolean => {
+      const after = rolloutOf(to, before.layer)!
+      if (before.generation !== order.generation) return !differ(before, after)
+      return RESULTS[order.verb]!.includes(after.phase) && (order.verb !== 'resume' || before.phase === 'paused')
+    }
     const fenced = order.node === undefined ? from.fenced : [...from.fenced, order.node]
     const isAsOrdered =
-      (order.verb === 'write-off' || order.generation === from.generation) &&
-      RESULTS[order.verb]?.includes(to.phase) !== false &&
-      (order.verb !== 'resume' || from.phase === 'paused') &&
+      (order.verb === 'write-off' || rolloutsOf(from).every(isObeyed)) &&
       !differ(to.fenced, fenced) &&
       !differ(to.permits, permitsBut(from, order.node))
     return isAsOrdered ? undefined : `used an order to ${order.verb} for something else`
@@ -54,17 +69,28 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
   function offenceWithoutOrder(from: LedgerValue, to: LedgerValue, absent: readonly NodeId[]): string | undefined {
     const { node } = world().rogue!
     if (differ(permitsBut(from, node), permitsBut(to, node))) return "changed another host's permit"
-    if (differ([from.fenced, from.writtenOff], [to.fenced, to.writtenOff])) return 'wrote off or skipped a host'
-    const seatOf = ({ permits }: LedgerValue) => permits.find(held => held.node === node)?.seat
-    const own = [node, seatOf(from), ...absent]
-    const hasChanged = (index: number): boolean =>
-      isSet(from.ok, index) !== isSet(to.ok, index) || isSet(from.failed, index) !== isSet(to.failed, index)
-    const touched = (world().plan(from.plan)?.body.roster ?? []).filter((_, index) => hasChanged(index))
-    if ([...touched, seatOf(to) ?? node].some(other => !own.includes(other))) return 'acted for a host that is alive'
-    if (touched.length === 0 && !differ(from.permits, to.permits)) return 'changed something that is not its own'
-    // Its own result may end a stage, and its failure may pause or reverse the rollout.
-    const stops = to.phase !== from.phase && ['paused', 'reversing', 'aborted'].includes(to.phase)
-    return stops && (to.phase === 'aborted' || !differ(from.failed, to.failed)) ? 'stopped the rollout' : undefined
+    if (differ(from.fenced, to.fenced)) return 'wrote off a host'
+    const seatsOf = ({ permits }: LedgerValue) => permits.flatMap(held => (held.node === node ? (held.seat ?? []) : []))
+    const own = [node, ...seatsOf(from), ...absent]
+    const touched: NodeId[] = []
+    for (const before of rolloutsOf(from)) {
+      const after = rolloutOf(to, before.layer)!
+      if (differ(before.writtenOff, after.writtenOff)) return 'skipped a host'
+      const hasChanged = (index: number): boolean =>
+        isSet(before.ok, index) !== isSet(after.ok, index) || isSet(before.failed, index) !== isSet(after.failed, index)
+      touched.push(
+        ...world()
+          .plan(before.plan)!
+          .body.roster.filter((_, index) => hasChanged(index)),
+      )
+      // Its own result may end a stage, and its failure may pause or reverse the rollout.
+      const stops = after.phase !== before.phase && ['paused', 'reversing', 'aborted'].includes(after.phase)
+      if (stops && (after.phase === 'aborted' || !differ(before.failed, after.failed))) return 'stopped the rollout'
+    }
+    if ([...touched, ...seatsOf(to)].some(other => !own.includes(other))) return 'acted for a host that is alive'
+    return touched.length === 0 && !differ(from.permits, to.permits)
+      ? 'changed something that is not its own'
+      : undefined
   }
 
   return {
@@ -72,7 +98,10 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
       forged.add(value)
       return value
     },
-    proposedForRogue: action => void asked.set(action, absentHosts()),
+    proposedForRogue(action) {
+      if (action.type === 'assign') found('a voter proposed to move replicas for the rogue')
+      return { ...action, [ASKED]: { action, absent: absentHosts() } }
+    },
     stored({ first, value }, request) {
       if (world().rogue === undefined) return
       if (forged.has(first) || forged.has(value)) return found('a voter stored a value that the rogue made up')
@@ -80,7 +109,7 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
       stored.add(value)
       steps.set(value, request.change)
       const { from, action } = request.change
-      const offence = asked.has(action) ? offenceOf(from, value, action) : undefined
+      const offence = askedOf(action) ? offenceOf(from, value, action) : undefined
       if (offence !== undefined) found(`the rogue ${offence} (${action.type})`)
     },
     believed(value, as) {
@@ -98,7 +127,7 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
       // A committed value commits those that it was made from.
       for (let value = newest, step = steps.get(value); step !== undefined; step = steps.get(value)) {
         steps.delete(value)
-        if (asked.has(step.action)) world().tally['rogue-committed'] += 1
+        if (askedOf(step.action)) world().tally['rogue-committed'] += 1
         const order = orderOf(step.action)
         if (order !== undefined && usedOrders.has(order)) found(`an order to ${order.body.verb} took effect twice`)
         if (order !== undefined) usedOrders.add(order)

@@ -1,7 +1,8 @@
 import type { Digest, Plan, RolloutPhase } from '../../../../protocol/index.ts'
-import { hasBit, type LedgerValue, PERMIT_READ_VALID_MS } from '../../../../rollout/index.ts'
-import { IMAGES } from '../fleet.ts'
+import { type LedgerValue, PERMIT_READ_VALID_MS } from '../../../../rollout/index.ts'
+import { versionOf } from '../fleet.ts'
 import type { Host, Layer, TargetCheck, World } from '../types.ts'
+import { appOf, hasApps, historyOf, includes, isSet, rolloutOf, storedTarget } from './read.ts'
 
 /** A plan that has started, and how far it has got. */
 interface Rollout {
@@ -9,21 +10,19 @@ interface Rollout {
   readonly phase: RolloutPhase
 }
 
-const nameOf = (image: Digest | null | undefined): string => (image ? `v${IMAGES.indexOf(image) + 1}` : 'nothing')
+const nameOf = (image: Digest | null | undefined): string => (image ? `v${versionOf(image)}` : 'nothing')
 const selects = ({ select }: Plan, { member }: Host): boolean =>
   select?.every(([, rack]) => rack === member.rack) === true
 
 const rolloutsOf = (world: World, value: LedgerValue, layer: Layer): Rollout[] =>
-  value.history
-    .map(({ plan, end }) => ({ plan: world.plan(plan)!.body, phase: end?.phase ?? value.phase }))
-    .filter(({ plan }) => plan.layer === layer.name)
+  historyOf(value, layer.name).map(({ plan, phase }) => ({ plan: world.plan(plan)!.body, phase }))
 
 /**
  * The image of the last plan that completed, and the plans that completed it since another image was the target. It is
  * derived from the plans and how they ended.
  */
 function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
-  let image = world.begin.targets[layer.name]
+  let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
     // An undo that was aborted has not changed the target back. No completed plan says whom it binds.
@@ -49,12 +48,23 @@ function isHeldByAbort(rollouts: readonly Rollout[], host: Host): boolean {
 
 /** Whether the newest plan still binds this member of its roster, which was not skipped or replaced and did not fail. */
 function isOwedStep(world: World, value: LedgerValue, host: Host, layer: Layer): boolean {
-  const plan = world.plan(value.plan)?.body
-  const index = plan?.layer === layer.name ? plan.roster.indexOf(host.node) : -1
-  if (index < 0 || hasBit(value.writtenOff, index) || world.checks.targets.wasStoodInFor(host)) return false
-  return value.phase === 'rolled-back'
-    ? hasBit(value.ok, index)
-    : value.phase === 'done' && !hasBit(value.failed, index)
+  const rollout = rolloutOf(value, layer.name)
+  if (rollout === undefined) return false
+  const { plan, phase, ok, failed, writtenOff } = rollout
+  const index = world.plan(plan)!.body.roster.indexOf(host.node)
+  if (index < 0 || isSet(writtenOff, index) || world.checks.targets.wasStoodInFor(host, rollout)) return false
+  return phase === 'rolled-back' ? isSet(ok, index) : phase === 'done' && !isSet(failed, index)
+}
+
+/** What a layer should run: null for nothing, and undefined if no plan has decided that. */
+function wantedIn(world: World, value: LedgerValue, host: Host, layer: Layer): Digest | null | undefined {
+  if (!includes(appOf(value, layer.name), host)) return null
+  const rollouts = rolloutsOf(world, value, layer)
+  const hasFailed = ({ plan, phase }: Rollout): boolean =>
+    phase === 'aborted' && !world.watch.wasOrdered('abort', plan.generation)
+  const origin = rollouts.findLast(({ plan }) => plan.image === layer.current)
+  const isStopped = origin !== undefined && hasFailed(origin) && hasFailed(rollouts.at(-1)!)
+  return targetOf(world, rollouts, layer).image ?? (isStopped ? null : undefined)
 }
 
 /** The explanations that are true of a layer that is off its target. */
@@ -63,14 +73,14 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const { image, plans } = targetOf(world, rollouts, layer)
   const isBound =
     plans.some(plan => selects(plan, host)) || runsUndoneImage(rollouts, layer) || isOwedStep(world, value, host, layer)
-  const hasFailures = value.failed.some(bits => bits !== 0)
+  const newest = rolloutOf(value, layer.name)
+  const hasFailures = newest?.failed.some(bits => bits !== 0) === true
   const reasons: [boolean, RegExp][] = [
     [value.fenced.includes(host.node), /written off/],
     [isHeldByAbort(rollouts, host), /aborted|does not select|binds only/],
     [!isBound, /does not select|binds only|no longer says/],
-    [value.generation === 0, /no rollout yet/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
-    [hasFailures && world.checks.targets.wasStoodInFor(host), /a stand-in for it/],
+    [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /a stand-in for it/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
   ]
   return reasons.filter(([isTrue]) => isTrue).map(([, pattern]) => pattern)
@@ -80,7 +90,7 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
 function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: Digest): boolean {
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
-  if (last === undefined || value.phase === 'paused') return false
+  if (last === undefined || (hasApps(value) ? last : value).phase === 'paused') return false
   // An undo after the abort also takes its image off the hosts that its plan did not select.
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
@@ -99,13 +109,13 @@ export function createTargetCheck(world: () => World): TargetCheck {
   /** The committed values, each with the time at which the next one was learned. */
   const values: { readonly value: LedgerValue; until: number }[] = []
 
-  function offTarget(): { host: Host; layer: Layer; target: Digest }[] {
+  function offTarget(app?: string): { host: Host; layer: Layer; target: Digest | null }[] {
     const value = world().watch.newest()
     return world()
       .all.filter(({ alive }) => alive)
       .flatMap(host =>
         host.layers.flatMap(layer => {
-          const target = targetOf(world(), rolloutsOf(world(), value, layer), layer).image
+          const target = layer.name === (app ?? layer.name) ? wantedIn(world(), value, host, layer) : undefined
           return target === undefined || target === layer.current ? [] : [{ host, layer, target }]
         }),
       )
@@ -123,22 +133,27 @@ export function createTargetCheck(world: () => World): TargetCheck {
       if (!recent.some(({ value }) => allows(world(), value, host, layer, intent.to)))
         world().watch.violations.push(`I8: a host converges to ${nameOf(intent.to)}, which no plan asks of it`)
     },
-    straggler() {
-      for (const { host, layer, target } of offTarget()) {
+    straggler(app) {
+      for (const { host, layer, target } of offTarget(app)) {
         const { waitingFor } = layer.machine.view()
+        if (target === null)
+          return `I8: an unwanted ${app} runs on host ${world().all.indexOf(host)}, which says "${waitingFor}"`
         if (validReasons(world(), world().watch.newest(), host, layer).some(reason => reason.test(waitingFor))) continue
         const runs = `layer ${layer.name} of host ${world().all.indexOf(host)} runs ${nameOf(layer.current)}`
         return `I8: ${runs} instead of ${nameOf(target)}, and says "${waitingFor}"`
       }
       return undefined
     },
-    wasStoodInFor({ node }) {
-      const newest = world().watch.newest().generation
-      return values.some(({ value }) => value.permits.some(held => held.seat === node && held.generation === newest))
+    wasStoodInFor({ node }, { generation }) {
+      return values.some(({ value }) =>
+        value.permits.some(held => held.seat === node && held.generation === generation),
+      )
     },
     hadCompleted: ({ generation, layer, image, previous }) =>
       image !== previous &&
-      values.some(({ value }) => value.generation === generation && value.targets[layer] === image),
+      values.some(
+        ({ value }) => rolloutOf(value, layer)?.generation === generation && storedTarget(value, layer) === image,
+      ),
     countOffTarget: () => offTarget().length,
   }
 }

@@ -1,0 +1,60 @@
+import type { NodeId } from '../../../../protocol/index.ts'
+import type { DisruptionCheck, Host, Layer, World } from '../types.ts'
+import { hasApps, isCapacity } from './read.ts'
+
+export function createDisruptionCheck(world: () => World): DisruptionCheck {
+  /** Hosts that were written off and have not served since. A recovery from an older value may forget them. */
+  const writtenOff = new Set<NodeId>()
+  /** The layers whose app has been placed elsewhere since their host got its drain permit. */
+  const vacated = new Set<Layer>()
+  let hasConverted = false
+  const found = (text: string): void => void world().watch.violations.push(text)
+  const isDown = (layer: Layer): boolean => layer.disrupted || (layer.drained && !vacated.has(layer))
+
+  function hasPermits({ node, drained, layers }: Host): boolean {
+    const { permits } = world().watch.newest()
+    const covers = (name?: string): boolean => permits.some(held => held.node === node && (held.app ?? name) === name)
+    return (!drained || covers()) && layers.every(({ name, disrupted }) => !disrupted || covers(name))
+  }
+
+  return {
+    isDown,
+    committed(before, value) {
+      const { all, schedule, now } = world()
+      if (hasApps(value) && now < schedule.upgradedAt) found('the format changed while hosts were too old for it')
+      hasConverted ||= hasApps(value)
+      for (const host of all) {
+        const isDrained = value.permits.some(({ node, kind }) => node === host.node && kind === 'drain')
+        for (const layer of host.layers)
+          if (!isDrained) vacated.delete(layer)
+          else if (!isCapacity(world(), value, layer.name, host)) vacated.add(layer)
+      }
+      const holders = new Set(value.permits.map(({ node }) => node)).size
+      const hasGrant = value.permits.some(({ token, kind }) => token >= before.nextToken && kind !== 'recover')
+      if (hasGrant && holders > (schedule.cap ?? holders))
+        found(`I1: the cap is ${schedule.cap} and ${holders} hosts hold permits`)
+    },
+    look() {
+      const { all, schedule, watch, tally } = world()
+      const down: Host[] = []
+      for (const host of all) {
+        // A host that leaves is no longer its group's capacity.
+        const isOut = host.member.state === 'member' && (host.drained || host.layers.some(isDown))
+        if (!isOut && writtenOff.size === 0) continue
+        if (!isOut) writtenOff.delete(host.node)
+        else if (watch.newest().fenced.includes(host.node)) writtenOff.add(host.node)
+        if (!isOut || writtenOff.has(host.node)) continue
+        down.push(host)
+        if (!hasPermits(host)) found('I2: a host is out of service without a permit')
+      }
+      if (down.length <= schedule.k) return
+      const limit = hasConverted ? schedule.cap : schedule.k
+      if (down.length > (limit ?? down.length)) found(`I1: ${down.length} are disrupted and the group allows ${limit}`)
+      tally['budgets-apart'] = 1
+      for (const [index, { name, k }] of schedule.apps.entries()) {
+        const count = down.filter(({ layers }) => isDown(layers[index]!)).length
+        if (count > k) found(`I1: app ${name} has ${count} hosts disrupted and its K is ${k}`)
+      }
+    },
+  }
+}

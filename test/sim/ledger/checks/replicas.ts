@@ -1,0 +1,42 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { LedgerValue } from '../../../../rollout/index.ts'
+import type { Host, World } from '../types.ts'
+import { appOf, fits, hasApps, isActive } from './read.ts'
+
+// P1: in the end an app with `replicas: N` runs on exactly N matching hosts, or on all of them if there are fewer.
+
+/** The violation that there would be if the schedule ended now. */
+export function misplaced({ watch, all }: World, name: string): string | undefined {
+  const value = watch.newest()
+  const { placement, assignment } = appOf(value, name) ?? {}
+  if (placement?.replicas == null) return undefined
+  const isLost = ({ gone, node }: Host): boolean => gone || value.fenced.includes(node)
+  const running = all.filter(
+    ({ gone, layers }) => !gone && layers.some(each => each.name === name && each.current !== null),
+  )
+  if (!running.every(host => fits(placement, host))) return `P1: ${name} runs on a host that does not match`
+  // A pinned replica is lost with its host, until an operator deploys or scales.
+  const lost = placement.failover === null ? all.filter(host => isLost(host) && assignment!.includes(host.node)) : []
+  const wanted = Math.min(
+    placement.replicas - lost.length,
+    all.filter(host => !isLost(host) && fits(placement, host)).length,
+  )
+  if (running.length <= placement.replicas && running.filter(host => !isLost(host)).length === wanted) return undefined
+  return `P1: ${name} runs on ${running.length} hosts instead of ${wanted}`
+}
+
+/** A placement comes from a plan that completed, and a pinned replica stays while its host matches. */
+export function checkPlacements({ watch, plan, hosts }: World, before: LedgerValue, value: LedgerValue): void {
+  for (const app of hasApps(value) ? value.apps : []) {
+    const wanted = app.phase === 'done' ? plan(app.plan)?.body.placement : undefined
+    if (wanted !== undefined && !isDeepStrictEqual(wanted, app.placement))
+      watch.violations.push(`P1: ${app.layer} lacks the placement of its plan`)
+    const earlier = appOf(before, app.layer)
+    if (earlier?.plan !== app.plan || (isActive(earlier) && earlier.phase !== app.phase)) continue
+    if (!isDeepStrictEqual(earlier.placement, app.placement))
+      watch.violations.push(`P1: the placement of ${app.layer} changed without a plan`)
+    const dropped = earlier.assignment?.filter(node => !app.assignment?.includes(node)) ?? []
+    if (app.placement?.failover === null && dropped.some(node => !hosts.get(node)!.member.wasRetagged))
+      watch.violations.push(`P1: a pinned replica of ${app.layer} moved`)
+  }
+}

@@ -1,0 +1,76 @@
+import { replicaHosts } from '../../../daemon/rollout/placement/hosts.ts'
+import type { Placement, Plan } from '../../../protocol/index.ts'
+import { type App, appState, assignReplicas, isPlaced, rolloutBefore } from '../../../rollout/index.ts'
+import { checkStart } from './checks/independence.ts'
+import { placementView } from './failover.ts'
+import { imagesOf, planOf } from './fleet.ts'
+import { at, budgetFor, say, spread } from './operator.ts'
+import type { Host, World } from './types.ts'
+import { isUpgraded } from './world.ts'
+
+// With churn, operators deploy, place and scale the apps, as daemon/rollout/{operator,placement}/draft.ts draft that.
+
+const MAX_GENERATIONS = { first: 5, perOtherApp: 2 }
+
+/** Drafts a plan for the live hosts that it selects, and submits it once. */
+export function startPlan(world: World): void {
+  const { random, schedule, watch } = world
+  const value = watch.newest()
+  if (value.generation >= MAX_GENERATIONS.first + MAX_GENERATIONS.perOtherApp * (schedule.apps.length - 1)) return
+  const spec = random.pick(
+    schedule.apps.filter(
+      ({ name }) => !rolloutBefore(value, { layer: name, coordination: 'group' }, isUpgraded(world), world.plan),
+    ),
+  )
+  const live = world.all.filter(
+    ({ node, alive, member }) => alive && member.state === 'member' && !value.fenced.includes(node),
+  )
+  if (spec === undefined || live.length === 0) return
+  const { name: layer, isRelease } = spec
+  const app = appState(value, layer, world.plan)
+  const change = isRelease && isUpgraded(world) && random.int(3) > 0 ? place(world, random.pick(live)!, app) : undefined
+  const after = change === undefined ? app : { placement: change.placement, assignment: change.assignment ?? null }
+  const rack = !isRelease && random.int(4) === 0 ? random.pick(['a', 'b']) : undefined
+  const roster = live
+    .filter(({ node, member }) => member.rack === (rack ?? member.rack) && isPlaced(after, node, member.view.labels))
+    .map(({ node }) => node)
+  if (roster.length === 0) return
+  const select: [string, string][] = rack === undefined ? [] : [['rack', rack]]
+  const previous = app.target?.image ?? null
+  const onlyScales = change !== undefined && previous !== null && random.int(2) === 0
+  const plan = planOf({
+    ...{
+      hosts: 0,
+      roster,
+      layer,
+      k: budgetFor(world, spec),
+      maxFailed: schedule.maxFailed,
+      generation: value.generation + 1,
+    },
+    canary: roster.length > 1 ? schedule.canary : 0,
+    ...{ image: onlyScales ? previous : random.pick(imagesOf(layer))!, previous, force: random.int(4) === 0 },
+    ...(!isRelease && random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
+    ...(isRelease ? { onFailure: 'stop', ...change } : {}),
+  })
+  spread(world, plan)
+  watch.meant(plan)
+  at(world, { type: 'start', plan, now: world.all[0]!.clock() }, outcome => {
+    checkStart(world, plan.body, outcome)
+    if (world.faulty && layer === world.neglected && random.int(3) === 0) say(world, 'pause', layer)
+  })
+}
+
+function place(world: World, host: Host, app: App): Pick<App, 'placement'> & Pick<Plan, 'assignment'> {
+  const { random } = world
+  if (random.int(8) === 0) return { placement: null }
+  const replicas = random.int(4) || null
+  const failover = random.int(4) === 0 ? null : 1_000
+  const tags: Placement['tags'] = replicas === null || random.int(3) === 0 ? [['disk', host.member.disk]] : []
+  const placement = { replicas, tags, hosts: [], failover }
+  if (replicas === null) return { placement }
+  const view = placementView(world, host, world.watch.newest(), host.member.view.now())
+  const hosts = replicaHosts(view, app, placement).filter(({ node }) => !view.value.fenced.includes(node))
+  const running = hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
+  const { assignment } = assignReplicas({ replicas, pinned: failover === null }, app.assignment ?? running, hosts)
+  return { placement, assignment }
+}

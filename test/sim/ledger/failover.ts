@@ -1,0 +1,59 @@
+import { type PlacementView, reassignment } from '../../../daemon/rollout/placement/hosts.ts'
+import type { Millis } from '../../../protocol/index.ts'
+import { type App, appsOf, isPerApp, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { propose } from './proposals.ts'
+import type { Host, World } from './types.ts'
+
+// A voter moves replicas as daemon/rollout/placement/failover.ts does, with the real assignment.
+
+const INTERVAL_MS = 500
+/** Shorter than in the daemon, so that voters with different member lists compete. */
+const TURN_MS = 500
+
+export const placementView = (
+  world: World,
+  { member }: Host,
+  value: LedgerValue,
+  watchingSince: Millis,
+): PlacementView => ({
+  ...{ value, watchingSince, members: member.view.directory.all(), now: member.view.now() },
+  labelsOf: ({ id }) => world.hosts.get(id)!.member.view.labels,
+})
+
+function asPlanted({ broken }: World, app: App): App {
+  if (broken !== 'failover-ignored' && broken !== 'pin-ignored') return app
+  return { ...app, placement: app.placement && { ...app.placement, failover: broken === 'pin-ignored' ? 0 : null } }
+}
+
+export function keepReplicas(world: World, host: Host): void {
+  const { directory, now } = host.member.view
+  const dueSince = new Map<string, number>()
+  let watchingSince = now()
+  const again = (): void => world.at(host, INTERVAL_MS, check)
+
+  function check(): void {
+    const value = host.heard ?? host.first
+    const isResponsible =
+      isPerApp(value) && value.voters.includes(host.node) && value.apps.some(({ assignment }) => assignment !== null)
+    const live = isResponsible ? value.voters.filter(voter => directory.find(voter)?.status === 'alive') : []
+    if (live.length >= majorityOf(value.voters.length))
+      return move(value, appsOf(value), TURN_MS * live.indexOf(host.node))
+    watchingSince = now()
+    again()
+  }
+
+  function move(value: LedgerValue, [app, ...others]: readonly App[], delayMs: number): void {
+    if (app === undefined) return again()
+    const { layer, generation, assignment: from } = app
+    const to = from && reassignment(placementView(world, host, value, watchingSince), asPlanted(world, app))
+    if (!to) dueSince.delete(layer)
+    else if (!dueSince.has(layer)) dueSince.set(layer, world.now)
+    if (!from || !to || world.now - dueSince.get(layer)! < delayMs) return move(value, others, delayMs)
+    dueSince.delete(layer)
+    propose(world, host, { type: 'assign', app: layer, generation, from, to }, outcome =>
+      move(outcome.type === 'committed' ? outcome.value : value, others, delayMs),
+    )
+  }
+
+  again()
+}
