@@ -1,24 +1,20 @@
 import { Command, Option } from 'commander'
 import { APPS } from './apps/commands.ts'
 import { SECRET } from './apps/secrets/commands.ts'
-import { FLEET } from './commands/fleet.ts'
-import { INVITES } from './commands/invites.ts'
-import { LEDGER } from './commands/ledger.ts'
-import { LOGS } from './commands/logs.ts'
-import { UPGRADE } from './commands/upgrade.ts'
 import { COMPLETION } from './completion/commands.ts'
+import { CONTEXT } from './connection/contexts/commands.ts'
 import type { GlobalOptions } from './context.ts'
-import { QUERIES } from './events/commands.ts'
-import { CONTEXT, HOST } from './hosts/commands.ts'
+import { DOCTOR } from './doctor/commands.ts'
+import { EVENTS } from './events/commands.ts'
+import { HOST, UPGRADE } from './hosts/commands.ts'
 import { IMAGE } from './images/commands.ts'
 import type { FlagUse } from './input/flag-warnings.ts'
 import { duration, oneOf } from './input/values.ts'
-import { NODE } from './nodes/commands.ts'
+import { MEMBERS, NODE } from './nodes/commands.ts'
 import { DRIFT, EVIDENCE, HOTFIX } from './nodes/drift/commands.ts'
-import { ROLLOUT } from './rollouts/commands.ts'
+import { LEDGER, ROLLOUT } from './rollouts/commands.ts'
 import type { Group, Spec } from './spec.ts'
-import { AUDIT } from './trust/audit/commands.ts'
-import { KEY, POLICY } from './trust/commands.ts'
+import { AUDIT, INVITES, KEY, POLICY, TRUST } from './trust/commands.ts'
 
 const GROUPS: readonly Group[] = [
   HOST,
@@ -35,7 +31,30 @@ const GROUPS: readonly Group[] = [
   POLICY,
   KEY,
 ]
-const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, UPGRADE, COMPLETION]
+
+/** The order of the top-level commands in --help. One that is not named here comes last. */
+const HELP_ORDER: readonly string[] = [
+  'deploy status restart rollback undeploy logs',
+  'init invite members services promises report rtt info doctor version join leave shutdown revoke tags',
+  'event events query reachability force-leave monitor',
+  'taint divergence drift why upgrade completion',
+].flatMap(line => line.split(' '))
+
+function helpPosition({ usage }: Spec): number {
+  const at = HELP_ORDER.indexOf(usage.split(' ')[0]!)
+  return at === -1 ? HELP_ORDER.length : at
+}
+
+const COMMANDS: readonly Spec[] = [
+  ...APPS,
+  ...TRUST,
+  ...MEMBERS,
+  ...EVENTS,
+  ...DRIFT,
+  DOCTOR,
+  UPGRADE,
+  COMPLETION,
+].sort((a, b) => helpPosition(a) - helpPosition(b))
 
 /** Every command as data. --help, the man page and docs/reference.md are generated from it. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const

@@ -30,7 +30,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     // These commands must work when the selected context is missing.
     const chosen = name.startsWith('context ') ? { ...options, context: LOCAL } : options
     const context = createContext(chosen, terminal, interrupted, async own =>
-      (await import('./signing/index.ts')).proverOf(own),
+      (await import('./trust/index.ts')).proverOf(own),
     )
     checkSelection(name, args.at(-1) as object, context)
     const warnings = [...flagWarnings(uses, argv), ...combinationWarnings(context, args.at(-1) as object)].map(text =>

@@ -1,5 +1,5 @@
 import { storedVersion } from '../../protocol/input/names.ts'
-import { countOrShare, duration, reason, version } from '../input/values.ts'
+import { countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
 import { type Flag, forApp, type Spec } from '../spec.ts'
 import { status } from './status.ts'
 
@@ -94,5 +94,19 @@ export const APPS: readonly Spec[] = [
     example: `fleetctl undeploy shop
     its data stays, and is there again for the next deploy`,
     load: async () => forApp((await load()).undeploy),
+  },
+  {
+    usage: 'logs <app>',
+    summary: "Show an app's output from all hosts, merged by time",
+    flags: [
+      { flags: '--group <group>', help: 'the group, if the app runs in several' },
+      { flags: '--node <node>', help: 'only this host, by name or id' },
+      { flags: '-f, --follow', help: 'keep printing new lines' },
+      { flags: '--since <time>', help: 'only lines since then: 10m, 1h30m or 2025-01-31T09:00:00Z', parse: sinceTime },
+      { flags: '-n, --tail <lines>', help: 'only the last lines of each host (default: all)', parse: lineCount },
+      { flags: '-t, --timestamps', help: 'show when each line was written' },
+    ],
+    example: 'fleetctl logs shop --follow --tail 20',
+    load: async () => forApp((await import('./logs.ts')).run),
   },
 ]

@@ -24,7 +24,7 @@ import { deployedEarlier } from './legacy/earlier-release.ts'
 import { type Host, listed, preflight, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { isUnderWay, rollOut, signerOf } from './roll-out.ts'
-import { secretVersions } from './secrets/versions.ts'
+import { secretVersions } from './secrets/list.ts'
 import { withSource } from './source.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {

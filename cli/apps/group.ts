@@ -33,7 +33,7 @@ export async function findApp(
 }
 
 /** Like `findApp`, and throws `not-found` with the apps that there are. */
-export async function demandApp(context: Context, app: string, group: string | undefined): Promise<AppView> {
+export async function requireApp(context: Context, app: string, group: string | undefined): Promise<AppView> {
   const found = await findApp(context, app, group)
   if (found !== undefined) return found
   const { apps } = await context.client.call('GET /v1/apps', { query: {} }).catch(() => ({ apps: [] }))
@@ -45,4 +45,4 @@ export async function demandApp(context: Context, app: string, group: string | u
 }
 
 export const groupOfApp = async (context: Context, app: string, given: string | undefined): Promise<string> =>
-  (await demandApp(context, app, given)).group
+  (await requireApp(context, app, given)).group

@@ -10,7 +10,7 @@ import { saveOrder } from '../rollouts/order.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { abortRepeat, assertReversible, findRepeat } from '../rollouts/undo-repeat.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
-import { demandApp, findApp } from './group.ts'
+import { findApp, requireApp } from './group.ts'
 import { preflight } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { giveOrder, isUnderWay, paceOf, rollOut, type Signer, signerOf } from './roll-out.ts'
@@ -23,7 +23,7 @@ async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' |
   return signer
 }
 
-async function demandManifest(
+async function requireManifest(
   context: Context,
   { digest, version }: { digest: Digest; version: string | null },
 ): Promise<Manifest> {
@@ -42,7 +42,7 @@ export async function restart(
   name: string,
   { node, ...flags }: RolloutStartOptions & { readonly node?: string },
 ): Promise<number> {
-  const app = await demandApp(context, name, flags.group)
+  const app = await requireApp(context, name, flags.group)
   const { group, target } = app
   if (target === null)
     throw new FleetError('refused', `no rollout of ${name} has completed in group ${group}; deploy it instead`)
@@ -54,7 +54,7 @@ export async function restart(
       `${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
     )
   const signer = await signerFor(context, app)
-  const manifest = await demandManifest(context, target)
+  const manifest = await requireManifest(context, target)
   await preflight(context, { group, layer: name, restart: true, only: only?.id }, manifest)
   announce(
     context,
@@ -76,7 +76,7 @@ export async function rollback(
   name: string,
   { to, ...flags }: RolloutStartOptions & { readonly to?: string },
 ): Promise<number> {
-  const app = await demandApp(context, name, flags.group)
+  const app = await requireApp(context, name, flags.group)
   const { group, rollout, target } = app
   const signer = await signerFor(context, app)
   const isUndo = to === undefined && isUnderWay(rollout) && target !== null
@@ -100,7 +100,7 @@ export async function rollback(
     )
     return 0
   }
-  const manifest = await demandManifest(context, image)
+  const manifest = await requireManifest(context, image)
   if (target !== null && image.digest !== target.digest && flags.force !== true)
     await assertReversible(context, target, image)
   const hosts = await preflight(context, { group, layer: name }, manifest)
@@ -153,7 +153,7 @@ export async function undeploy(
 ): Promise<number> {
   // The data of an app that was undeployed earlier can still be purged.
   const app =
-    (await findApp(context, name, flags.group, purge === true)) ?? (await demandApp(context, name, flags.group))
+    (await findApp(context, name, flags.group, purge === true)) ?? (await requireApp(context, name, flags.group))
   const { group } = app
   const signer = await signerFor(context, app)
   const empty = openTree([], new Warnings())

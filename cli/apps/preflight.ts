@@ -1,7 +1,7 @@
 import { FleetError, type Manifest, type NodeId } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { printWarnings } from '../images/build/index.ts'
 import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
 
 const MAX_NAMES = 20
 

@@ -4,7 +4,7 @@ import { type TableColumn, table } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
 import { reasonsOf } from '../rollouts/follow.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
-import { demandApp, readApps } from './group.ts'
+import { readApps, requireApp } from './group.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
@@ -36,7 +36,7 @@ export async function status(
   if (app !== undefined && answer.apps.length === 0) {
     const unreadable = lost.find(each => answer.unknown.includes(each.group))
     if (unreadable !== undefined) throw quorumError(unreadable)
-    await demandApp(context, app, group)
+    await requireApp(context, app, group)
   }
   showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
@@ -55,7 +55,7 @@ export async function status(
 }
 
 function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
-  const troubled = hosts.filter(({ problem }) => problem !== null)
+  const withProblems = hosts.filter(({ problem }) => problem !== null)
   const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
   return [
@@ -63,7 +63,9 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
     ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
-    ...troubled.slice(0, most).map(line),
-    ...(troubled.length > most ? [`${app}: ${troubled.length - most} more hosts; see "fleetctl status ${app}"`] : []),
+    ...withProblems.slice(0, most).map(line),
+    ...(withProblems.length > most
+      ? [`${app}: ${withProblems.length - most} more hosts; see "fleetctl status ${app}"`]
+      : []),
   ]
 }

@@ -5,11 +5,10 @@ import type { TLSSocket } from 'node:tls'
 import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update } from '../../protocol/api/index.ts'
 import { type ErrorCode, FleetError } from '../../protocol/errors.ts'
 import { splitHostPort } from '../../protocol/input/address.ts'
-import { plainFingerprint } from './fingerprint.ts'
+import { plainFingerprint, readToken } from './credentials.ts'
 import { eventsOf } from './server-events.ts'
 import type { SshOptions, Tunnel } from './ssh/index.ts'
 import type { TlsTarget } from './tls.ts'
-import { readToken } from './token-file.ts'
 
 /** The daemon's API. Every failure is a `FleetError`: the daemon's own, `unavailable` or `timeout`. */
 export interface ApiClient {

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { isIP } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import { FleetError } from '../../protocol/errors.ts'
-import { plainFingerprint } from './fingerprint.ts'
+import { plainFingerprint } from './credentials.ts'
 
 export interface TlsTarget {
   readonly host: string

@@ -24,8 +24,8 @@ interface ClockOffset {
 const clocks = ({ checkup }: Facts): ClockOffset[] =>
   checkup.peers.flatMap(({ name, clock }) => {
     if (clock === null) return []
-    const sure = Math.max(0, Math.abs(clock.aheadMs) - clock.errorMs)
-    return [{ name, ahead: Math.sign(clock.aheadMs) * sure }]
+    const minSkewMs = Math.max(0, Math.abs(clock.aheadMs) - clock.errorMs)
+    return [{ name, ahead: Math.sign(clock.aheadMs) * minSkewMs }]
   })
 
 const CLOCKS: Check = {

@@ -41,12 +41,12 @@ const otherKeysShared = ({ info, members }: Facts): Finding[] =>
 
 function sharedNames({ members }: Facts): Finding[] {
   // DNS does not tell names apart by case.
-  const bearers = new Map<string, MemberView[]>()
+  const membersByName = new Map<string, MemberView[]>()
   for (const member of members.filter(isLiving)) {
     const key = member.name.toLowerCase()
-    bearers.set(key, [...(bearers.get(key) ?? []), member])
+    membersByName.set(key, [...(membersByName.get(key) ?? []), member])
   }
-  return [...bearers.values()]
+  return [...membersByName.values()]
     .filter(sharing => sharing.length > 1)
     .map(sharing => ({
       severity: 'problem',

@@ -52,9 +52,9 @@ const PORTS: Check = {
   name: 'ports',
   inspect(facts) {
     const found: Finding[] = []
-    const shut = alivePeers(facts).filter(peer => peer.port !== 'open' && !relayed(peer))
+    const notOpen = alivePeers(facts).filter(peer => peer.port !== 'open' && !relayed(peer))
     for (const port of ['refused', 'none'] as const) {
-      const hosts = shut.filter(peer => peer.port === port)
+      const hosts = notOpen.filter(peer => peer.port === port)
       if (hosts.length === 0) continue
       const [first] = hosts
       found.push({
@@ -120,8 +120,8 @@ const ANSWERS: Check = {
     ]
   },
   good: facts => {
-    const heard = alivePeers(facts).filter(({ silence }) => silence === null).length
-    return heard === 0 ? 'no other member to ask' : `${plural(heard, 'other member')} answered`
+    const responding = alivePeers(facts).filter(({ silence }) => silence === null).length
+    return responding === 0 ? 'no other member to ask' : `${plural(responding, 'other member')} answered`
   },
 }
 

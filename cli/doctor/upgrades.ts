@@ -1,5 +1,5 @@
 import { AGENT_LAYER } from '../../protocol/agent.ts'
-import { isOlder } from '../version-order.ts'
+import { isOlder } from '../version.ts'
 import { type Facts, type Finding, isReachable, names } from './types.ts'
 
 /** Members that have refused a plan, a policy or another document of a newer release. */

@@ -20,7 +20,7 @@ export const QUORUM: Check = {
   inspect: facts => [
     ...facts.ledgers.flatMap(fact => inspectGroup(facts, fact)),
     ...orphaned(facts),
-    ...unasked(facts),
+    ...queryFailure(facts),
   ],
   good: ({ ledgers }) =>
     ledgers.length === 0 ? 'no ledger to read' : `every voter of ${plural(ledgers.length, 'group')} can vote`,
@@ -43,8 +43,8 @@ function byMembership({ members }: Facts, group: string, { epoch, voters }: Ledg
     const member = members.find(({ id }) => id === node)
     return member === undefined ? 'no longer a member' : isReachable(member) ? null : member.status
   }
-  const judged = voters.map(voter => ({ ...voter, problem: problemOf(voter.node) }))
-  return { group, epoch, voters: judged, recover: null, local: false }
+  const assessed = voters.map(voter => ({ ...voter, problem: problemOf(voter.node) }))
+  return { group, epoch, voters: assessed, recover: null, local: false }
 }
 
 function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
@@ -92,7 +92,7 @@ const orphaned = ({ voters = [], info }: Facts): Finding[] =>
       run: RENEW_RECOVERIES,
     }))
 
-const unasked = ({ votersError, info }: Facts): Finding[] =>
+const queryFailure = ({ votersError, info }: Facts): Finding[] =>
   votersError === undefined
     ? []
     : [

@@ -1,9 +1,27 @@
-import { collect, oneOf, pair } from '../input/values.ts'
-import { forceLeave } from '../nodes/members.ts'
+import { collect, cursor, oneOf, pair } from '../input/values.ts'
 import type { Spec } from '../spec.ts'
-import { monitor, query, reachability } from './events.ts'
 
-export const QUERIES: readonly Spec[] = [
+export const EVENTS: readonly Spec[] = [
+  {
+    usage: 'event <name> [payload]',
+    summary: 'Send a user event to the whole fleet',
+    flags: [{ flags: '--coalesce', help: 'let handlers skip this event if another with the same name follows soon' }],
+    example: `fleetctl event deploy v2
+  tar -c conf | fleetctl event config -
+    PAYLOAD is at most 64 KiB; "-" reads it from standard input`,
+    load: async () => (await import('./index.ts')).event,
+  },
+  {
+    usage: 'events',
+    summary: 'List the user events that this node received, in delivery order',
+    flags: [
+      { flags: '--since <cursor>', help: 'only events after this cursor (default: all stored events)', parse: cursor },
+      { flags: '--follow', help: 'keep printing new events' },
+    ],
+    example: `fleetctl events --since 120 --follow --format json
+    each line has a cursor; resume from it with --since, and no event is missed or repeated`,
+    load: async () => (await import('./index.ts')).events,
+  },
   {
     usage: 'query <name> [payload]',
     summary: 'Send a query to many nodes, and print their acks and responses',
@@ -21,7 +39,7 @@ export const QUERIES: readonly Spec[] = [
     ownTimeout: true,
     example: `fleetctl query uptime --tag role=db --timeout 15s
     --timeout is how long to wait for responses (default: grows with the fleet, 3s for 9 nodes)`,
-    load: async () => query,
+    load: async () => (await import('./index.ts')).query,
   },
   {
     usage: 'reachability',
@@ -29,15 +47,7 @@ export const QUERIES: readonly Spec[] = [
     flags: [{ flags: '--verbose', help: 'show each answer' }],
     ownTimeout: true,
     example: 'fleetctl reachability --verbose',
-    load: async () => reachability,
-  },
-  {
-    usage: 'force-leave <node>',
-    summary: 'Mark a failed node as left',
-    flags: [{ flags: '--prune', help: 'also remove it from the member list' }],
-    example: `fleetctl force-leave gamma --prune
-    needs no key and has no effect on a live node; for that, run "leave" on the node or use "revoke"`,
-    load: async () => forceLeave,
+    load: async () => (await import('./index.ts')).reachability,
   },
   {
     usage: 'monitor',
@@ -50,6 +60,6 @@ export const QUERIES: readonly Spec[] = [
       },
     ],
     example: 'fleetctl monitor --log-level debug',
-    load: async () => monitor,
+    load: async () => (await import('./index.ts')).monitor,
   },
 ]

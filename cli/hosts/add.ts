@@ -137,7 +137,7 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   const settled = Promise.allSettled(prepared.map(({ ready }) => ready))
   const fleet = known ?? (await create(job, prepared[0]!, operator).finally(() => settled))
   const saved = selected === undefined ? saveContext(context, fleet, options.newFleet) : undefined
-  if (saved !== undefined) tell(job, `saved fleet ${short(fleet.id)} as the current context, ${saved}`)
+  if (saved !== undefined) printStep(job, `saved fleet ${short(fleet.id)} as the current context, ${saved}`)
   const members = await forEach(job, prepared, ({ host, ready }) => [
     host.name,
     ready.then(info => admit(job, { host, info }, fleet, operator)),
@@ -146,7 +146,7 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
   if (context.json) context.emit({ fleet: fleet.id, context: saved ?? null, hosts: members })
   if (saved !== undefined) warnIfOverridden(context)
   if (job.failures.length > 0) throw failureOf(job)
-  tell(job, `${plural(members.length, 'host')} ready in fleet ${short(fleet.id)}`)
+  printStep(job, `${plural(members.length, 'host')} ready in fleet ${short(fleet.id)}`)
   context.hint('Next: fleetctl deploy DIRECTORY')
   return 0
 }
@@ -170,7 +170,7 @@ function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
 async function founderKey(context: Context): Promise<KeyPair> {
   if (await keyExists(context.keyFile)) return loadKey(context)
   const { key } = await createKey(context)
-  tell({ context }, `operator key written to ${context.keyFile}; keep a copy, it cannot be recovered`)
+  printStep({ context }, `operator key written to ${context.keyFile}; keep a copy, it cannot be recovered`)
   return key
 }
 
@@ -191,11 +191,11 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
   const deb = packageFor(job.packages, host.architecture)
   const differs = deb !== undefined && (host.installed === undefined || deb.version !== host.installed)
   if (differs && info?.fleet == null) {
-    tell(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
+    printStep(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
     await host.install(deb)
     info = undefined
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
-    tell(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)
+    printStep(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)
   info ??= await host.start()
   // A package that was removed but not purged leaves its membership behind.
   if (info.fleet !== null && fleet === undefined)
@@ -212,7 +212,7 @@ async function create(job: Job, first: { host: Host; ready: Promise<Info> }, ope
   const claimed = first.ready.then(info => claim(client, info.id, operator, { ...job.labels, once: true }))
   const [made] = await forEach(job, [claimed], result => [name, result])
   if (made === undefined) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
-  tell(job, `${name}: created fleet ${short(made.fleet)}`)
+  printStep(job, `${name}: created fleet ${short(made.fleet)}`)
   return { id: made.fleet, client }
 }
 
@@ -221,11 +221,11 @@ async function admit(job: Job, { host, info: before }: { host: Host; info: Info 
     await join(job.context, { host, node: before.id }, { fleet, operator, labels: job.labels })
   const { id, name, group, zone, version } = await host.client.call('GET /v1/info')
   const added = before.fleet === null
-  tell(job, `${host.name}: ${added ? 'joined' : 'is a member already,'} as ${name} in group ${group}`)
+  printStep(job, `${host.name}: ${added ? 'joined' : 'is a member already,'} as ${name} in group ${group}`)
   return { host: host.name, id, name, group, zone, version, added }
 }
 
-function tell({ context }: Pick<Job, 'context'>, text: string): void {
+function printStep({ context }: Pick<Job, 'context'>, text: string): void {
   if (!context.json) context.say(plain(text))
 }
 

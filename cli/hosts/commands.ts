@@ -1,5 +1,5 @@
-import { collect, pair } from '../input/values.ts'
-import type { Group } from '../spec.ts'
+import { collect, countOrShare, duration, pair, reason } from '../input/values.ts'
+import type { Group, Spec } from '../spec.ts'
 
 export const HOST: Group = {
   name: 'host',
@@ -27,36 +27,25 @@ export const HOST: Group = {
   ],
 }
 
-const actions = () => import('../connection/contexts/actions.ts')
-
-export const CONTEXT: Group = {
-  name: 'context',
-  summary: 'Remember fleets, and switch between them',
-  commands: [
+export const UPGRADE: Spec = {
+  usage: 'upgrade [package]',
+  summary: 'Upgrade fleetd host by host, while programs keep running',
+  flags: [
+    { flags: '--group <group>', help: 'only this group (default: every group, one after another)' },
+    { flags: '--dry-run', help: 'show which hosts would be upgraded, and change nothing' },
+    { flags: '--partial', help: 'leave out the hosts that have no agent layer or another architecture' },
+    { flags: '--force', help: 'roll out an older version, one that failed before, or a rebuild of the packaged one' },
     {
-      usage: 'list',
-      summary: 'List the contexts',
-      example: 'fleetctl context list',
-      load: async () => (await actions()).list,
+      flags: '--max-unavailable <n>',
+      help: 'daemons that may restart at once, or a share (default: 1)',
+      parse: countOrShare,
     },
-    {
-      usage: 'use <name>',
-      summary: 'Make a context the current one',
-      example: `fleetctl context use staging
-    the context "local" is the daemon on this machine`,
-      load: async () => (await actions()).use,
-    },
-    {
-      usage: 'add <name>',
-      summary: 'Save --api, --key, --api-token-file and --api-fingerprint as a context',
-      example: 'fleetctl context add staging --api ssh://root@alpha --key staging.key',
-      load: async () => (await actions()).add,
-    },
-    {
-      usage: 'rm <name>',
-      summary: 'Remove a context. Its fleet and its key file stay',
-      example: 'fleetctl context rm staging',
-      load: async () => (await actions()).rm,
-    },
+    { flags: '--min-healthy <time>', help: 'how long each daemon must stay healthy (default: 10s)', parse: duration },
+    { flags: '--deadline <time>', help: 'how long each daemon may take to get there (default: 2m)', parse: duration },
+    { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
+    { flags: '--sign <file>', help: "save one group's signed plan for other operators to approve" },
   ],
+  example: `fleetctl upgrade fleetd_0.2.1_amd64.deb
+    takes a Debian package, a tarball or a directory (default: this fleetctl's own); exits with 3 after a rollback`,
+  load: async () => (await import('./upgrade/index.ts')).upgrade,
 }

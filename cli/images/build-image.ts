@@ -18,6 +18,7 @@ import { checked } from '../input/checked.ts'
 import { readUpTo } from '../input/read-input.ts'
 import { size } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
+import { fleetKeys } from '../trust/authority.ts'
 import type { ContentFields } from './build/content.ts'
 import { endorserOf } from './sign.ts'
 
@@ -39,7 +40,7 @@ const NAME_SYNTAX = 'expected letters, digits, dot, dash or underscore, or a low
 const MAX_PROVENANCE_BYTES = 1024 * 1024
 const MAX_NAMED_DIGESTS = 5
 
-export async function run(context: Context, path: string, options: Options): Promise<undefined> {
+export async function imageBuild(context: Context, path: string, options: Options): Promise<undefined> {
   // Check the key first, to avoid building an image that cannot be signed.
   const endorse = await endorserOf(context)
   const built = await build(context, resolve(path), options.kind, await descriptionOf(context, options))
@@ -76,7 +77,7 @@ async function descriptionOf(context: Context, options: Options): Promise<Descri
 
 async function build(context: Context, path: string, kind: Options['kind'], description: Description): Promise<Built> {
   // The other commands that sign do not need the archive libraries.
-  const { buildOnOldDaemon, builtEarlier, fleetKeys, isUploadUnsupported, measure, openSource, upload } = await import(
+  const { buildOnOldDaemon, builtEarlier, isUploadUnsupported, measure, openSource, upload } = await import(
     './build/index.ts'
   )
   const content = await openSource(path, { kind, isFleetKey: fleetKeys(context) }, context.signal)

@@ -41,14 +41,14 @@ export const IMAGE: Group = {
       ],
       example: `fleetctl image build ./shop --name shop --version v1
     prints the digest; the same directory gives the same digest on any host`,
-      load: async () => (await import('../signing/index.ts')).imageBuild,
+      load: async () => (await import('./index.ts')).imageBuild,
     },
     {
       usage: 'sign <image>',
       summary: "Sign an image that was pushed to a member's registry or built through the API",
       example: `fleetctl image sign shop:v1
     needs a publisher's key, and prints the digest that it signed`,
-      load: async () => (await import('../signing/index.ts')).imageSign,
+      load: async () => (await import('./index.ts')).imageSign,
     },
     {
       usage: 'list',
@@ -121,7 +121,7 @@ export const IMAGE: Group = {
       ],
       example: `fleetctl image replicate shop:v1 --copies 3
     replicas are spread across zones; one on a failed member is replaced within a minute`,
-      load: async () => (await import('../signing/index.ts')).imageReplicate,
+      load: async () => (await import('./index.ts')).imageReplicate,
     },
     {
       usage: 'pin <image>',

@@ -23,7 +23,7 @@ const DEFAULT_COPIES = 3
 const POLL_MS = 500
 
 /** Signs an order for a number of replicas of an image, and waits until they are complete. */
-export async function run(
+export async function imageReplicate(
   context: Context,
   ref: string,
   { copies = DEFAULT_COPIES, detach }: Options,
@@ -79,7 +79,7 @@ async function waitForReplicas(context: Context, first: ImageCopies): Promise<Im
 function summary({ name, version, copies }: ImageCopies, wanted: number, detached: boolean): string {
   const title = `${name}:${version}`
   if (copies === null) return `${title} is no longer replicated; any host may remove it when space is needed`
-  const names = copies.keepers.map(keeper => keeper.name).join(', ')
+  const names = copies.keepers.map(replica => replica.name).join(', ')
   if (wanted === 0)
     return `${title} is still kept by ${names}: it was pushed to the registry, and is still tagged there`
   if (copies.keepers.length === 0)

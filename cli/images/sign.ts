@@ -4,7 +4,7 @@ import { readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 
 /** Signs an image that was pushed to a member's registry, or built through the API. */
-export async function run(context: Context, reference: string): Promise<undefined> {
+export async function imageSign(context: Context, reference: string): Promise<undefined> {
   const endorse = await endorserOf(context)
   const { findImage } = await import('./build/index.ts')
   const { digest, manifest } = await findImage(context, reference)

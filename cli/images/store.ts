@@ -28,7 +28,7 @@ const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
     head: 'COPIES',
     cell({ copies }) {
       if (copies === null) return ''
-      const whole = copies.keepers.filter(keeper => keeper.whole).length
+      const whole = copies.keepers.filter(replica => replica.whole).length
       return { text: `${whole} of ${copies.wanted}`, tint: whole < copies.wanted ? 'yellow' : 'green' }
     },
   },
@@ -297,7 +297,7 @@ const peerColumns = (copies: ImagePeers['copies']): readonly TableColumn<Peer>[]
 /** Summarizes which members hold a replica, this one included, and whether each is complete. */
 function replicaSummary({ wanted, keepers }: NonNullable<ImagePeers['copies']>): string {
   const named = keepers.map(({ name, zone, whole }) => `${name} (zone ${zone}${whole ? '' : ', incomplete'})`)
-  const whole = keepers.filter(keeper => keeper.whole).length
+  const whole = keepers.filter(replica => replica.whole).length
   return `${whole} of ${wanted} copies: ${named.join(', ') || 'no member can hold a replica now'}`
 }
 

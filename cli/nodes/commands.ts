@@ -1,5 +1,7 @@
-import { duration, reason } from '../input/values.ts'
-import type { Flag, Group } from '../spec.ts'
+import { collect, duration, oneOf, pair, reason, someOf } from '../input/values.ts'
+import type { Flag, Group, Spec } from '../spec.ts'
+import { promises, report, services } from './health.ts'
+import { forceLeave, info, join, leave, members, rtt, shutdown, tags, version } from './members.ts'
 
 const REASON: Flag = {
   flags: '--reason <text>',
@@ -19,7 +21,7 @@ export const NODE: Group = {
       flags: [REASON, DETACH],
       example: `fleetctl node drain gamma --reason "new disk"
     stops traffic to gamma and runs its drain hooks; holds a permit until undrain, so it is refused if the budget is used up`,
-      load: async () => (await import('../signing/index.ts')).drain,
+      load: async () => (await import('./index.ts')).drain,
     },
     {
       usage: 'undrain <node>',
@@ -27,7 +29,7 @@ export const NODE: Group = {
       flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }, DETACH],
       example: `fleetctl node undrain gamma
     gamma releases its permit once its layers are healthy, then catches up on the rollouts that it missed`,
-      load: async () => (await import('../signing/index.ts')).undrain,
+      load: async () => (await import('./index.ts')).undrain,
     },
     {
       usage: 'replace <node>',
@@ -35,7 +37,7 @@ export const NODE: Group = {
       flags: [REASON, DETACH],
       example: `fleetctl node replace gamma --reason "behaves differently from its peers"
     the same as fleetctl taint gamma, but waits until the reinstall is done`,
-      load: async () => (await import('../signing/index.ts')).replace,
+      load: async () => (await import('./index.ts')).replace,
     },
     {
       usage: 'consent <node>',
@@ -46,7 +48,7 @@ export const NODE: Group = {
       ],
       example: `fleetctl node consent gamma --ttl 2h
     valid for one rollout: the one that gamma is waiting in, or else the next; the policy lists the protected groups`,
-      load: async () => (await import('../signing/index.ts')).consent,
+      load: async () => (await import('./index.ts')).consent,
     },
     {
       usage: 'write-off <node>',
@@ -54,7 +56,120 @@ export const NODE: Group = {
       flags: [{ flags: '--reason <text>', help: 'why the node is written off', parse: reason, required: true }],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is permanently gone: it never gets a permit again, and can only join as a new node`,
-      load: async () => (await import('../signing/index.ts')).writeOff,
+      load: async () => (await import('./index.ts')).writeOff,
     },
   ],
 }
+
+export const MEMBERS: readonly Spec[] = [
+  {
+    usage: 'members',
+    summary: 'List the members of the fleet, with their status and images',
+    flags: [
+      {
+        flags: '--status <status>',
+        help: 'only this status: alive, suspect, failed, left, away or overdue (repeatable)',
+        parse: someOf('alive', 'suspect', 'failed', 'left', 'away', 'overdue'),
+      },
+      { flags: '--name <regexp>', help: 'only members whose whole name matches' },
+      {
+        flags: '--tag <key=regexp>',
+        help: 'only members whose whole tag value matches (repeatable)',
+        parse: pair,
+      },
+      { flags: '--group <group>', help: 'only this group' },
+      { flags: '--zone <zone>', help: 'only this zone' },
+      {
+        flags: '--sort <order>',
+        help: 'sort by name (default), or by rtt with the nearest first',
+        parse: oneOf('name', 'rtt'),
+      },
+      { flags: '--watch', help: 'keep the list up to date' },
+    ],
+    example: `fleetctl members --group web --status failed
+  fleetctl members --sort rtt
+  fleetctl members --format json | jq -r '.members[].name'`,
+    load: async () => members,
+  },
+  {
+    usage: 'services [name]',
+    summary: 'List service instances with their address, health and weight',
+    example: `fleetctl services web
+    an instance with weight 0 is about to stop and gets no new traffic`,
+    load: async () => services,
+  },
+  {
+    usage: 'promises [node]',
+    summary: 'Show host promises and the share of the last 24 hours that each was kept (default: all nodes)',
+    example: `fleetctl promises
+    exits with 1 if one is broken; for the repairs that were tried, run: fleetctl why beta`,
+    load: async () => promises,
+  },
+  {
+    usage: 'report <promise>',
+    summary: 'Report the state of a host promise that has a ttl',
+    flags: [{ flags: '--problem <text>', help: 'mark the promise as broken until the next report without --problem' }],
+    example: `backup.sh && fleetctl report backup || fleetctl report backup --problem "backup.sh failed"
+    with "promises: { backup: { ttl: 25h } }" the promise breaks after 25 hours without a report`,
+    load: async () => report,
+  },
+  {
+    usage: 'rtt <a> [b]',
+    summary: 'Show the round-trip time between two nodes (default for b: this node)',
+    example: `fleetctl rtt alpha beta
+    prints "alpha <-> beta: 0.6 ms (estimated)", or "(measured)" if this daemon measured it;
+    a and b are names, ids or prefixes of either`,
+    load: async () => rtt,
+  },
+  {
+    usage: 'info',
+    summary: "Show this daemon's id, fleet, addresses and labels",
+    example: 'fleetctl info --format json | jq -r .id',
+    load: async () => info,
+  },
+  {
+    usage: 'version',
+    summary: 'Print the versions of fleetctl and the daemon',
+    example: 'fleetctl version',
+    load: async () => version,
+  },
+  {
+    usage: 'join <address|token...>',
+    summary: 'Join a fleet with an invite token, or connect to members by address',
+    example: `fleetctl join fleet1.hKRpbnZpdGU...
+  fleetctl join 192.0.2.10:7946`,
+    load: async () => join,
+  },
+  {
+    usage: 'leave',
+    summary: 'Leave the fleet gracefully, and stop this daemon and its programs',
+    example: `fleetctl leave
+    other members see this node as left, not failed; on the host itself, waits until everything has stopped`,
+    load: async () => leave,
+  },
+  {
+    usage: 'shutdown',
+    summary: 'Drain this host, then stop its programs and this daemon, before a reboot',
+    example: `fleetctl shutdown && reboot
+    needs no key and takes no permit; the host stays a member, and serves again when fleetd starts`,
+    load: async () => shutdown,
+  },
+  {
+    usage: 'tags',
+    summary: "Show or change this node's tags; changes survive restarts",
+    flags: [
+      { flags: '--set <key=value>', help: 'set a tag (repeatable)', parse: pair },
+      { flags: '--delete <key>', help: 'remove a tag (repeatable)', parse: collect },
+    ],
+    example: 'fleetctl tags --set role=db --delete spare',
+    load: async () => tags,
+  },
+  {
+    usage: 'force-leave <node>',
+    summary: 'Mark a failed node as left',
+    flags: [{ flags: '--prune', help: 'also remove it from the member list' }],
+    example: `fleetctl force-leave gamma --prune
+    needs no key and has no effect on a live node; for that, run "leave" on the node or use "revoke"`,
+    load: async () => forceLeave,
+  },
+]

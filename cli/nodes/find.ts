@@ -4,7 +4,7 @@ import { membersCalled } from '../../protocol/namesakes.ts'
 import type { Context } from '../context.ts'
 
 /**
- * Finds a member by name, id or a prefix of either. A name means its living bearer, if it has one. Throws `not-found`,
+ * Finds a member by name, id or a prefix of either. Of several with one name, a live one is chosen. Throws `not-found`,
  * or `conflict` if several match.
  */
 export async function findNode({ client }: Context, text: string): Promise<MemberView> {

@@ -2,8 +2,11 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, stamp } from '../output/text.ts'
+import { oneLine } from '../rollouts/follow.ts'
+import { giveOrder } from '../rollouts/order.ts'
 import { findNode } from './find.ts'
 import { sendNodeOrder } from './orders.ts'
+import { findTargetNode } from './target-node.ts'
 
 /** How often to poll the node, and how long to tolerate no answer, since it may restart along the way. */
 const POLL_MS = 500
@@ -121,5 +124,16 @@ export async function consent(
     () =>
       `a rollout may replace ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
   )
+  return
+}
+
+export async function writeOff(
+  context: Context,
+  node: string,
+  { reason }: { readonly reason: string },
+): Promise<undefined> {
+  const member = await findTargetNode(context, node)
+  const status = await giveOrder(context, { group: member.group, verb: 'write-off', node: member.id, reason })
+  context.show(status, () => `${member.name} is written off${status.generation === 0 ? '' : `; ${oneLine(status)}`}`)
   return
 }

@@ -21,7 +21,7 @@ export async function findTargetNode(context: Context, text: string): Promise<Ta
     // A revoked node is no longer listed, so repeating the command must not hit a node with a longer name.
     throw new FleetError('not-found', `no member is called ${text}; did you mean ${member.name}? Give the full name`)
   } catch (error) {
-    const id = error instanceof FleetError && error.code === 'not-found' ? wholeId(text) : undefined
+    const id = error instanceof FleetError && error.code === 'not-found' ? parseFullId(text) : undefined
     if (id === undefined) throw error
     const { rollouts } = await context.client.call('GET /v1/rollouts')
     const holding = rollouts.find(({ permits }) => permits.some(({ node }) => node === id))
@@ -29,7 +29,7 @@ export async function findTargetNode(context: Context, text: string): Promise<Ta
   }
 }
 
-function wholeId(text: string): NodeId | undefined {
+function parseFullId(text: string): NodeId | undefined {
   try {
     return parseNodeId(text)
   } catch {

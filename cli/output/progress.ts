@@ -1,3 +1,5 @@
+import { size } from './text.ts'
+
 /** Without a terminal, a long step writes a line this often, so that a CI job does not look stuck. */
 const LOG_MS = 10_000
 const ELAPSED_MS = 1_000
@@ -50,4 +52,27 @@ const BAR_COLUMNS = 24
 export function bar(share: number, width = BAR_COLUMNS): string {
   const full = Math.round(Math.max(0, Math.min(1, share)) * width)
   return '█'.repeat(full) + '░'.repeat(width - full)
+}
+
+const REDRAW_MS = 100
+
+export interface Meter {
+  /** In bytes. `total` is null while it is unknown. */
+  update(done: number, total: number | null): void
+  clear(): void
+}
+
+/** Shows the progress of one step, such as "uploading", on standard error. */
+export function createMeter(context: Output, step: string): Meter {
+  const line = progressLine(context)
+  let shownAt = performance.now()
+  return {
+    update(done, total) {
+      if (performance.now() - shownAt < REDRAW_MS) return
+      shownAt = performance.now()
+      const amount = total === null ? size(done) : `${size(done)} of ${size(total)}`
+      line.draw(total === null ? `${step}: ${amount}` : `${step} ${bar(done / Math.max(1, total))} ${amount}`)
+    },
+    clear: line.clear,
+  }
 }

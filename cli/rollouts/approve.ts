@@ -11,7 +11,7 @@ interface Options extends SpareCopyOptions {
 }
 
 /** Adds a signature to a plan saved by another operator. The last required signature submits it. */
-export async function run(context: Context, file: string, options: Options): Promise<number | undefined> {
+export async function approve(context: Context, file: string, options: Options): Promise<number | undefined> {
   const [authority, { members }] = await Promise.all([readAuthority(context), context.client.call('GET /v1/members')])
   const plan = await readStatement(file, PLAN, { fleet: authority.fleet, what: 'plan' })
   const names = new Map<string, string>(members.map(member => [member.id, member.name]))

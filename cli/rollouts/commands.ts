@@ -1,4 +1,3 @@
-import { GROUP_FLAG } from '../commands/fleet.ts'
 import {
   collect,
   coordination,
@@ -11,8 +10,9 @@ import {
   waves,
 } from '../input/values.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
-import { rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from './status.ts'
+import { ledgerShow, rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from './status.ts'
 
+const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
 const REASON: Flag = {
   flags: '--reason <text>',
   help: 'a note to store with the rollout and show in its status',
@@ -29,7 +29,7 @@ const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, 
   summary,
   flags: [GROUP_FLAG, REASON, SIGN_ORDER],
   example: `fleetctl rollout ${verb} --group web\n    ${more}`,
-  load: async () => (await import('../signing/index.ts')).orders(verb),
+  load: async () => (await import('./index.ts')).orders(verb),
 })
 
 export const ROLLOUT: Group = {
@@ -113,7 +113,7 @@ export const ROLLOUT: Group = {
       ],
       example: `fleetctl rollout start --layer app --image shop:v2 --group web --max-unavailable 25% --strategy canary
     exits with 0 when it is done, 3 when it was rolled back, 4 when it is paused`,
-      load: async () => (await import('../signing/index.ts')).rolloutStart,
+      load: async () => (await import('./index.ts')).rolloutStart,
     },
     {
       usage: 'approve <file>',
@@ -125,7 +125,7 @@ export const ROLLOUT: Group = {
       ],
       example: `fleetctl rollout approve plan.signed --key ./second.key
     the last required signature starts the rollout; until then, pass the file to the next operator`,
-      load: async () => (await import('../signing/index.ts')).approve,
+      load: async () => (await import('./index.ts')).approve,
     },
     {
       usage: 'status',
@@ -179,7 +179,7 @@ export const ROLLOUT: Group = {
       ],
       example: `fleetctl rollout undo --group web
     rolls back every upgraded host within the budget, without canaries or maintenance windows`,
-      load: async () => (await import('../signing/index.ts')).undo,
+      load: async () => (await import('./index.ts')).undo,
     },
     {
       usage: 'explain <node>',
@@ -187,6 +187,35 @@ export const ROLLOUT: Group = {
       flags: [{ flags: '--group <group>', help: "the group (default: the host's own)" }],
       example: 'fleetctl rollout explain gamma',
       load: async () => rolloutExplain,
+    },
+  ],
+}
+
+export const LEDGER: Group = {
+  name: 'ledger',
+  summary: 'Inspect or recover the replicated record of which hosts may be down',
+  commands: [
+    {
+      usage: 'show [group]',
+      summary: "Show a group's voters, epoch and permits, read from a quorum",
+      example: 'fleetctl ledger show web',
+      load: async () => ledgerShow,
+    },
+    {
+      usage: 'recover [group]',
+      summary: 'Recover a ledger that has permanently lost a majority of its voters',
+      flags: [
+        {
+          flags: '--lost <node>',
+          help: 'a voter that will never come back; name every unreachable voter (repeatable)',
+          parse: collect,
+        },
+        { flags: '--reason <text>', help: 'why the ledger is recovered', parse: reason, required: true },
+        { flags: '--dry-run', help: 'show what would be signed, and change nothing' },
+      ],
+      example: `fleetctl ledger recover web --lost beta --lost gamma --reason "the rack burnt"
+    without --lost, lists the unreachable voters; after recovery each host holds a permit until it confirms that it is in service`,
+      load: async () => (await import('./index.ts')).ledgerRecover,
     },
   ],
 }

@@ -38,7 +38,7 @@ export interface RolloutStartOptions extends Omit<PlanRequest, 'window'>, SpareC
   readonly sign?: string
 }
 
-export async function run(context: Context, flags: RolloutStartOptions): Promise<number> {
+export async function rolloutStart(context: Context, flags: RolloutStartOptions): Promise<number> {
   const options = flags.file === undefined ? flags : await withFile(context, flags, flags.file)
   const { layer, image } = options
   if (layer === undefined || image === undefined)

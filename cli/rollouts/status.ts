@@ -1,11 +1,10 @@
-// Read-only commands for rollouts, ledgers and the policy.
+// Read-only commands for rollouts and ledgers.
 
 import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
 import { fields, type TableColumn, table } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
-import { grantText } from '../trust/policy/show.ts'
 import { draw, follow, oneLine, phaseTint, reasonsOf } from './follow.ts'
 import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
 
@@ -110,35 +109,6 @@ export async function ledgerShow(context: Context, group: string | undefined): P
         ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
         ['written off', listed(ledger.fenced, ledger.unlisted?.fenced)],
         ['writes', ledger.version === 0 ? 'none yet' : `${ledger.version}, the last at ${stamp(ledger.progressAt)}`],
-      ],
-      context.paint,
-      context.width,
-    ),
-  )
-  return
-}
-
-export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
-  if (yaml === true) return (await import('../signing/index.ts')).policyShowYaml(context)
-  const view = await context.client.call('GET /v1/policy')
-  const { policy, fleet } = view
-  context.show(view, () =>
-    fields(
-      [
-        ['fleet', fleet],
-        ['policy', `version ${policy.version}, signed by ${policy.threshold} of ${policy.operators.length} operators`],
-        ...policy.operators.map(key => ['operator', key] as const),
-        ...policy.publishers.map(key => ['publisher', key] as const),
-        ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
-        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed ones'] as const] : []),
-        ...Object.entries(policy.groups).map(([name, group]) => {
-          const budget =
-            group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`
-          return [
-            `group ${name}`,
-            `${budget}; ${group.protected === true ? 'protected; ' : ''}first voters ${group.genesisVoters.join(' ')}`,
-          ] as const
-        }),
       ],
       context.paint,
       context.width,

@@ -73,7 +73,7 @@ export async function undoRepeat(
   const key = await loadKey(context)
   const authority = await readAuthority(context)
   // Check first, so that a refused undo leaves an active rollout as it is.
-  const { earlier, hosts } = await checkWayBack(context, repeat, flags.force === true)
+  const { earlier, hosts } = await checkUndoTarget(context, repeat, flags.force === true)
   const { threshold, version } = authority.policy
   if (threshold > 1 && flags.sign === undefined && grantsOf(authority.policy, [key.publicKey]).length === 0)
     throw new FleetError(
@@ -102,7 +102,7 @@ export async function abortRepeat(context: Context, { status }: Repeat, reason: 
 }
 
 /** The image to go back to, and how many hosts its plan would name. Throws `refused` if there is no way back. */
-async function checkWayBack(
+async function checkUndoTarget(
   context: Context,
   { status, layer, image, earlier }: Repeat,
   force: boolean,

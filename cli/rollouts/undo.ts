@@ -4,7 +4,7 @@ import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { groupOr } from '../nodes/find.ts'
 import { oneLine } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
-import { run as start } from './start.ts'
+import { rolloutStart } from './start.ts'
 import { findRepeat, undoRepeat } from './undo-repeat.ts'
 
 interface Options {
@@ -20,7 +20,7 @@ interface Options {
  * Rolls back the newest generation with an undo order. With `--to`, starts a new plan without canaries for an earlier
  * generation's image, as it does for a repeat (see undo-repeat.ts). All of them respect the budget.
  */
-export async function run(context: Context, options: Options): Promise<number | undefined> {
+export async function undo(context: Context, options: Options): Promise<number | undefined> {
   const group = await groupOr(context, options.group)
   if (options.to !== undefined) return backTo(context, group, options.to, options)
   const repeat = await findRepeat(context, group)
@@ -48,7 +48,7 @@ async function backTo(context: Context, group: string, to: number, options: Opti
       'refused',
       `cannot go back to generation ${to} of group ${group}: it is ${target.phase}, not done`,
     )
-  return start(context, {
+  return rolloutStart(context, {
     layer: target.layer,
     image: target.image.digest,
     group,

@@ -10,6 +10,7 @@ import {
   type FleetId,
   grantsOf,
   type KeyPair,
+  keysOfFleet,
   type Manifest,
   type Millis,
   type PublicKey,
@@ -76,4 +77,18 @@ export function endorsementOf(
       `cannot sign ${manifest.name}:${manifest.version}: the key ${key.publicKey.slice(0, 12)} is neither a publisher nor a deployer of this release; see "fleetctl policy show", and name another key with --key`,
     )
   return sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [key])
+}
+
+/** Returns a test for whether a key is in the policy or is a member's. It asks the daemon once, and only if used. */
+export function fleetKeys(context: Context): (key: PublicKey) => Promise<boolean> {
+  let keys: Promise<ReadonlySet<PublicKey>> | undefined
+  return async key => {
+    keys ??= fetchKeys(context)
+    return (await keys).has(key)
+  }
+}
+
+async function fetchKeys(context: Context): Promise<ReadonlySet<PublicKey>> {
+  const [{ policy }, { members }] = await Promise.all([readAuthority(context), context.client.call('GET /v1/members')])
+  return keysOfFleet(policy, members)
 }

@@ -1,6 +1,7 @@
-import { repeatable } from '../input/values.ts'
-import { policyShow } from '../rollouts/status.ts'
-import type { Flag, Group } from '../spec.ts'
+import { cursor, duration, oneOf, pair, positive, reason, repeatable } from '../input/values.ts'
+import type { Flag, Group, Spec } from '../spec.ts'
+import { auditExport, auditList, auditVerify, why } from './audit/log.ts'
+import { policyShow } from './policy/show.ts'
 
 const SIGN: Flag = {
   flags: '--sign <file>',
@@ -38,7 +39,7 @@ export const POLICY: Group = {
     add an operator, replace a key or change a budget; the same as show --yaml followed by apply
   fleetctl policy edit --add-deployer "$(fleetctl key show --key ci.key)" --apps shop --groups web
     a key for a CI pipeline`,
-      load: async () => (await import('../signing/index.ts')).policyEdit,
+      load: async () => (await import('./index.ts')).policyEdit,
     },
     {
       usage: 'apply <file>',
@@ -46,7 +47,7 @@ export const POLICY: Group = {
       flags: [SIGN, { flags: '--dry-run', help: 'show what would change, and change nothing' }],
       example: `fleetctl policy apply policy.yaml
     operators of both the current and the new policy must sign, each up to that policy's threshold`,
-      load: async () => (await import('../signing/index.ts')).policyApply,
+      load: async () => (await import('./index.ts')).applyPolicyFile,
     },
     {
       usage: 'approve <file>',
@@ -54,7 +55,7 @@ export const POLICY: Group = {
       flags: [{ flags: '--dry-run', help: 'show what it changes, and sign nothing' }],
       example: `fleetctl policy approve policy.signed --key ./second.key
     the last required signature applies the policy; until then, pass the file to the next operator`,
-      load: async () => (await import('../signing/index.ts')).policyApprove,
+      load: async () => (await import('./index.ts')).policyApprove,
     },
   ],
 }
@@ -68,13 +69,112 @@ export const KEY: Group = {
       summary: 'Create a key file',
       example: `fleetctl key new --key ./publisher.key
     the key is encrypted if you set FLEETCTL_PASSPHRASE or type a passphrase`,
-      load: async () => (await import('../signing/index.ts')).keyNew,
+      load: async () => (await import('./index.ts')).keyNew,
     },
     {
       usage: 'show',
       summary: 'Print the public key of a key file',
       example: 'fleetctl key show --key ./publisher.key',
-      load: async () => (await import('../signing/index.ts')).keyShow,
+      load: async () => (await import('./index.ts')).keyShow,
+    },
+  ],
+}
+
+const CLASSES = oneOf('cloud', 'physical', 'intermittent')
+
+export const TRUST: readonly Spec[] = [
+  {
+    usage: 'init',
+    summary: 'Create a fleet with this daemon as its first member',
+    example: `fleetctl init
+    creates the operator key if there is none, and signs policy 1`,
+    load: async () => (await import('./index.ts')).init,
+  },
+  {
+    usage: 'invite',
+    summary: 'Print a token that lets a new host join',
+    flags: [
+      { flags: '--ttl <time>', help: 'how long the token is valid (default: 24h)', parse: duration },
+      { flags: '--once', help: 'admit one host only' },
+      { flags: '--class <class>', help: 'only for this class: cloud, physical or intermittent', parse: CLASSES },
+      { flags: '--group <group>', help: 'only for this group' },
+      { flags: '--zone <zone>', help: 'only for this zone' },
+      { flags: '--tag <key=value>', help: 'give the new host this tag (repeatable)', parse: pair },
+    ],
+    example: `fleetctl invite --ttl 1h --group web
+    then, on the new host: fleetd --join TOKEN`,
+    load: async () => (await import('./index.ts')).invite,
+  },
+  {
+    usage: 'revoke <node>',
+    summary: 'Remove a node from the fleet permanently',
+    flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', parse: reason, required: true }],
+    example: `fleetctl revoke gamma --reason "laptop was stolen"
+    NODE is a name, an id or an id prefix; this cannot be undone, and the host can only join as a new node`,
+    load: async () => (await import('./index.ts')).revoke,
+  },
+  {
+    usage: 'why <node>',
+    summary: 'Trace why a node runs its images and has its taints, from effect to cause',
+    example: `fleetctl why beta
+    ... because permit 7 of group web (replace) - entry 41
+    ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
+    load: async () => why,
+  },
+]
+
+export const INVITES: Group = {
+  name: 'invites',
+  summary: 'List and revoke invites',
+  commands: [
+    {
+      usage: 'list',
+      summary: 'List invites, with their state and the hosts that each admitted',
+      example: `fleetctl invites list
+    only an invite whose state is "open" admits new hosts`,
+      load: async () => (await import('./invites/list.ts')).list,
+    },
+    {
+      usage: 'revoke <invite>',
+      summary: 'Keep new hosts from joining with an invite. Those that have joined stay',
+      flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', parse: reason }],
+      example: `fleetctl invites revoke 3f9a1c0b77de --reason "pasted into a ticket"
+    INVITE is an id, an id prefix or the token itself; this cannot be undone`,
+      load: async () => (await import('./index.ts')).inviteRevoke,
+    },
+  ],
+}
+
+export const AUDIT: Group = {
+  name: 'audit',
+  summary: 'Read and verify the tamper-evident audit logs of nodes',
+  commands: [
+    {
+      usage: 'list [node]',
+      summary: "List the newest entries of a node's audit log (default: this node)",
+      flags: [
+        { flags: '--since <entry>', help: 'only entries after this one, oldest first', parse: cursor },
+        { flags: '--limit <n>', help: 'the maximum number of entries (default: 50)', parse: positive },
+        { flags: '--kind <kind>', help: 'only this kind: plan-refused, permit-taken, taint, ...' },
+      ],
+      example: `fleetctl audit list beta --kind plan-refused
+    the plans that beta refused, each with its reason`,
+      load: async () => auditList,
+    },
+    {
+      usage: 'verify [node]',
+      summary: 'Check that audit logs have not been altered (default: all members)',
+      flags: [{ flags: '--file <file>', help: 'check an exported log instead; needs no daemon' }],
+      example: `fleetctl audit verify
+    exits with 1 and names the node and entry if a log was changed, lacks entries or contradicts its signed heads`,
+      load: async () => auditVerify,
+    },
+    {
+      usage: 'export [node]',
+      summary: "Print a node's raw audit log, with a hash and a JSON object on each line",
+      example: `fleetctl audit export beta > beta.audit
+    fleetctl audit verify --file beta.audit`,
+      load: async () => auditExport,
     },
   ],
 }

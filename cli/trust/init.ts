@@ -22,7 +22,7 @@ import { createKey, keyExists, loadKey } from './keys/store.ts'
 /** Short, because the first node uses its own invite immediately. */
 const OWN_INVITE_TTL_MS = 10 * 60_000
 
-export async function run(context: Context): Promise<undefined> {
+export async function init(context: Context): Promise<undefined> {
   const { client, keyFile } = context
   const before = await client.call('GET /v1/info')
   if (before.fleet !== null) {

@@ -5,7 +5,11 @@ import { findTargetNode } from '../nodes/target-node.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { loadKey } from './keys/store.ts'
 
-export async function run(context: Context, node: string, { reason }: { readonly reason: string }): Promise<undefined> {
+export async function revoke(
+  context: Context,
+  node: string,
+  { reason }: { readonly reason: string },
+): Promise<undefined> {
   const member = await findTargetNode(context, node)
   const operator = await loadKey(context)
   const authority = await readAuthority(context)

@@ -138,5 +138,20 @@ test('the variable names the daemon, and the flag wins over it', async () => {
 test('nothing that signs or checks is loaded before it is needed', async () => {
   const { inputs } = await bundle(join(ctl.dir, 'inspect'))
   expect(inputs).toContain('cli/nodes/members.ts')
-  expect(inputs.filter(input => /zod|yaml|msgpackr|multiformats|cli\/signing/.test(input))).toEqual([])
+  expect(inputs.filter(input => /zod|yaml|msgpackr|multiformats|cli\/input\/checked/.test(input))).toEqual([])
+  const actions = inputs.filter(input => /^cli\/(images|nodes|rollouts|trust)\/(?!.*commands\.ts)/.test(input))
+  expect(actions.sort()).toEqual([
+    'cli/images/store.ts',
+    'cli/nodes/drift/show.ts',
+    'cli/nodes/find.ts',
+    'cli/nodes/health.ts',
+    'cli/nodes/members.ts',
+    'cli/rollouts/follow.ts',
+    'cli/rollouts/host-stages.ts',
+    'cli/rollouts/quorum.ts',
+    'cli/rollouts/status.ts',
+    'cli/trust/audit/log.ts',
+    'cli/trust/keys/source.ts',
+    'cli/trust/policy/show.ts',
+  ])
 })

@@ -121,10 +121,10 @@ function failure(target: SshTarget, code: number | null, stderr: string): FleetE
     .map(line => line.trim())
     .filter(line => /\w/.test(line))
     .slice(-MAX_ERROR_LINES)
-  const said = lines.join('; ').replaceAll(/[.:];/g, ';') || `exit code ${code ?? 'unknown'}`
+  const output = lines.join('; ').replaceAll(/[.:];/g, ';') || `exit code ${code ?? 'unknown'}`
   const isOfSsh = code === SSH_FAILED || code === null
   return new FleetError(
     'unavailable',
-    `${isOfSsh ? `ssh to ${nameOf(target)} failed` : `on ${nameOf(target)}`}: ${said}`,
+    `${isOfSsh ? `ssh to ${nameOf(target)} failed` : `on ${nameOf(target)}`}: ${output}`,
   )
 }

@@ -1,9 +1,7 @@
 // Builds images from the caller's own files: reads a source, cuts it into chunks, and uploads those that the daemon
 // lacks. Nothing here signs an image.
 
-export { printWarnings } from '../../output/warnings.ts'
 export type { Content, ContentBlob, ContentFields } from './content.ts'
-export { fleetKeys } from './fleet-keys.ts'
 export { builtEarlier, measureOnce } from './legacy/earlier-image.ts'
 export { buildOnOldDaemon } from './legacy/old-daemon.ts'
 export { findImage, type Measured, measure, measureStored } from './measure.ts'

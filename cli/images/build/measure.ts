@@ -10,10 +10,10 @@ import {
 } from '../../../protocol/index.ts'
 import { cutTree, type Tree } from '../../../protocol/tree/index.ts'
 import type { Context } from '../../context.ts'
+import { createMeter } from '../../output/progress.ts'
 import { type BuildCache, openBuildCache } from './cache.ts'
 import type { Content, ContentBlob, ContentFields } from './content.ts'
 import { knownChunks, recordOf } from './known-chunks.ts'
-import { createMeter } from './meter.ts'
 import { isUnknownRoute } from './unsupported.ts'
 
 const MIN_CACHED_BYTES = 512 * 1024

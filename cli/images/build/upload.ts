@@ -13,9 +13,9 @@ import {
   UPLOAD_LIMITS,
 } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
+import { createMeter } from '../../output/progress.ts'
 import { Batches } from './batches.ts'
 import type { Measured, MeasuredPart } from './measure.ts'
-import { createMeter } from './meter.ts'
 import { explainUnknownRoute } from './unsupported.ts'
 
 type Local = Extract<Measured, { parts: unknown }>

@@ -1,6 +1,5 @@
 import { duration, reason } from '../../input/values.ts'
 import type { Flag, Group, Spec } from '../../spec.ts'
-import { why } from '../../trust/audit/log.ts'
 import { divergence, drift, evidenceGet, evidenceList, hotfixList } from './show.ts'
 
 const ttlFlag = (what: string, required: boolean): Flag => ({
@@ -48,7 +47,7 @@ export const HOTFIX: Group = {
       flags: [LAYER, ttlFlag('how long until the clean image is reinstalled (at most 7d)', true), REASON],
       example: `fleetctl hotfix start gamma --layer app --ttl 4h --reason "price table, ticket 812"
     gamma is tainted at once; to see its state, run: fleetctl drift gamma`,
-      load: async () => (await import('../../signing/index.ts')).hotfix('hotfix'),
+      load: async () => (await import('../index.ts')).hotfix('hotfix'),
     },
     {
       usage: 'extend <node>',
@@ -59,14 +58,14 @@ export const HOTFIX: Group = {
         { flags: REASON.flags, help: REASON.help, parse: reason },
       ],
       example: 'fleetctl hotfix extend gamma --layer app --ttl 2h',
-      load: async () => (await import('../../signing/index.ts')).hotfix('extend'),
+      load: async () => (await import('../index.ts')).hotfix('extend'),
     },
     {
       usage: 'clear <node>',
       summary: "End a hotfix now and reinstall the clean image, within the group's budget",
       flags: [LAYER],
       example: 'fleetctl hotfix clear gamma --layer app',
-      load: async () => (await import('../../signing/index.ts')).hotfix('clear'),
+      load: async () => (await import('../index.ts')).hotfix('clear'),
     },
     {
       usage: 'list',
@@ -84,7 +83,7 @@ export const DRIFT: readonly Spec[] = [
     flags: [{ flags: '--layer <layer>', help: 'only this layer (default: all)' }, REASON],
     example: `fleetctl taint gamma --reason "logged in during the incident"
     gamma is reinstalled as soon as its group's budget allows; nothing else clears a taint`,
-    load: async () => (await import('../../signing/index.ts')).taint,
+    load: async () => (await import('../index.ts')).taint,
   },
   {
     usage: 'divergence',
@@ -100,13 +99,5 @@ export const DRIFT: readonly Spec[] = [
     example: `fleetctl drift gamma --scan
     exits with 1 if a layer differs, is tainted or could not be scanned`,
     load: async () => drift,
-  },
-  {
-    usage: 'why <node>',
-    summary: 'Trace why a node runs its images and has its taints, from effect to cause',
-    example: `fleetctl why beta
-    ... because permit 7 of group web (replace) - entry 41
-    ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
-    load: async () => why,
   },
 ]

@@ -30,7 +30,7 @@ const RECOVERY_TIMEOUT_MS = 30_000
  * Signs a recovery that drops a ledger's unreachable voters. The operator must name each one, because fleetctl can see
  * that a voter is unreachable but not that it is gone permanently.
  */
-export async function run(
+export async function ledgerRecover(
   context: Context,
   group: string | undefined,
   { lost = [], reason, dryRun }: Options,
@@ -105,11 +105,11 @@ function assertNamed(
   group: string,
 ): void {
   const isNamed = (node: NodeId): boolean => named.includes(node) || named.includes(nameOf(node))
-  const stranger = named.find(name => !silent.some(({ node }) => node === name || nameOf(node) === name))
-  if (stranger !== undefined)
+  const invalid = named.find(name => !silent.some(({ node }) => node === name || nameOf(node) === name))
+  if (invalid !== undefined)
     throw new FleetError(
       'refused',
-      `${stranger} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`,
+      `${invalid} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`,
     )
   if (silent.every(({ node }) => isNamed(node))) return
   const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')

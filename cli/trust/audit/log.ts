@@ -52,7 +52,7 @@ export async function auditVerify(
   const logs =
     file === undefined
       ? (await context.client.call('GET /v1/audit/verify', { query: { node } })).logs
-      : [await (await import('../../signing/index.ts')).verifyFile(file)]
+      : [await (await import('../index.ts')).verifyFile(file)]
   context.show({ logs }, () => logs.flatMap(auditVerifyLines).map(plain).join('\n'))
   return logs.every(log => log.problems.length === 0 && log.error === null) ? 0 : 1
 }

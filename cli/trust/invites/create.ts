@@ -36,7 +36,7 @@ const DEFAULT_TTL_MS = 24 * 60 * 60_000
 /** How many other members a token lists as bootstrap addresses, besides this daemon. */
 const MAX_BOOTSTRAP_PEERS = 4
 
-export async function run(context: Context, options: Options): Promise<undefined> {
+export async function invite(context: Context, options: Options): Promise<undefined> {
   const { token, invite, fleet } = await createInvite(context, options)
   const { body } = invite
   context.show({ token, expires: body.expires, fleet, id: invite.id }, () => token)

@@ -21,7 +21,11 @@ import { assertOperator, readAuthority } from '../authority.ts'
 import { loadKey } from '../keys/store.ts'
 import { hostLabel, ignoringInviteLimits, readInvites } from './list.ts'
 
-export async function run(context: Context, given: string, options: { readonly reason?: string }): Promise<undefined> {
+export async function inviteRevoke(
+  context: Context,
+  given: string,
+  options: { readonly reason?: string },
+): Promise<undefined> {
   const [authority, invites, { members }] = await Promise.all([
     readAuthority(context),
     readInvites(context),

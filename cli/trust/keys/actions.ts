@@ -1,11 +1,17 @@
 import type { Context } from '../../context.ts'
-import { createKey } from './store.ts'
+import { createKey, describeKey } from './store.ts'
 
-export async function run(context: Context): Promise<undefined> {
+export async function keyNew(context: Context): Promise<undefined> {
   const { key, encrypted } = await createKey(context)
   context.show({ publicKey: key.publicKey, file: context.keyFile, encrypted }, () => key.publicKey)
   context.hint(
     `Written to ${context.keyFile}, ${encrypted ? 'encrypted' : 'not encrypted'}; keep a copy, it cannot be recovered.`,
   )
+  return
+}
+
+export async function keyShow(context: Context): Promise<undefined> {
+  const { publicKey, encrypted } = await describeKey(context)
+  context.show({ publicKey, file: context.keyFile, encrypted }, () => publicKey)
   return
 }

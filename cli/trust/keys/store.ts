@@ -10,7 +10,9 @@ import {
   keyContentOf,
   type PublicKey,
   parseKeyFile,
+  proveKey,
 } from '../../../protocol/index.ts'
+import type { Prover } from '../../connection/client.ts'
 import type { Context } from '../../context.ts'
 import { readUpTo } from '../../input/read-input.ts'
 import { ask } from './passphrase.ts'
@@ -131,4 +133,11 @@ async function choosePassphrase(context: Context): Promise<string | undefined> {
   if ((await ask('Repeat the passphrase: ', context)) !== typed)
     throw new FleetError('bad-input', 'the two passphrases differ')
   return typed
+}
+
+/** Proves the caller's key to a daemon over TLS. Undefined if there is no key; the daemon then asks for a token. */
+export async function proverOf(context: Context): Promise<Prover | undefined> {
+  if (!(await keyExists(context.keyFile))) return undefined
+  const key = await loadKey(context)
+  return socket => proveKey(key, socket)
 }

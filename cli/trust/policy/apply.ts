@@ -32,7 +32,7 @@ export interface PolicyApplyOptions {
 }
 
 /** Builds the next policy from a file, signs it, and submits it or saves it for others to sign. */
-export async function run(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
+export async function applyPolicyFile(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
   const { after } = options
   const authority = await readAuthority(context)
   // Applying a stale edit would revert the other change, such as the removal of a stolen key.

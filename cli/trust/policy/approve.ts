@@ -13,7 +13,11 @@ import {
 } from './apply.ts'
 
 /** Adds a signature to a policy saved by another operator. The last required signature submits it. */
-export async function run(context: Context, file: string, { dryRun }: { readonly dryRun?: true }): Promise<undefined> {
+export async function policyApprove(
+  context: Context,
+  file: string,
+  { dryRun }: { readonly dryRun?: true },
+): Promise<undefined> {
   const authority = await readAuthority(context)
   const next = await readStatement(file, POLICY, { fleet: authority.fleet, what: 'policy' })
   const { policy, chain } = authority

@@ -5,12 +5,12 @@ import { dirname, join } from 'node:path'
 import { FleetError, toFleetError } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { readAuthority } from '../authority.ts'
-import { run as apply, applyPolicy, type PolicyApplyOptions } from './apply.ts'
+import { applyPolicy, applyPolicyFile, type PolicyApplyOptions } from './apply.ts'
 import { type DeployerFlags, editedDeployers, hasDeployerFlags } from './deployers.ts'
 import { formatPolicyFile } from './file.ts'
 
 /** Opens the policy in the user's editor and applies the result. If that fails, the edited file is kept. */
-export async function run(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<undefined> {
+export async function policyEdit(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<undefined> {
   const authority = await readAuthority(context)
   if (hasDeployerFlags(options)) {
     const { policy } = authority
@@ -25,7 +25,7 @@ export async function run(context: Context, options: PolicyApplyOptions & Deploy
   await edit(file, context)
   if ((await readFile(file, 'utf8')) === before) context.show({ changes: [] }, () => 'nothing was changed')
   else
-    await apply(context, file, { ...options, after: authority.chain.at(-1)!.id }).catch((error: Error) => {
+    await applyPolicyFile(context, file, { ...options, after: authority.chain.at(-1)!.id }).catch((error: Error) => {
       const next =
         toFleetError(error).code === 'conflict' ? 'policy edit, and redo your changes' : `policy apply ${file}`
       context.terminal.stderr.write(`your edits are saved in ${file}; continue with: fleetctl ${next}\n`)

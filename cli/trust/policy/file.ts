@@ -3,6 +3,7 @@ import * as z from 'zod'
 import { deployerSchema, type Policy, policyGroupSchema, policySchema } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { readYaml } from '../../input/yaml-file.ts'
+import { readAuthority } from '../authority.ts'
 import { unknownSettings } from './unknown-fields.ts'
 
 const group = policyGroupSchema.partial({ genesisVoters: true }).strict()
@@ -12,7 +13,7 @@ const policyFileSchema = policySchema
     deployers: z.array(deployerSchema.strict()).nullish(),
     groups: z.record(
       z.string(),
-      group.nullable().transform(said => said ?? {}),
+      group.nullable().transform(settings => settings ?? {}),
     ),
   })
   .strict()
@@ -60,4 +61,9 @@ export function formatPolicyFile(policy: Policy): string {
       ? []
       : ['# Settings of a newer release are kept. Upgrade fleetctl to change them.', ...unknown, '']),
   ].join('\n')
+}
+
+/** `policy show --yaml`: prints the policy as an editable file. */
+export async function policyShowYaml(context: Context): Promise<undefined> {
+  context.print(formatPolicyFile((await readAuthority(context)).policy).trimEnd())
 }

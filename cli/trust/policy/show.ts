@@ -1,5 +1,36 @@
 import type { Deployer } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { fields } from '../../output/table.ts'
 
 /** One deployer entry of a policy on one line. */
 export const grantText = ({ key, apps, groups, secrets }: Deployer): string =>
   `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}`
+
+export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
+  if (yaml === true) return (await import('./file.ts')).policyShowYaml(context)
+  const view = await context.client.call('GET /v1/policy')
+  const { policy, fleet } = view
+  context.show(view, () =>
+    fields(
+      [
+        ['fleet', fleet],
+        ['policy', `version ${policy.version}, signed by ${policy.threshold} of ${policy.operators.length} operators`],
+        ...policy.operators.map(key => ['operator', key] as const),
+        ...policy.publishers.map(key => ['publisher', key] as const),
+        ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
+        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed ones'] as const] : []),
+        ...Object.entries(policy.groups).map(([name, group]) => {
+          const budget =
+            group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`
+          return [
+            `group ${name}`,
+            `${budget}; ${group.protected === true ? 'protected; ' : ''}first voters ${group.genesisVoters.join(' ')}`,
+          ] as const
+        }),
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}

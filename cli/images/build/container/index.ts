@@ -1,7 +1,7 @@
 import { FleetError } from '../../../../protocol/errors.ts'
 import type { Context } from '../../../context.ts'
+import { createMeter } from '../../../output/progress.ts'
 import type { Content } from '../content.ts'
-import { createMeter } from '../meter.ts'
 
 const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([^?]*))?$/s
 

@@ -126,8 +126,8 @@ class Session {
 
   private async refusal(response: Response, what: string): Promise<FleetError> {
     const { status, url } = response
-    const said = errorsSchema.safeParse(await readJson(response)).data?.errors[0]?.message
-    const detail = said === undefined ? '' : ` (${said.replaceAll(/[^ -~]/g, ' ').slice(0, 200)})`
+    const message = errorsSchema.safeParse(await readJson(response)).data?.errors[0]?.message
+    const detail = message === undefined ? '' : ` (${message.replaceAll(/[^ -~]/g, ' ').slice(0, 200)})`
     const answer = `${url.host} answered ${status}${detail} for ${what}`
     const login = `"docker login ${this.reference.registry}" or "podman login"`
     if (status === 404) return new FleetError('not-found', `${answer}; check the image's name and tag`)

@@ -9,7 +9,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { quote, readDirectory } from '../../../../protocol/tree/index.ts'
 import type { Context } from '../../../context.ts'
-import { createMeter } from '../meter.ts'
+import { createMeter } from '../../../output/progress.ts'
 import { openSource } from '../source.ts'
 import { measureOnce } from './earlier-image.ts'
 

@@ -6,7 +6,7 @@ import {
   type Verdict,
   verdictOf,
 } from '../../../../cli/hosts/upgrade/survey.ts'
-import { isOlder } from '../../../../cli/version-order.ts'
+import { isOlder } from '../../../../cli/version.ts'
 import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
 
 const target: Target = { digest: image('new'), version: '0.3.0', architecture: 'x64' }

@@ -1,4 +1,4 @@
-// Commands for user events, queries and the daemon's live log.
+// User events, queries and the daemon's live log. This index has their commands, and is loaded on demand.
 import type { EventView, LogLevel, MemberView, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { LIMITS } from '../../protocol/limits.ts'
@@ -8,7 +8,6 @@ import { block } from '../output/fit.ts'
 import type { Tint } from '../output/paint.ts'
 import { plain, plural, stamp } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
-import { payloadFields, payloadText } from './payload.ts'
 
 interface EventOptions {
   readonly coalesce?: true
@@ -269,3 +268,18 @@ function monitorLine(seen: MonitorItem, { paint }: Context): string {
 }
 
 const fieldText = (value: unknown): string => (typeof value === 'string' ? value : (JSON.stringify(value) ?? ''))
+
+/** Decodes an API payload, which is unpadded base64url. */
+const bytesOf = (payload: string): Buffer => Buffer.from(payload, 'base64url')
+
+/** A payload as one line of text, without control characters. */
+const payloadText = (payload: string): string => plain(bytesOf(payload).toString().trimEnd())
+
+/** A payload for JSON output: `payload` if it is UTF-8, otherwise `payloadBase64`. */
+function payloadFields(payload: string): { payload: string } | { payloadBase64: string } {
+  const bytes = bytesOf(payload)
+  const text = bytes.toString()
+  return Buffer.compare(Buffer.from(text), bytes) === 0
+    ? { payload: text }
+    : { payloadBase64: bytes.toString('base64') }
+}

@@ -15,11 +15,10 @@ import {
   toDocument,
 } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { short } from '../../output/text.ts'
+import { plain, short } from '../../output/text.ts'
 import { printWarnings } from '../../output/warnings.ts'
 import { assertOperator, readAuthority } from '../../trust/authority.ts'
 import { loadKey } from '../../trust/keys/store.ts'
-import { deliveryLines } from './deliveries.ts'
 import { assertSecretName, findGroup, type GroupOption } from './target.ts'
 import { readValue, type ValueOptions } from './value.ts'
 
@@ -92,4 +91,38 @@ function findHost(host: string, group: string, members: readonly MemberView[]): 
       `several members are named ${host}; give the id: ${[found, ...others].map(({ id }) => id).join(', ')}`,
     )
   return found.id
+}
+
+export async function remove(context: Context, name: string, options: GroupOption): Promise<undefined> {
+  assertSecretName(name)
+  const { client } = context
+  const authority = await readAuthority(context)
+  const { group } = await findGroup(context, options)
+  const operator = await loadKey(context)
+  assertOperator(authority, operator.publicKey, context.keyFile)
+
+  const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
+  if (!draft.isSet) throw new FleetError('not-found', `group ${group} has no secret ${name}; see: fleetctl secret list`)
+  const clock = millis(Math.max(Date.now(), draft.after + 1))
+  const removal = sign(SECRET, authority.fleet, clock, { group, name, payload: null, hosts: [], keep: [] }, [operator])
+  const body = { statement: toDocument(removal.bytes) }
+  const { hosts } = await client.call('POST /v1/secrets/:group', { params: { group }, body })
+  const lines = deliveryLines(hosts, { unreachable: names => `deleted later on ${names}: unreachable now` })
+  context.show({ group, name, hosts }, () => [`removed secret ${name} from group ${group}`, ...lines].join('\n'))
+  return
+}
+
+type Outcome = SecretDelivery['outcome']
+/** For each outcome that is worth a line, the line about the hosts that had it. */
+type Wording = { readonly [O in Outcome]?: (names: string, hosts: readonly string[]) => string }
+
+function deliveryLines(deliveries: readonly SecretDelivery[], wording: Wording): string[] {
+  const grouped = Object.entries(wording).flatMap(([outcome, line]) => {
+    const hosts = deliveries.filter(each => each.outcome === outcome).map(({ name }) => name)
+    return hosts.length === 0 ? [] : [line(hosts.join(', '), hosts)]
+  })
+  const failed = deliveries
+    .filter(({ outcome }) => outcome === 'failed')
+    .map(({ name, reason }) => `failed on ${name}, which will retry by itself: ${reason}`)
+  return [...grouped, ...failed].map(line => `  ${plain(line)}`)
 }

@@ -17,3 +17,12 @@ export async function readToken(path: string): Promise<string> {
   const [{ mode }, bytes] = await Promise.all([stat(path), readUpTo(path, MAX_TOKEN_FILE_BYTES)]).catch(failed)
   return bearerIn({ path, mode, text: bytes === undefined ? '' : decodeText(bytes) }, API)
 }
+
+/** Normalizes `AB:CD...` or `sha256:abcd...` to upper-case hex. Undefined if it is not a SHA-256 fingerprint. */
+export function plainFingerprint(text: string): string | undefined {
+  const digits = text
+    .replace(/^sha-?256[:=]/i, '')
+    .replaceAll(':', '')
+    .toUpperCase()
+  return /^[0-9A-F]{64}$/.test(digits) ? digits : undefined
+}

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { printable, printableJson } from '../../../../cli/apps/logs/printable.ts'
-import { lineCount, sinceTime } from '../../../../cli/apps/logs/values.ts'
+import { printable, printableJson } from '../../../cli/apps/logs.ts'
+import { lineCount, sinceTime } from '../../../cli/input/values.ts'
 
 describe("a program's line on a terminal", () => {
   it.each([
