@@ -99,11 +99,10 @@ export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): V
 })
 
 /** A voter must not accept a value that it could not load from disk again: it could never vote after a restart. */
-const isTooLarge = (value: LedgerValue): boolean =>
-  encodeValue(value).byteLength > (isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES)
-const TOO_LARGE: VoterReply = {
-  type: 'illegal',
-  reason: 'the ledger value exceeds the limit on its size',
+function refuseIfTooLarge(value: LedgerValue): VoterReply | undefined {
+  const limit = isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES
+  if (encodeValue(value).byteLength <= limit) return undefined
+  return { type: 'illegal', reason: `the ledger value exceeds the limit of ${limit} bytes` }
 }
 
 function accept(
@@ -117,7 +116,8 @@ function accept(
     return { state, reply: { type: 'rejected', promised: state.promised } }
   if (value.group !== request.group || value.epoch !== request.epoch)
     return { state, reply: { type: 'illegal', reason: 'the proposed value belongs to another group or epoch' } }
-  if (isTooLarge(value)) return { state, reply: TOO_LARGE }
+  const tooLarge = refuseIfTooLarge(value)
+  if (tooLarge !== undefined) return { state, reply: tooLarge }
   const plan = planOf(state, request, context)
   if (value.plan !== null && plan === undefined) return { state, reply: { type: 'need-plan' } }
   if (change !== null) {
@@ -196,7 +196,8 @@ function install(
       reply: { type: 'illegal', reason: 'the voters of the first epoch differ from those in the policy' },
     }
   }
-  if (isTooLarge(first)) return { state, reply: TOO_LARGE }
+  const tooLarge = refuseIfTooLarge(first)
+  if (tooLarge !== undefined) return { state, reply: tooLarge }
   const plan = first.plan === null ? null : (context.plan(first.plan) ?? state?.plan ?? null)
   return { state: installedIn(first, plan?.id === first.plan ? plan : null), reply: { type: 'installed' } }
 }

@@ -1,7 +1,7 @@
 import type { Plan } from '../../protocol/index.ts'
 import { hasBit } from './bits.ts'
 import { refuse } from './refusal.ts'
-import { isBehind, stageEnd, stagesOf } from './stages.ts'
+import { isBehind, soakOf, stageEnd, stagesOf } from './stages.ts'
 import type { Permit, Refusal, RolloutState } from './value.ts'
 
 /** The kind of permit that this roster member may have in the current phase, or the refusal. */
@@ -24,7 +24,7 @@ export function permitKindFor(
           : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
       )
     case 'soaking':
-      return refuse('turn', 'the hosts that were updated must stay healthy first')
+      return refuse('turn', `the hosts that were updated must first stay healthy for ${soakOf(value, plan) / 1000} s`)
     case 'reversing':
       return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
     case 'paused':

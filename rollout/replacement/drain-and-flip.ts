@@ -39,12 +39,16 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
       setStatus(m, 'draining', 'drained, but no ledger quorum; waiting to confirm the permit before switching images')
     return
   }
+  const heard = m.ledger
   const state = setLedger(m, value)
   // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
   if (heldPermit(m, value, intent) === undefined)
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, state)
   if (over !== undefined) return returnToService(m, intent, over)
+  // A newer plan arrived after the read was sent.
+  if (intent.kind === 'replace' && intent.converges !== true && heard !== null && heard.generation > state.generation)
+    return returnToService(m, intent, 'a newer plan has superseded this one')
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
   flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
 }
@@ -60,7 +64,8 @@ export function returnToService(m: ReplacementState, intent: ReplaceIntent, reas
 /** Why the replacement must not proceed, if so. A permit outlives its rollout, the window and the plan's expiry. */
 function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent, value: AppState): string | undefined {
   if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
-  if (value.plan !== intent.plan) return 'another generation started before this node was updated'
+  if (value.plan !== intent.plan)
+    return `${value.plan === null ? 'another generation' : `generation ${value.generation}`} started before this node was updated`
   if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
   if (activePhase(value) === 'reversing') return 'the rollout is rolling back'

@@ -1,4 +1,4 @@
-import { type Digest, encode, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { type Digest, encode, isUndeployment, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { fence, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
@@ -23,6 +23,8 @@ type RolloutAction = Exclude<Action, { type: 'start' | 'grant' | 'release' | 'wr
  */
 const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 24 * 1024
 const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
+/** Undeploying is how room is made. */
+const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 
 export function applyToApps(ledger: AppLedger, action: Action, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
@@ -153,13 +155,19 @@ function assign(ledger: AppLedger, { app: layer, generation, from, to }: ActionO
   return withState(ledger, { ...app, assignment: to })
 }
 
-function refuseIfFull(after: AppLedger, { type }: Action): Refusal | undefined {
+function refuseIfFull(after: AppLedger, action: Action): Refusal | undefined {
+  const { type } = action
   if (type !== 'grant' && type !== 'start') return undefined
-  const limit = type === 'grant' ? MAX_BYTES_TO_GRANT : MAX_BYTES_TO_START
+  const limit =
+    type === 'grant'
+      ? MAX_BYTES_TO_GRANT
+      : isUndeployment(action.plan.body.version)
+        ? MAX_BYTES_TO_UNDEPLOY
+        : MAX_BYTES_TO_START
   const bytes = encode(after).byteLength
   if (bytes <= limit) return undefined
   return refuse(
     type === 'grant' ? 'budget' : 'conflict',
-    `the ledger of group ${after.group} is full (${bytes} of ${limit} bytes, with ${after.apps.length} apps and ${after.permits.length} permits); wait for permits to be released, or deploy to a new group`,
+    `the ledger of group ${after.group} is full (${bytes} of ${limit} bytes, with ${after.apps.length} apps and ${after.permits.length} permits); wait for permits to be released, undeploy an app, or deploy to a new group`,
   )
 }

@@ -29,6 +29,10 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     each => each.node === node && (isWhole || each.app === undefined || each.app === app),
   )
   if (held !== undefined) return withHeld(held, request)
+  // A layer that has had no rollout may be reinstalled too, but made-up names must not fill the ledger.
+  const isUnlisted = (name: string | undefined): boolean => !ledger.apps.some(({ layer }) => layer === name)
+  if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
+    return refuse('turn', 'the host is reinstalling another layer that has had no rollout')
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
   if (cap !== undefined && new Set([node, ...ledger.permits.map(permit => permit.node)]).size > cap)
@@ -90,8 +94,7 @@ function forApp(app: AppState, request: Request, plan: Plan | undefined): Grant 
 
 /** Any member may converge or reinstall. The host itself checks the target, its selector and its windows. */
 function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal {
-  const { generation, phase, target } = settled(app)
-  if (phase === 'idle' && target === null) return refuse('phase', `${app.layer} has had no rollout`)
+  const { generation, phase } = settled(app)
   if (phase === 'paused') return refuse('phase', 'the rollout is paused')
   return isForward(phase) && failing !== true
     ? refuse('turn', `waiting for generation ${generation}, which is ${phase}`)

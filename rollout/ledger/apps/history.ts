@@ -5,8 +5,6 @@ import { NO_ROLLOUT } from './app.ts'
 
 /** How many generations an app remembers. */
 export const MAX_APP_HISTORY = 16
-/** How many images that completed stay in the history, however many restarts and failures follow. */
-const KEPT_IMAGES = 8
 /** Characters kept of a finished generation's reason. */
 const MAX_DETAIL = 200
 
@@ -23,10 +21,11 @@ export const archived = <T extends App>(app: T): T => ({
   history: app.history.map(past => (past.end === null ? { ...past, end: endOf(app) } : past)),
 })
 
-export function trimmed(history: readonly HistoryEntry[]): readonly HistoryEntry[] {
+/** Half of the entries are kept for images that completed, however many restarts and failures follow. */
+export function trimmed(history: readonly HistoryEntry[], length: number = MAX_APP_HISTORY): readonly HistoryEntry[] {
   const done = history.filter(({ end }) => end?.phase === 'done')
-  const kept = done.filter(past => done.findLast(({ image }) => image === past.image) === past).slice(-KEPT_IMAGES)
-  const dropped = history.filter(past => !kept.includes(past)).slice(0, Math.max(0, history.length - MAX_APP_HISTORY))
+  const kept = done.filter(past => done.findLast(({ image }) => image === past.image) === past).slice(-length / 2)
+  const dropped = history.filter(past => !kept.includes(past)).slice(0, Math.max(0, history.length - length))
   return history.filter(past => !dropped.includes(past))
 }
 

@@ -1,4 +1,4 @@
-import { LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { encode, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { emptyBits } from '../bits.ts'
 import { budgetAfter } from '../budget.ts'
 import { isDenied, isFenced } from '../exclusions.ts'
@@ -6,7 +6,7 @@ import { refuse } from '../refusal.ts'
 import { isOver, phaseOf } from '../stages.ts'
 import type { ActionOf, App, AppLedger, AppState, Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
-import { archived, isGone, trimmed } from './history.ts'
+import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
@@ -14,6 +14,8 @@ import { settled, termsOf } from './target.ts'
 const KEPT_UNDEPLOYED = 8
 /** How many more are remembered by name, so that a host that was away stops them. */
 export const MAX_REMOVED = 1024
+/** Beyond this size the apps give up history, so that there is room for permits and for the next plan. */
+const APPS_BYTES = 128 * 1024
 
 /**
  * The rollout that must end before this plan can start: its app's own. A host that runs a local plan follows nothing
@@ -38,7 +40,7 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     )
   const local = body.coordination === 'local'
   const apps = before.apps.map(app => (app.layer === layer || app.local || local ? archived(settled(app)) : app))
-  const ledger = withoutUndeployed({ ...before, apps }, layer)
+  const ledger = compacted({ ...before, apps }, layer)
   const app = stateOf(ledger, layer)
   const refusal = refusePlan(ledger, app, body, now)
   if (refusal !== undefined) return refusal
@@ -72,18 +74,28 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
     return refuse('fenced', 'every node in the plan has been written off')
   if (plan.coordination === 'local' && [plan, ...ledger.apps].some(({ placement }) => placement != null))
     return refuse('conflict', 'local coordination cannot be used in a group whose apps have a placement')
-  return ledger.apps.filter(other => other.layer !== layer).length < LIMITS.apps
+  return ledger.apps.length < LIMITS.apps || ledger.apps.some(other => other.layer === layer)
     ? undefined
     : refuse('conflict', `group ${group} has ${LIMITS.apps} apps, which is the limit; undeploy one, or use a new group`)
 }
 
+/** Makes room for a plan of `layer`. Histories are halved as needed, down to the current release and the one before. */
+function compacted(before: AppLedger, layer: string): AppLedger {
+  let ledger = withoutUndeployed(before, layer, KEPT_UNDEPLOYED)
+  for (let length = MAX_APP_HISTORY / 2; encode(ledger.apps).byteLength > APPS_BYTES; length /= 2) {
+    if (length < 2) return withoutUndeployed(ledger, layer, 0)
+    ledger = { ...ledger, apps: ledger.apps.map(app => ({ ...app, history: trimmed(app.history, length) })) }
+  }
+  return ledger
+}
+
 /** Forgets the undeployed apps that are oldest, or that take the place which `layer` needs. */
-function withoutUndeployed(ledger: AppLedger, layer: string): AppLedger {
+function withoutUndeployed(ledger: AppLedger, layer: string, kept: number): AppLedger {
   const others = ledger.apps.filter(app => app.layer !== layer)
   const gone = others
     .filter(app => isGone(app) && !ledger.permits.some(permit => permit.app === app.layer))
     .sort((a, b) => a.generation - b.generation)
-  const dropped = gone.slice(0, Math.max(0, gone.length - KEPT_UNDEPLOYED, others.length + 1 - LIMITS.apps))
+  const dropped = gone.slice(0, Math.max(0, gone.length - kept, others.length + 1 - LIMITS.apps))
   return {
     ...ledger,
     apps: ledger.apps.filter(app => !dropped.includes(app)),
