@@ -6,6 +6,13 @@ import { CI_FILES, filesOf, PART_NAMES, SLOW_FILES } from './test/parts.ts'
 /** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
 const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
 
+/** The rules that hold in both formats of the ledger. These files run a second time, on that of 0.1 and 0.2. */
+const BOTH_FORMATS = [
+  'ledger/{acceptor,apply,departures,newer-values,recovery,seat,stages,local/reconcile,plans/validate}',
+  'replacement/{consent,converge,head-start,in-flight,permit,replacement,target,upgrade-path}',
+  'host/drift/divergence',
+].map(files => `test/rollout/${files}.test.ts`)
+
 const setupFiles = ['test/support/seed-properties.ts']
 
 /** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
@@ -29,6 +36,12 @@ export default defineConfig(({ mode }) => ({
       : {
           projects: [
             project('pure', 0, { include: PURE, isolate: false, setupFiles }),
+            project('pure-legacy', 0, {
+              include: BOTH_FORMATS,
+              isolate: false,
+              setupFiles,
+              env: { TEST_LEDGER_FORMAT: 'legacy' },
+            }),
             project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...SLOW_FILES], setupFiles }),
             ...PART_NAMES.map(part => project(part, 2, { include: filesOf(part) })),
           ],

@@ -1,7 +1,9 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createRolloutTimers } from '../../../daemon/rollout/rollout-timers.ts'
 import { millis, type Plan, type Statement, seededRandom } from '../../../protocol/index.ts'
-import { apply, isRefusal, type LedgerAction, type LedgerValue } from '../../../rollout/index.ts'
+import { appState, isRefusal, type LedgerAction, type LedgerValue } from '../../../rollout/index.ts'
+import { NODES, NOW, plan as signPlan } from '../../rollout/ledger/fixtures.ts'
+import { applied, attempt, ledgerWith, withRollout } from '../../rollout/ledger/formats.ts'
 import { quiet } from '../network/support.ts'
 
 const MINUTE = 60_000
@@ -10,21 +12,16 @@ const HOUR = 60 * MINUTE
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-const body = {
-  ...{ roster: ['a', 'b'], canary: 1, waves: [], windows: [], zones: null, soak: 10 * MINUTE, analysis: 0 },
+const plan = signPlan({
+  ...{ roster: NODES.slice(0, 2), canary: 1, soak: 10 * MINUTE },
   ...{ deadline: 5 * MINUTE, progressDeadline: 10 * MINUTE },
-} as unknown as Plan
-const plan = { body } as Statement<Plan>
-const rolling = (at: number): LedgerValue =>
-  ({
-    ...{ group: 'web', phase: 'rolling', wave: 1, soakUntil: 0, progressAt: at, successors: null, version: 1 },
-    ...{ permits: [], ok: new Uint8Array(1), failed: new Uint8Array(1), writtenOff: new Uint8Array(1) },
-  }) as unknown as LedgerValue
-/** Written by a host whose clock says `at`. */
-const soaking = (at: number): LedgerValue => ({
-  ...rolling(at),
-  ...{ phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) },
 })
+const { body } = plan
+const started = applied(ledgerWith(), { type: 'start', plan, now: NOW })
+const rolling = (at: number): LedgerValue => withRollout(started, { phase: 'rolling', wave: 1, progressAt: millis(at) })
+/** Written by a host whose clock says `at`. */
+const soaking = (at: number): LedgerValue =>
+  withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
 /** A host whose clock is `ahead` of the real time by so many milliseconds. */
 function host(ahead = 0) {
@@ -37,14 +34,18 @@ function host(ahead = 0) {
       },
     },
     members: {
-      find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive', layers: [] } as never) : undefined),
-      ...{ all: () => [], down: () => [], notServing: () => [] },
+      find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers: [] } as never) : undefined),
+      ...{ all: () => [], down: () => [], notServing: () => [], notServingByApp: () => [] },
     },
     now: () => millis(Date.now() + ahead),
     random: seededRandom(1),
     log: quiet,
   })
-  return { asked, observe: (value: LedgerValue, of = plan) => upkeep.observe(value, of), stop: upkeep.stop }
+  return {
+    asked,
+    observe: (value: LedgerValue, of = plan) => upkeep.observe(appState(value, 'app'), of),
+    stop: upkeep.stop,
+  }
 }
 
 /** Before `after` milliseconds are over nothing is asked for, and soon after that it is what the ledger takes. */
@@ -58,7 +59,7 @@ async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typ
 }
 
 const takes = (value: LedgerValue, action: LedgerAction | undefined): boolean =>
-  action !== undefined && !isRefusal(apply(value, action, body))
+  action !== undefined && !isRefusal(attempt(value, action))
 
 test('the end of a soak is asked for until there is news of the ledger: there may be no quorum just then', async () => {
   const { asked, observe, stop } = host()
@@ -69,7 +70,7 @@ test('the end of a soak is asked for until there is news of the ledger: there ma
   await vi.advanceTimersByTimeAsync(70_000)
   expect(asked.length).toBeGreaterThanOrEqual(2)
   expect(takes(value, asked[0])).toBe(true)
-  observe({ ...value, phase: 'done' })
+  observe(withRollout(value, { phase: 'done' }))
   const before = asked.length
   await vi.advanceTimersByTimeAsync(HOUR)
   expect(asked.length).toBe(before)

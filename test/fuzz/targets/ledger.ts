@@ -1,6 +1,5 @@
 import { encode, LIMITS, openPlan } from '../../../protocol/index.ts'
 import {
-  apply,
   decodeOutcome,
   decodeProposal,
   decodeReply,
@@ -12,14 +11,15 @@ import {
   encodeRequest,
   encodeValue,
   genesis,
-  isRefusal,
   type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
   type VoterReply,
   type VoterRequest,
+  withRules,
 } from '../../../rollout/index.ts'
-import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
+import { image, knownPlans, NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
+import { applied } from '../../rollout/ledger/formats.ts'
 import { assertSame, crowd, HOSTILE, nils, type Target } from '../target.ts'
 import { parse, print, type Tree } from '../tree.ts'
 import { AUTHORITY } from '../world.ts'
@@ -28,35 +28,52 @@ import { resign } from './statement.ts'
 const opened = (bytes: Uint8Array) => openPlan(AUTHORITY, bytes)
 const ordered = plan()
 const first = genesis('web', NODES.slice(0, 3))
-function after(value: LedgerValue, action: LedgerAction): LedgerValue {
-  const next = apply(value, action, ordered.body)
-  if (isRefusal(next)) throw new Error(next.reason)
-  return next
-}
-const started = after(first, { type: 'start', plan: ordered, now: NOW })
+const started = applied(first, { type: 'start', plan: ordered, now: NOW })
 const grant: LedgerAction = { type: 'grant', node: ordered.body.roster[0]!, zone: 'z', unavailable: [], now: NOW }
-const granted = after(started, grant)
+const granted = applied(started, grant)
 const ballot = { round: 3, node: NODES[0]! }
 const head = { group: 'web', epoch: 1 }
-const VALUES = [first, started, granted]
+const placed = plan({
+  ...{
+    generation: 2,
+    layer: 'db',
+    image: image('db'),
+    roster: [NODES[1]!],
+    maxUnavailable: 1,
+    assignment: [NODES[1]!],
+  },
+  placement: { replicas: 1, tags: [['disk', 'ssd']], hosts: ['db1'], failover: 60_000 },
+})
+const RULES = { cap: () => 2, mayConvert: () => true }
+const convert = withRules(granted, { type: 'start', plan: placed, now: NOW }, RULES, knownPlans)
+const converted = applied(granted, convert)
+const deployed = applied(converted, { type: 'already', node: NODES[1]!, generation: 2, image: image('db'), now: NOW })
+const assign: LedgerAction = { type: 'assign', app: 'db', generation: 2, from: [NODES[1]!], to: [NODES[2]!] }
+const drain: LedgerAction = { ...grant, node: NODES[1]!, drain: true, apps: ['app', 'db'], cap: 2 }
+const accept = (from: LedgerValue, action: LedgerAction): VoterRequest => ({
+  type: 'accept',
+  ...head,
+  ballot,
+  value: applied(from, action),
+  change: { from, action },
+  plan: null,
+})
+const VALUES = [first, started, granted, converted, applied(deployed, drain, assign)]
 const REQUESTS: readonly VoterRequest[] = [
   { type: 'read', ...head },
   { type: 'prepare', ...head, ballot },
   { type: 'install', group: 'web', first },
   { type: 'accept', ...head, ballot, value: granted, change: null, plan: null },
   { type: 'accept', ...head, ballot, value: granted, change: { from: started, action: grant }, plan: ordered },
-  {
-    type: 'accept',
-    ...head,
-    ballot,
-    value: started,
-    change: { from: first, action: { type: 'start', plan: ordered, now: NOW } },
-    plan: null,
-  },
+  accept(first, { type: 'start', plan: ordered, now: NOW }),
+  accept(granted, convert),
+  accept(deployed, assign),
+  accept(deployed, drain),
 ]
 const REPLIES: readonly VoterReply[] = [
   { type: 'state', ballot, value: granted },
   { type: 'promised', accepted: ballot, value: first },
+  { type: 'state', ballot, value: deployed },
   { type: 'accepted' },
   { type: 'installed' },
   { type: 'rejected', promised: ballot },
@@ -66,6 +83,7 @@ const REPLIES: readonly VoterReply[] = [
   { type: 'illegal', reason: 'no' },
 ]
 const HEAVY = [
+  { ...deployed, apps: nils(200_000) },
   { ...granted, permits: nils(900_000) },
   { ...granted, permits: new Array(4_000).fill(granted.permits[0]) },
   { ...granted, targets: crowd(60_000) },
@@ -110,7 +128,7 @@ function mended(tree: Tree): Tree {
   )
 }
 
-const PROPOSALS: readonly LedgerAction[] = [grant, { type: 'soaked', now: NOW }]
+const PROPOSALS: readonly LedgerAction[] = [grant, convert, assign, drain, { type: 'soaked', now: NOW }]
 
 export const ledgerProposal: Target = {
   name: 'ledger-proposal',

@@ -1,9 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import {
-  apply,
   type Ballot,
   genesis,
-  isRefusal,
   type LedgerAction,
   type LedgerValue,
   successor,
@@ -14,10 +12,11 @@ import {
   vote,
 } from '../../../rollout/index.ts'
 import { later, NODES, NOW, plan } from './fixtures.ts'
+import { applied, FORMAT, ledgerWith } from './formats.ts'
 
 const [self, other] = NODES as [(typeof NODES)[0], (typeof NODES)[0]]
 const voters = NODES.slice(0, 3)
-const first = genesis('web', voters)
+const first = ledgerWith()
 const context: VoterContext = {
   self,
   plan: () => undefined,
@@ -29,15 +28,10 @@ const context: VoterContext = {
 const ballot = (round: number, node = other): Ballot => ({ round, node })
 const p = plan()
 const start: LedgerAction = { type: 'start', plan: p, now: NOW }
-const made = (value: LedgerValue, action: LedgerAction): LedgerValue => {
-  const result = apply(value, action, p.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
 /** Well-formed, and larger than a ledger may be. */
 const huge: LedgerValue = {
-  ...made(first, start),
-  permits: Array.from({ length: 1_000 }, (_, token) => ({
+  ...applied(first, start),
+  permits: Array.from({ length: FORMAT === 'legacy' ? 1_000 : 3_000 }, (_, token) => ({
     ...{ token, node: NODES[0]!, zone: 'z', kind: 'replace' as const, generation: 1, since: NOW },
   })),
 }
@@ -51,7 +45,7 @@ const accept = (
   group: 'web',
   epoch: from.epoch,
   ballot: at,
-  value: made(from, action),
+  value: applied(from, action),
   change: { from, action },
   plan: null,
   ...rest,
@@ -100,7 +94,7 @@ describe('ballots', () => {
     const one = installed()
     one.ask(prepare(ballot(1)))
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
-    const value = made(first, start)
+    const value = applied(first, start)
     expect(one.ask(prepare(ballot(4)))).toEqual({ type: 'promised', accepted: ballot(1), value })
     expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({
       type: 'state',
@@ -123,21 +117,24 @@ describe('a voter has no illegal transition on its disk', () => {
   test.each<[string, VoterRequest]>([
     [
       'a value that the reducer does not make of the action',
-      accept(ballot(1), first, start, { value: { ...made(first, start), nextToken: 9 } }),
+      accept(ballot(1), first, start, { value: { ...applied(first, start), nextToken: 9 } }),
     ],
     [
       'an action that the reducer refuses',
       accept(ballot(1), first, start, {
         plan: p,
-        change: { from: first, action: { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW } },
+        change: {
+          from: first,
+          action: { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW },
+        },
       }),
     ],
-    ['a value of another group', accept(ballot(1), first, start, { value: { ...made(first, start), group: 'db' } })],
+    ['a value of another group', accept(ballot(1), first, start, { value: { ...applied(first, start), group: 'db' } })],
     [
       'more than it could read again from its disk',
       accept(ballot(1), first, start, { value: huge, change: null, plan: p }),
     ],
-    ['a value of another epoch', accept(ballot(1), first, start, { value: { ...made(first, start), epoch: 2 } })],
+    ['a value of another epoch', accept(ballot(1), first, start, { value: { ...applied(first, start), epoch: 2 } })],
   ])('%s is refused', (_, request) => {
     const one = installed()
     const before = one.state()
@@ -146,7 +143,7 @@ describe('a voter has no illegal transition on its disk', () => {
   })
 
   test('a plan that this node objects to does not begin, and one that has expired by its clock goes no further', () => {
-    const grant: LedgerAction = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
+    const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
     const strict = { ...context, planRejection: () => 'plan 1 would have too many down at once' }
     const late = { ...context, now: () => later(86_400_001) }
     const one = installed()
@@ -155,7 +152,7 @@ describe('a voter has no illegal transition on its disk', () => {
       state: one.state(),
       reply: { type: 'illegal', reason: 'plan 1 would have too many down at once' },
     })
-    const forward = accept(ballot(2), made(first, start), grant, { plan: p })
+    const forward = accept(ballot(2), applied(first, start), grant, { plan: p })
     expect(vote(one.state(), forward, late).reply).toMatchObject({
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
@@ -167,8 +164,8 @@ describe('a voter has no illegal transition on its disk', () => {
 
   test('a plan that the voter does not know is asked for first', () => {
     const one = installed()
-    const grant: LedgerAction = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
-    const request = accept(ballot(1), made(first, start), grant)
+    const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
+    const request = accept(ballot(1), applied(first, start), grant)
     expect(one.ask(request)).toEqual({ type: 'need-plan' })
     expect(one.ask({ ...request, plan: p } as VoterRequest)).toEqual({ type: 'accepted' })
     // From then on it has it.
@@ -177,7 +174,7 @@ describe('a voter has no illegal transition on its disk', () => {
 })
 
 describe('epochs', () => {
-  const closed = made(made(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
+  const closed = applied(applied(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
   const second = successor(closed)
 
   test('a voter that was not installed answers nothing else', () => {
@@ -211,7 +208,7 @@ describe('epochs', () => {
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: { ...huge, plan: null } })).toMatchObject({
       type: 'illegal',
-      reason: expect.stringContaining('limit of 65536 bytes'),
+      reason: expect.stringContaining(`limit of ${FORMAT === 'legacy' ? 65_536 : 245_760} bytes`),
     })
     expect(one.state()).toBeNull()
   })

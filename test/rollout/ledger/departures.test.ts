@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { decode, type NodeId } from '../../../protocol/index.ts'
 import { decodeProposal, decodeRequest, encodeProposal, encodeRequest, vacantSeat } from '../../../rollout/index.ts'
 import { NODES, NOW } from './fixtures.ts'
+import { view } from './formats.ts'
 import { group } from './group.ts'
 
 const [a, b, c, outsider] = NODES as [NodeId, NodeId, NodeId, NodeId]
@@ -9,7 +10,7 @@ const skip = (...nodes: NodeId[]) => ({ type: 'skip', nodes, generation: 2 }) as
 const grant = (node: NodeId, rest = {}) => ({ type: 'grant', node, zone: 'z', unavailable: [], ...rest }) as const
 const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[]) =>
   vacantSeat(
-    ledger.value,
+    ledger.app(),
     ledger.plan().body,
     { node, selected: true },
     { isGone: each => gone.includes(each), canStandIn: () => true },
@@ -17,8 +18,8 @@ const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[])
 
 test('a rollout and its undo finish without the members that are gone, and fence none of them', () => {
   const ledger = group().roll('v1').start('v2').step(a).step(b).act(skip(c))
-  expect(ledger.value).toMatchObject({ phase: 'done', fenced: [] })
-  expect(ledger.order('undo').step(a).act(skip(b)).value.phase).toBe('rolled-back')
+  expect(view(ledger.value)).toMatchObject({ phase: 'done', fenced: [] })
+  expect(view(ledger.order('undo').step(a).act(skip(b)).value).phase).toBe('rolled-back')
 })
 
 test('a permit holder is not skipped, and neither is anybody for another generation', () => {
@@ -32,13 +33,13 @@ test('the next host stands in for a canary that is gone, and its failure rolls b
   expect(ledger.attempt(skip(a))).toMatchObject({ refused: 'unchanged' })
   expect([b, c, outsider].map(node => seatFor(ledger, node, [a]))).toEqual([a, undefined, undefined])
   expect(seatFor(ledger, b, [])).toBeUndefined()
-  expect(ledger.step(b, 'rolledback', a).value.phase).toBe('rolled-back')
+  expect(view(ledger.step(b, 'rolledback', a).value).phase).toBe('rolled-back')
 })
 
 test('when the whole roster is gone, a new member tries the image before the rollout completes', () => {
   const ledger = group().roll('v1').start('v2')
   expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
-  expect(ledger.step(outsider, 'ok', a).act(skip(b, c)).value.phase).toBe('done')
+  expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
 test('a failing member ignores the other members that do not serve, but not the permits', () => {
@@ -52,7 +53,7 @@ test('a failing member ignores the other members that do not serve, but not the 
 test('any member may converge within the budget, but not during a pause or a rollout of its layer', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
-  expect(ledger.order('pause').attempt(grant(outsider, { converge: 'base' }))).toMatchObject({ refused: 'phase' })
+  expect(view(ledger.order('pause').attempt(grant(outsider, { converge: 'app' })))).toMatchObject({ refused: 'phase' })
   ledger
     .order('resume')
     .finish()

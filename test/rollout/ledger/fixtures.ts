@@ -21,6 +21,10 @@ export const NOW = millis(1_900_000_000_000)
 export const later = (ms: number) => millis(NOW + ms)
 export const FLEET = fleet(keyPairFromSeed(new Uint8Array(32).fill(9)))
 
+const signed = new Map<Digest, Statement<Plan>>()
+/** Finds every plan that `plan` has made. */
+export const knownPlans = (id: Digest): Statement<Plan> | undefined => signed.get(id)
+
 export function plan(rest: Partial<Plan> = {}): Statement<Plan> {
   const body: Plan = {
     ...NO_GATES,
@@ -42,5 +46,7 @@ export function plan(rest: Partial<Plan> = {}): Statement<Plan> {
     reason: 'a release',
     ...rest,
   }
-  return sign(PLAN, FLEET.id, NOW, body, [FLEET.operator])
+  const statement = sign(PLAN, FLEET.id, NOW, body, [FLEET.operator])
+  signed.set(statement.id, statement)
+  return statement
 }

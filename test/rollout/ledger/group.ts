@@ -1,38 +1,30 @@
-import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import { apply, genesis, isRefusal, type LedgerAction, type LedgerValue } from '../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from './fixtures.ts'
+import type { NodeId, Plan } from '../../../protocol/index.ts'
+import { appState, isRefusal, type LedgerAction } from '../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW, plan } from './fixtures.ts'
+import { attempt, FORMAT, type Format, ledgerWith } from './formats.ts'
 
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
 /** One group's ledger, driven through the real reducer. The roster is the first three nodes unless a plan names another. */
-export function group() {
-  const plans = new Map<string, Statement<Plan>>()
+export function group(format: Format = FORMAT) {
   const self = {
-    value: genesis('web', NODES.slice(0, 3)) as LedgerValue,
-    plans,
-    plan: () => plans.get(self.value.plan ?? '')!,
-    attempt: (action: Unstamped<LedgerAction>) =>
-      apply(
-        self.value,
-        { ...action, now: NOW } as LedgerAction,
-        action.type === 'start' ? action.plan.body : self.plan()?.body,
-      ),
+    value: ledgerWith({}, format),
+    plan: () => knownPlans(self.value.plan!)!,
+    app: (layer = 'app') => appState(self.value, layer, knownPlans),
+    attempt: (action: Unstamped<LedgerAction>) => attempt(self.value, { ...action, now: NOW } as LedgerAction),
     act(action: Unstamped<LedgerAction>) {
       const result = self.attempt(action)
       if (isRefusal(result)) throw new Error(result.reason)
       self.value = result
       return self
     },
-    /** Starts a plan that selects every host. `select: undefined` makes it a plan of fleetd 0.1. */
-    start(version: string, rest: Partial<Plan> = {}) {
-      const { layer = 'app' } = rest
-      const next = plan({
+    /** The next plan, which selects every host. `select: undefined` makes it a plan of fleetd 0.1. */
+    draft: (version: string, rest: Partial<Plan> = {}) =>
+      plan({
         ...{ generation: self.value.generation + 1, image: image(version), version, maxUnavailable: 1 },
-        ...{ previous: self.value.targets[layer] ?? null, roster: NODES.slice(0, 3), select: [], ...rest },
-      })
-      plans.set(next.id, next)
-      return self.act({ type: 'start', plan: next })
-    },
+        ...{ previous: self.app(rest.layer).target?.image ?? null, roster: NODES.slice(0, 3), select: [], ...rest },
+      }),
+    start: (version: string, rest: Partial<Plan> = {}) => self.act({ type: 'start', plan: self.draft(version, rest) }),
     step(node: NodeId, outcome: 'ok' | 'rolledback' = 'ok', seat?: NodeId) {
       self.act({ type: 'grant', node, seat, zone: 'z', unavailable: [] })
       return self.act({ type: 'release', node, token: self.value.nextToken - 1, outcome, reason: 'the check failed' })

@@ -2,7 +2,6 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { generateKeyPair, LIMITS, openPlan, PHASES, PLAN, sign } from '../../../protocol/index.ts'
 import {
-  apply,
   decodeReply,
   decodeRequest,
   decodeState,
@@ -11,7 +10,6 @@ import {
   encodeRequest,
   encodeState,
   encodeValue,
-  genesis,
   isRefusal,
   type LedgerAction,
   type LedgerValue,
@@ -20,6 +18,7 @@ import {
   type VoterState,
 } from '../../../rollout/index.ts'
 import { FLEET, image, NODES, NOW, plan } from './fixtures.ts'
+import { attempt, ledgerWith } from './formats.ts'
 
 const opened = (bytes: Uint8Array) => openPlan(FLEET.authority, bytes)
 const node = fc.constantFrom(...NODES)
@@ -218,9 +217,9 @@ describe('what is no message is refused, and never more than that', () => {
 
   test('a plan that no operator signed', () => {
     const forged = sign(PLAN, FLEET.id, NOW, p.body, [generateKeyPair()])
-    const first = genesis('web', NODES.slice(0, 3))
+    const first = ledgerWith()
     const action: LedgerAction = { type: 'start', plan: forged, now: NOW }
-    const made = apply(first, action, p.body)
+    const made = attempt(first, action)
     if (isRefusal(made)) throw new Error(made.reason)
     const message: VoterRequest = {
       type: 'accept',

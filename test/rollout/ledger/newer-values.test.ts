@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { encode } from '../../../protocol/index.ts'
-import { apply, decodeValue, encodeValue, genesis, type LedgerValue } from '../../../rollout/index.ts'
+import { decodeValue, encodeValue, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from './fixtures.ts'
+import { attempt, ledgerWith, withRollout } from './formats.ts'
 
 const first = plan()
-const newer = (change: object): LedgerValue =>
-  decodeValue(encode({ ...genesis(first.body.group, NODES.slice(0, 3)), ...change }))
-const start = (value: LedgerValue) => apply(value, { type: 'start', plan: first, now: NOW }, undefined)
+const newer = (change: object): LedgerValue => decodeValue(encode({ ...ledgerWith(), ...change }))
+const start = (value: LedgerValue) => attempt(value, { type: 'start', plan: first, now: NOW })
 
 test('a write keeps the fields and permits of a newer release', () => {
   const permit = { token: 1, node: NODES[6], zone: 'a', kind: 'migrate', generation: 0, since: NOW, to: 'rack-2' }
@@ -21,5 +21,7 @@ test('a value that requires an unknown feature is not changed', () => {
 })
 
 test('a value with an unknown phase names the field and says to upgrade', () => {
-  expect(() => newer({ phase: 'migrating' })).toThrow(/at phase; .*upgrade this daemon/)
+  expect(() => newer(withRollout(start(ledgerWith()) as LedgerValue, { phase: 'migrating' as never }))).toThrow(
+    /at (apps\S+)?phase; .*upgrade this daemon/,
+  )
 })

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { ERA, type Recovery, recoverySchema, seededRandom } from '../../../protocol/index.ts'
 import {
-  apply,
   createReplacement,
   draftRecovery,
   genesis,
@@ -14,19 +13,14 @@ import {
   type VoterState,
   vote,
 } from '../../../rollout/index.ts'
-import { image, later, NODES, NOW, plan } from './fixtures.ts'
+import { image, knownPlans, later, NODES, NOW, plan } from './fixtures.ts'
+import { applied, attempt, ledgerWith, view } from './formats.ts'
 
 const voters = NODES.slice(0, 3)
 const p = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6) })
-const act = (value: LedgerValue, ...actions: LedgerAction[]): LedgerValue =>
-  actions.reduce((before, action) => {
-    const result = apply(before, action, p.body)
-    if (isRefusal(result)) throw new Error(result.reason)
-    return result
-  }, value)
 const start: LedgerAction = { type: 'start', plan: p, now: NOW }
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
-const base = act(genesis('web', voters), start, grant(2))
+const base = applied(ledgerWith(), start, grant(2))
 const draft: Recovery = draftRecovery(base, {
   voters: [NODES[2]!, NODES[3]!, NODES[4]!],
   lost: [NODES[0]!, NODES[1]!],
@@ -39,7 +33,7 @@ const first = recovered(draft)
 
 test('a recovery goes on above everything that is known, with a permit for everybody but those who are lost', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
-  expect(first).toMatchObject({
+  expect(view(first)).toMatchObject({
     epoch: 9 * ERA,
     version: base.version + 1,
     generation: 104,
@@ -55,7 +49,7 @@ test('a recovery goes on above everything that is known, with a permit for every
 
 test('nothing is granted before all but K-1 have given their permit back, and theirs is for nothing else', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
-  const step = (value: LedgerValue, action: LedgerAction) => apply(value, action, next.body)
+  const step = (value: LedgerValue, action: LedgerAction) => attempt(value, action)
   const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
     const result = step(value, action)
     if (isRefusal(result)) throw new Error(result.reason)
@@ -73,12 +67,12 @@ test('nothing is granted before all but K-1 have given their permit back, and th
   giveBack(4)
   value = ok(value, grant(2))
   expect(step(value, grant(3))).toMatchObject({ refused: 'budget' })
-  expect(isRefusal(apply(first, start, p.body)) && 'an older plan does not begin').toBe('an older plan does not begin')
+  expect(isRefusal(attempt(first, start)) && 'an older plan does not begin').toBe('an older plan does not begin')
 })
 
 test('voters of a recovered ledger are none of those that were lost', () => {
   const lost: LedgerAction = { type: 'reconfigure', voters: [NODES[0]!, NODES[2]!, NODES[3]!] }
-  expect(apply(first, lost, undefined)).toMatchObject({ refused: 'fenced' })
+  expect(attempt(first, lost)).toMatchObject({ refused: 'fenced' })
 })
 
 const context = (self: number, known: LedgerValue | undefined): VoterContext => ({
@@ -142,9 +136,9 @@ test('a node that is given a permit of a recovery when it asks for one gives it 
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
   })
-  const started = apply(first, { type: 'start', plan: next, now: NOW }, next.body)
+  const started = attempt(first, { type: 'start', plan: next, now: NOW })
   if (isRefusal(started)) throw new Error(started.reason)
-  machine.step(NOW, { type: 'ledger', value: started, plan: next })
+  machine.step(NOW, { type: 'ledger', value: started, plans: knownPlans })
   machine.step(NOW, { type: 'staged', image: image('v2') })
   machine.step(NOW, { type: 'ready', answer: 'ok', reason: '' })
   expect(machine.view().stage).toBe('asking')
@@ -159,8 +153,9 @@ test('a node that is given a permit of a recovery when it asks for one gives it 
 test('a host that was drained when its ledger was recovered is known to be so again, under the same permit', () => {
   const [held] = first.permits as [(typeof first.permits)[number]]
   const asked = { type: 'grant', node: held.node, zone: 'z', unavailable: [], drain: true, now: NOW } as const
-  expect(apply(first, asked, undefined), 'it may only now be asked to').toMatchObject({ refused: 'turn' })
-  expect(apply(first, { ...asked, renew: true }, undefined)).toMatchObject({
-    permits: first.permits.map(each => (each === held ? { ...held, kind: 'drain' } : each)),
-  })
+  expect(attempt(first, asked), 'it may only now be asked to').toMatchObject({ refused: 'turn' })
+  const { permits } = applied(first, { ...asked, renew: true })
+  expect(permits.toSorted((a, b) => a.token - b.token)).toMatchObject(
+    first.permits.map(each => (each === held ? { ...held, kind: 'drain' } : each)),
+  )
 })

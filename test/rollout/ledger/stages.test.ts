@@ -2,9 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Millis, NO_GATES, type Plan, type Statement } from '../../../protocol/index.ts'
 import {
-  apply,
+  type AppState,
   crowdedZones,
-  genesis,
   hasBit,
   invariants,
   isRefusal,
@@ -14,18 +13,19 @@ import {
   stalled,
 } from '../../../rollout/index.ts'
 import { image, later, NODES, NOW, plan } from './fixtures.ts'
+import { attempt, ledgerWith, view } from './formats.ts'
 
 // Canaries, waves, soaks, the watch at the end and the cap on zones: what a plan's gates make of the same reducer.
 
-const ran: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
+const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const WAVES: Partial<Plan> = { strategy: 'waves', waves: [1, 3, 5], soak: 10_000, previous: image('v1'), maxFailed: 2 }
 const MINUTE = 60_000
 
 /** A ledger under one plan, to which things happen one after another. */
 function ledger(under: Statement<Plan>) {
-  let value = under.body.previous === null ? genesis('web', NODES.slice(0, 3)) : ran
+  let value = under.body.previous === null ? ledgerWith() : ran
   const act = (action: LedgerAction): LedgerValue | Refusal => {
-    const result = apply(value, action, under.body)
+    const result = attempt(value, action)
     if (!isRefusal(result)) {
       expect(invariants(result)).toEqual([])
       value = result
@@ -37,7 +37,7 @@ function ledger(under: Statement<Plan>) {
     if (isRefusal(result)) throw new Error(`${action.type}: ${result.reason}`)
   }
   const refused = (action: LedgerAction): Refusal | undefined => {
-    const result = apply(value, action, under.body)
+    const result = attempt(value, action)
     return isRefusal(result) ? result : undefined
   }
   const grant = (at: number, now = NOW, unavailable: number[] = []): LedgerAction => ({
@@ -78,61 +78,61 @@ describe('waves', () => {
     const l = ledger(plan(WAVES))
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'turn', reason: expect.stringContaining('wave 1 of 3') })
     l.replace(0)
-    expect(l.value()).toMatchObject({ phase: 'soaking', wave: 0, soakUntil: later(10_000) })
+    expect(view(l.value())).toMatchObject({ phase: 'soaking', wave: 0, soakUntil: later(10_000) })
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'turn', reason: expect.stringContaining('10 s') })
     expect(l.refused(soaked(later(9_999)))).toMatchObject({ refused: 'turn' })
     l.did(soaked(later(10_000)))
-    expect(l.value()).toMatchObject({ phase: 'rolling', wave: 1 })
+    expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 1 })
     l.replace(2)
     l.replace(1)
     l.did(soaked(later(10_000)))
     l.replace(4)
     l.replace(3)
-    expect(l.value()).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
+    expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
   test('a wave whose nodes are there already is over at once, and nobody soaks for the sake of nobody', () => {
     const l = ledger(plan({ ...WAVES, soak: 0 }))
     for (const at of [1, 2, 0])
       l.did({ type: 'already', node: NODES[at]!, generation: 1, image: image('v2'), now: NOW })
-    expect(l.value()).toMatchObject({ phase: 'rolling', wave: 2 })
+    expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 2 })
     const m = ledger(plan(WAVES))
     for (const at of [4, 3, 2, 1, 0])
       m.did({ type: 'already', node: NODES[at]!, generation: 1, image: image('v2'), now: NOW })
-    expect(m.value().phase).toBe('done')
+    expect(view(m.value()).phase).toBe('done')
   })
 
   test('promote ends the soak, or begins the next wave beside the one that is under way', () => {
     const l = ledger(plan(WAVES))
     l.did(order('promote'))
-    expect(l.value()).toMatchObject({ phase: 'rolling', wave: 1 })
+    expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 1 })
     l.replace(0)
     l.replace(1)
     l.replace(2)
     l.did(order('pause'))
     l.did(order('promote'))
-    expect(l.value()).toMatchObject({ phase: 'rolling', wave: 2, resumeTo: null })
-    expect(l.refused(order('promote'))).toMatchObject({ refused: 'phase' })
+    expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 2, resumeTo: null })
+    expect(view(l.refused(order('promote')))).toMatchObject({ refused: 'phase' })
     l.replace(3)
     l.replace(4)
-    expect(l.value().phase).toBe('done')
+    expect(view(l.value()).phase).toBe('done')
   })
 
   test('a paused soak goes on soaking where it was', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(order('pause'))
-    expect(l.refused(soaked(later(MINUTE)))).toMatchObject({ refused: 'phase' })
+    expect(view(l.refused(soaked(later(MINUTE))))).toMatchObject({ refused: 'phase' })
     l.did(order('resume'))
-    expect(l.value()).toMatchObject({ phase: 'soaking', soakUntil: later(10_000) })
+    expect(view(l.value())).toMatchObject({ phase: 'soaking', soakUntil: later(10_000) })
   })
 
   test('canaries soak too', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000 }))
     l.replace(0)
-    expect(l.value()).toMatchObject({ phase: 'soaking', reason: expect.stringContaining('canaries') })
+    expect(view(l.value())).toMatchObject({ phase: 'soaking', reason: expect.stringContaining('canaries') })
     l.did(soaked(later(1_000)))
-    expect(l.value()).toMatchObject({ phase: 'rolling', wave: 1 })
+    expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 1 })
   })
 })
 
@@ -141,40 +141,40 @@ describe('the watch over what was replaced', () => {
     const l = ledger(plan({ analysis: 5_000, previous: image('v1'), roster: NODES.slice(0, 2) }))
     l.replace(0)
     l.replace(1)
-    expect(l.value()).toMatchObject({ phase: 'soaking', targets: { app: image('v1') } })
+    expect(view(l.value())).toMatchObject({ phase: 'soaking', targets: { app: image('v1') } })
     l.did(soaked(later(5_000)))
-    expect(l.value()).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
+    expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
   test('a node that is not well after its replacement counts as failed, once, and is reverted with the others', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(unwell(0))
-    expect(l.value()).toMatchObject({ phase: 'soaking', denied: [] })
+    expect(view(l.value())).toMatchObject({ phase: 'soaking', denied: [] })
     expect(l.refused(unwell(0))).toMatchObject({ refused: 'unchanged' })
     expect(l.refused(unwell(1))).toMatchObject({ refused: 'turn' })
     l.did(soaked(later(10_000)))
     l.replace(1)
     l.did(unwell(1))
-    expect(l.value()).toMatchObject({ phase: 'reversing', denied: [image('v2')] })
+    expect(view(l.value())).toMatchObject({ phase: 'reversing', denied: [image('v2')] })
     l.did(l.grant(1))
     expect(l.value().permits.at(-1)).toMatchObject({ kind: 'revert' })
-    expect([0, 1].every(at => hasBit(l.value().ok, at) && hasBit(l.value().failed, at))).toBe(true)
+    expect([0, 1].every(at => hasBit(view(l.value()).ok, at) && hasBit(view(l.value()).failed, at))).toBe(true)
   })
 
   test('a canary that is not well while it soaks takes the rollout back', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000, maxFailed: 5, previous: image('v1') }))
     l.replace(0)
     l.did(unwell(0))
-    expect(l.value().phase).toBe('reversing')
+    expect(view(l.value()).phase).toBe('reversing')
   })
 
   test('once it is done, or undone, nobody counts any more', () => {
     const l = ledger(plan({ roster: NODES.slice(0, 1), previous: image('v1') }))
     l.replace(0)
-    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
+    expect(view(l.refused(unwell(0)))).toMatchObject({ refused: 'phase' })
     l.did(order('undo'))
-    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
+    expect(view(l.refused(unwell(0)))).toMatchObject({ refused: 'phase' })
   })
 })
 
@@ -217,7 +217,7 @@ describe('the cap on zones', () => {
 test('nothing goes forward on a plan whose time is over, and everything may go back', () => {
   const p = plan({ previous: image('v1') })
   const over = (p.body.notAfter + 1) as Millis
-  expect(apply(ran, { type: 'start', plan: p, now: over }, p.body)).toMatchObject({ refused: 'expired' })
+  expect(attempt(ran, { type: 'start', plan: p, now: over })).toMatchObject({ refused: 'expired' })
   const l = ledger(p)
   l.replace(0)
   expect(l.refused(l.grant(1, over))).toMatchObject({ refused: 'expired' })
@@ -231,7 +231,7 @@ test('the ledger remembers what became of each generation, and the oldest is for
     const p = plan({
       generation,
       roster: NODES.slice(0, 1),
-      previous: value.targets.app!,
+      previous: view(value).targets.app!,
       image: image(`i${generation}`),
     })
     const actions: LedgerAction[] = [
@@ -241,23 +241,26 @@ test('the ledger remembers what became of each generation, and the oldest is for
         : { type: 'already', node: NODES[0]!, generation, image: image(`i${generation}`), now: NOW },
     ]
     for (const action of actions) {
-      const next = apply(value, action, p.body)
+      const next = attempt(value, action)
       if (isRefusal(next)) throw new Error(next.reason)
       value = next
     }
   }
-  expect(value.history.map(past => past.generation)).toEqual(Array.from({ length: 16 }, (_, at) => at + 5))
-  expect(value.history.at(-1)).toMatchObject({ generation: 20, end: null })
-  expect(value.history.at(-2)).toMatchObject({ generation: 19, end: { phase: 'done', ok: 1, failed: 0 } })
-  expect(value.history.at(-3)).toMatchObject({ generation: 18, end: { phase: 'aborted', reason: 'no', ok: 0 } })
+  expect(view(value).history.map(past => past.generation)).toEqual(Array.from({ length: 16 }, (_, at) => at + 5))
+  expect(view(value).history.at(-1)).toMatchObject({ generation: 20, end: null })
+  expect(view(view(value).history.at(-2))).toMatchObject({ generation: 19, end: { phase: 'done', ok: 1, failed: 0 } })
+  expect(view(view(value).history.at(-3))).toMatchObject({
+    generation: 18,
+    end: { phase: 'aborted', reason: { detail: 'no' }, ok: 0 },
+  })
 })
 
 describe('a stall', () => {
   const patience = 10_000 + NO_GATES.progressDeadline
-  const of = (rest: Partial<Plan>, after: number, change: Partial<LedgerValue> = {}): string | undefined => {
+  const of = (rest: Partial<Plan>, after: number, change: Partial<AppState> = {}): string | undefined => {
     const p = plan(rest)
-    const value = apply(ran, { type: 'start', plan: plan({ ...rest, previous: image('v1') }), now: NOW }, p.body)
-    return stalled({ ...(value as LedgerValue), ...change }, p.body, later(after))
+    const value = attempt(ran, { type: 'start', plan: plan({ ...rest, previous: image('v1') }), now: NOW })
+    return stalled({ ...view(value as LedgerValue), ...change }, p.body, later(after))
   }
   test('is when nothing has moved for both deadlines together', () => {
     expect(of({}, patience - 1)).toBeUndefined()
@@ -302,24 +305,25 @@ test('whatever happens in whatever order: budget and zone cap hold, no wave begi
   fc.assert(
     fc.property(fc.constantFrom(...shapes), fc.array(step, { maxLength: 60 }), (under, steps) => {
       let now = NOW as number
-      let value = apply(ran, { type: 'start', plan: under, now: NOW }, under.body) as LedgerValue
+      let value = attempt(ran, { type: 'start', plan: under, now: NOW }) as LedgerValue
       for (const taken of steps) {
         now += 1_000
-        const next = apply(value, actionOf(taken, value, now as Millis), under.body)
+        const next = attempt(value, actionOf(taken, value, now as Millis))
         if (isRefusal(next)) continue
         expect(invariants(next)).toEqual([])
         expect(next.permits.length).toBeLessThanOrEqual(under.body.maxUnavailable)
         expect(crowdedZones(next, under.body)).toEqual([])
-        if (taken.do === 'soaked') expect(now).toBeGreaterThanOrEqual(value.soakUntil)
+        if (taken.do === 'soaked') expect(now).toBeGreaterThanOrEqual(view(value).soakUntil)
         // A stage is left by its soak or by an operator; or, where it has none or nobody is left to go after it, when the last of it is settled.
         const left = under.body.roster.some(
-          (_, at) => ![next.ok, next.failed, next.writtenOff].some(bits => hasBit(bits, at)),
+          (_, at) => ![view(next).ok, view(next).failed, view(next).writtenOff].some(bits => hasBit(bits, at)),
         )
-        if (left && next.wave > value.wave && taken.do !== 'soaked' && taken.do !== 'promote')
+        if (left && view(next).wave > view(value).wave && taken.do !== 'soaked' && taken.do !== 'promote')
           expect(under.body.soak).toBe(0)
-        if (value.phase === 'reversing') expect(['reversing', 'paused', 'rolled-back']).toContain(next.phase)
+        if (view(value).phase === 'reversing')
+          expect(['reversing', 'paused', 'rolled-back']).toContain(view(next).phase)
         for (let index = 0; index < 5; index++)
-          if (hasBit(value.failed, index)) expect(hasBit(next.failed, index)).toBe(true)
+          if (hasBit(view(value).failed, index)) expect(hasBit(view(next).failed, index)).toBe(true)
         value = next
       }
     }),

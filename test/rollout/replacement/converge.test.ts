@@ -1,7 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
 import { createReplacement, type ReplacementEffect, type ReplacementInput } from '../../../rollout/index.ts'
-import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
+import { labels, view } from '../ledger/formats.ts'
 import { group } from '../ledger/group.ts'
 
 const node = NODES[6]!
@@ -22,10 +23,7 @@ function straggler(version: string | null = 'v1') {
       if (effect.type === 'wakeAt') wakeAt = effect.at
       else pending.push(effect)
   }
-  const observe = (): ReplacementInput => ({
-    ...{ type: 'ledger', value: ledger.value, plan: ledger.plan() },
-    plans: id => ({ plan: ledger.plans.get(id)!, selects: true }),
-  })
+  const observe = (): ReplacementInput => ({ type: 'ledger', value: ledger.value, plans: knownPlans, host: labels })
   function answers(effect: ReplacementEffect): ReplacementInput[] {
     switch (effect.type) {
       case 'stage':
@@ -78,7 +76,7 @@ test('a host that fails to converge goes back, and waits longer before each new 
   const host = straggler()
   host.run(120 * MINUTE)
   expect(host.all('drain').map(({ now }) => Math.floor((now - NOW) / MINUTE))).toEqual([0, 10, 50])
-  expect(host.ledger.value).toMatchObject({ permits: [], phase: 'done', denied: [] })
+  expect(view(host.ledger.value)).toMatchObject({ permits: [], phase: 'done', denied: [] })
   expect(host.machine.view()).toMatchObject({
     current: image('v1'),
     waitingFor: expect.stringMatching(/failed 3 times; retrying at/),

@@ -1,31 +1,20 @@
 import { expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
-import {
-  apply,
-  createReplacement,
-  genesis,
-  isRefusal,
-  type LedgerAction,
-  type LedgerValue,
-} from '../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
+import { createReplacement, type LedgerValue } from '../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW, plan } from '../ledger/fixtures.ts'
+import { applied, ledgerWith, withRollout } from '../ledger/formats.ts'
 
 // Two may be down at a time and have to be healthy for 40 s, so that seven hosts go in four waves.
 const p = plan({ previous: image('v1'), roster: [...NODES], maxUnavailable: 2, minHealthy: 40_000 })
-const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
-  const result = apply(value, action, p.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
-const ran: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
-const begun = act(ran, { type: 'start', plan: p, now: NOW })
+const ran: LedgerValue = ledgerWith({ app: image('v1') })
+const begun = applied(ran, { type: 'start', plan: p, now: NOW })
 
 /** When a host begins to fetch that hears of the ledger now, in milliseconds from then; undefined when it has nothing to fetch. */
 function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | undefined {
   const machine = createReplacement({
     ...{ node: NODES[at]!, layer: 'app', current: image(current), intent: null, random: seededRandom(1) },
   })
-  let effects = machine.step(NOW, { type: 'ledger', value, plan: p })
+  let effects = machine.step(NOW, { type: 'ledger', value, plans: knownPlans })
   for (let now = NOW; ; ) {
     if (effects.some(({ type }) => type === 'stage')) return now - NOW
     const wake = effects.findLast(effect => effect.type === 'wakeAt')
@@ -40,11 +29,11 @@ test('hosts fetch in the order in which they go: a quarter of the time that thos
 })
 
 test('who is through is before nobody', () => {
-  const done = { ...begun, ok: Uint8Array.of(0b1111) }
+  const done = withRollout(begun, { ok: Uint8Array.of(0b1111) })
   expect([4, 5, 6].map(at => fetchesAfter(at, done))).toEqual([0, 0, 10_000])
 })
 
 test('nobody waits to go back', () => {
-  const all = { ...begun, ok: Uint8Array.of(0b111_1111), phase: 'reversing' as const }
+  const all = withRollout(begun, { ok: Uint8Array.of(0b111_1111), phase: 'reversing' as const })
   expect(NODES.map((_, at) => fetchesAfter(at, all, 'v2'))).toEqual(new Array(7).fill(0))
 })

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
 import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
-import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
+import { labels } from '../ledger/formats.ts'
 import { group } from '../ledger/group.ts'
 
 /** A machine on a host that no roster names. Each input comes ten seconds after the last. */
@@ -16,12 +17,7 @@ function outsider(current: string | null) {
     return machine.step(now, input).map(({ type }) => type)
   }
   const observe = (ledger: ReturnType<typeof group>) =>
-    step({
-      type: 'ledger',
-      value: ledger.value,
-      plan: ledger.plan(),
-      plans: id => ({ plan: ledger.plans.get(id)!, selects: true }),
-    })
+    step({ type: 'ledger', value: ledger.value, plans: knownPlans, host: labels })
   const prepare = (version: string) => {
     step({ type: 'staged', image: image(version) })
     step({ type: 'ready', answer: 'ok', reason: '' })

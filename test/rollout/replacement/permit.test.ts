@@ -1,11 +1,8 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, seededRandom } from '../../../protocol/index.ts'
 import {
-  apply,
   createReplacement,
-  genesis,
   type Intent,
-  isRefusal,
   type LedgerAction,
   type LedgerValue,
   PERMIT_READ_VALID_MS,
@@ -13,20 +10,16 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
+import { image, knownPlans, NODES, NOW, plan } from '../ledger/fixtures.ts'
+import { applied, ledgerWith, withRollout } from '../ledger/formats.ts'
 
 // A permit outlives what it was granted for: before it goes down, a node looks whether that is still wanted.
 
 const p = plan({ previous: image('v1'), maxFailed: 1 })
-const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
-  const result = apply(value, action, action.type === 'start' ? action.plan.body : p.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
-const ran: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
+const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const order = (type: 'pause' | 'abort' | 'undo'): LedgerAction => ({ type, reason: 'because', now: NOW })
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
-const granted = act(act(ran, { type: 'start', plan: p, now: NOW }), grant(0))
+const granted = applied(applied(ran, { type: 'start', plan: p, now: NOW }), grant(0))
 const next = plan({ previous: image('v1'), generation: 2, image: image('v3') })
 
 const INTENT: Extract<Intent, { act: 'replace' }> = {
@@ -57,7 +50,7 @@ const restarted = (version = 'v1', intent = INTENT) =>
 function rereads(value: LedgerValue, ...then: ReplacementInput[]): ReplacementEffect[] {
   const machine = restarted()
   const steps: ReplacementInput[] = [
-    { type: 'ledger', value: granted, plan: p },
+    { type: 'ledger', value: granted, plans: knownPlans },
     { type: 'reread', asked: NOW, value: granted },
     { type: 'drained', answer: 'ok', reason: '' },
     { type: 'reread', asked: NOW, value },
@@ -69,12 +62,12 @@ const flips = (value: LedgerValue): boolean => rereads(value).some(effect => eff
 
 test('a node that still holds its permit goes down, also while the rollout is paused', () => {
   expect(flips(granted)).toBe(true)
-  expect(flips(act(granted, order('pause')))).toBe(true)
+  expect(flips(applied(granted, order('pause')))).toBe(true)
 })
 
 test('an answer to what it asked before it was drained lets no node go down, however it comes in late', () => {
   const machine = restarted()
-  machine.step(NOW, { type: 'ledger', value: granted, plan: p })
+  machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
   machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
   const later = millis(NOW + 12_000)
   expect(machine.step(later, { type: 'drained', answer: 'ok', reason: '' })).toContainEqual({
@@ -86,16 +79,24 @@ test('an answer to what it asked before it was drained lets no node go down, how
   expect(flip).toContainEqual({ type: 'flip', image: image('v2'), actBy: later + PERMIT_READ_VALID_MS })
 })
 
-const failed = act(act(granted, grant(1)), {
+const failed = applied(applied(granted, grant(1)), {
   ...{ type: 'release', node: NODES[1]!, token: 2, outcome: 'rolledback', reason: 'http 500', now: NOW },
 } as LedgerAction)
 test.each<[string, LedgerValue, RegExp]>([
-  ['undone', act(granted, order('undo')), /rolling back/],
-  ['undone, though that is paused', act(act(granted, order('undo')), order('pause')), /rolling back/],
-  ['aborted', act(granted, order('abort')), /aborted/],
-  ['followed by another', act(act(granted, order('abort')), { type: 'start', plan: next, now: NOW }), /generation 2/],
+  ['undone', applied(granted, order('undo')), /rolling back/],
+  ['undone, though that is paused', applied(applied(granted, order('undo')), order('pause')), /rolling back/],
+  ['aborted', applied(granted, order('abort')), /aborted/],
+  [
+    'followed by another',
+    applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW }),
+    /generation 2/,
+  ],
   ['at its failure limit', failed, /rolling back/],
-  ['at its failure limit with nothing to go back to', { ...failed, phase: 'paused', resumeTo: 'rolling' }, /limit/],
+  [
+    'at its failure limit with nothing to go back to',
+    withRollout(failed, { phase: 'paused', resumeTo: 'rolling' }),
+    /limit/,
+  ],
 ])('under a rollout that is %s it stays up and binds itself to give the permit back', (_, value, reason) => {
   expect(rereads(value).map(({ type }) => type)).toContain('undrain')
   expect(flips(value)).toBe(false)
@@ -109,13 +110,13 @@ test.each([
   ['another plan', next],
   ['a plan that has not reached it', undefined],
 ])('a node that hears of %s while the register is read again stays up, whatever the older answer says', (_, plan) => {
-  const followed = act(act(granted, order('abort')), { type: 'start', plan: next, now: NOW })
-  const late = millis(p.body.notAfter + 1)
+  const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
+  const late = millis(NOW + 1_000)
   const machine = restarted()
-  machine.step(NOW, { type: 'ledger', value: granted, plan: p })
+  machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
   machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
   machine.step(late, { type: 'drained', answer: 'ok', reason: '' })
-  machine.step(late, { type: 'ledger', value: followed, plan })
+  machine.step(late, { type: 'ledger', value: followed, plans: id => (id === p.id ? p : plan) })
   const types = machine.step(late, { type: 'reread', asked: late, value: granted }).map(({ type }) => type)
   expect(types).toContain('undrain')
   expect(types).not.toContain('flip')
@@ -126,7 +127,8 @@ test('a node whose plan expires before it is drained, or while its drain hook is
   const read: ReplacementInput = { type: 'reread', asked: NOW, value: granted }
   const after = (now: Millis, last: ReplacementInput, ...first: ReplacementInput[]): string[] => {
     const machine = restarted()
-    for (const step of [{ type: 'ledger', value: granted, plan: p } as const, ...first]) machine.step(NOW, step)
+    for (const step of [{ type: 'ledger', value: granted, plans: knownPlans } as const, ...first])
+      machine.step(NOW, step)
     return machine.step(now, last).map(({ type }) => type)
   }
   const busy: ReplacementInput = { type: 'drained', answer: 'busy', reason: 'a long request' }
@@ -136,7 +138,7 @@ test('a node whose plan expires before it is drained, or while its drain hook is
 })
 
 test('what was drained is back in service and well before its permit goes back', () => {
-  const over = act(granted, order('abort'))
+  const over = applied(granted, order('abort'))
   const gives = (...then: ReplacementInput[]): string[] =>
     rereads(over, ...then).flatMap(effect => (effect.type === 'persist-intent' ? [effect.intent!.act] : []))
   const sick: ReplacementInput = { type: 'health', health: 'failing', reason: 'it was restarted' }
@@ -153,10 +155,10 @@ test('what was drained is back in service and well before its permit goes back',
 
 test('a node that verifies its image when another plan begins is judged by its own, and gives its permit back', () => {
   const machine = restarted('v2')
-  const followed = act(act(granted, order('abort')), { type: 'start', plan: next, now: NOW })
+  const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const later = millis(NOW + INTENT.minHealthy)
   const said = [
-    machine.step(NOW, { type: 'ledger', value: followed, plan: next }),
+    machine.step(NOW, { type: 'ledger', value: followed, plans: knownPlans }),
     machine.step(NOW, { type: 'reread', asked: NOW, value: followed }),
     machine.step(NOW, { type: 'health', health: 'passing', reason: '' }),
     machine.step(later, { type: 'wake' }),
@@ -171,7 +173,7 @@ test('a node that verifies its image when another plan begins is judged by its o
 test('peers that do not confirm are asked again soon at first, and then once a second', () => {
   const waitAfter = (healthyForMs: number): number => {
     const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
-    machine.step(NOW, { type: 'ledger', value: granted, plan: p })
+    machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
     machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
     machine.step(NOW, WELL)
     const at = millis(NOW + healthyForMs)
@@ -187,7 +189,7 @@ test('while a healthy image has to stay so, the node says until when, and not wh
     machine.step(NOW, input)
     return machine.view().waitingFor
   }
-  waits({ type: 'ledger', value: granted, plan: p })
+  waits({ type: 'ledger', value: granted, plans: knownPlans })
   expect(waits({ type: 'reread', asked: NOW, value: granted })).toMatch(/waiting for the new image to be healthy/)
   const until = new Date(NOW + INTENT.minHealthy).toISOString()
   expect(waits(WELL)).toBe(`healthy; must stay healthy until ${until}`)
@@ -201,17 +203,17 @@ test('a host that is ill after an undo gives its permit back when operators want
     ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: image1, random: seededRandom(1) },
   })
   const ill: ReplacementInput = { type: 'health', health: 'failing', reason: 'its data is newer' }
-  const undone = act(granted, order('undo'))
+  const undone = applied(granted, order('undo'))
   const acts = (now: Millis, ...inputs: ReplacementInput[]): string[] =>
     inputs
       .flatMap(input => machine.step(now, input))
       .flatMap(effect => (effect.type === 'persist-intent' ? [effect.intent!.act] : []))
   const read: ReplacementInput = { type: 'reread', asked: NOW, value: undone }
-  expect(acts(NOW, { type: 'ledger', value: undone, plan: p }, read, ill)).toEqual([])
+  expect(acts(NOW, { type: 'ledger', value: undone, plans: knownPlans }, read, ill)).toEqual([])
   const late = millis(NOW + INTENT.deadline)
   expect(acts(late, { type: 'wake' }, ill)).toEqual([])
-  const followed = act(act(undone, order('abort')), { type: 'start', plan: next, now: NOW })
-  expect(acts(late, { type: 'ledger', value: followed, plan: next })).toEqual(['release'])
+  const followed = applied(applied(undone, order('abort')), { type: 'start', plan: next, now: NOW })
+  expect(acts(late, { type: 'ledger', value: followed, plans: knownPlans })).toEqual(['release'])
 })
 
 test('what had begun before a restart is judged and taken back though no voter answers: it may be the new image that keeps them away', () => {
@@ -238,7 +240,7 @@ test('a clock that is set forward takes none of the time in which an image has t
   const hour = 3_600_000
   const after = (...before: ReplacementInput[]): string => {
     const machine = restarted('v2')
-    machine.step(NOW, { type: 'ledger', value: granted, plan: p })
+    machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
     machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
     for (const step of before) machine.step(millis(NOW + hour), step)
     machine.step(millis(NOW + hour + 1), { type: 'health', health: 'failing', reason: 'it starts' })
@@ -252,7 +254,7 @@ test('a host that asked twice does not act on the slower answer once it has give
   const machine = createReplacement({
     ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
   })
-  const started = act(ran, { type: 'start', plan: p, now: NOW })
+  const started = applied(ran, { type: 'start', plan: p, now: NOW })
   const [permit] = granted.permits as [Permit]
   const asks: ReplacementInput[] = [
     { type: 'staged', image: image('v2') },
@@ -260,7 +262,7 @@ test('a host that asked twice does not act on the slower answer once it has give
   ]
   const steps: ReplacementInput[] = [
     WELL,
-    { type: 'ledger', value: started, plan: p },
+    { type: 'ledger', value: started, plans: knownPlans },
     ...asks,
     { type: 'granted', permit },
     { type: 'intent-persisted' },
@@ -286,7 +288,7 @@ test('expiry goes by the date, not by the clock of the timers', () => {
     })
     const read: ReplacementInput = { type: 'reread', asked: now, value: granted }
     const steps: ReplacementInput[] = [
-      { type: 'ledger', value: granted, plan: p },
+      { type: 'ledger', value: granted, plans: knownPlans },
       read,
       { type: 'drained', answer: 'ok', reason: '' },
       read,

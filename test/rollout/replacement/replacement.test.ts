@@ -9,7 +9,7 @@ const ROUGH = { noQuorum: 0.2, crash: 0.03, flipFails: 0.05 }
 test('a fleet is replaced at most K at a time and ends done', () => {
   const world = createWorld(7, 1, { healthy: () => true, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, maxUnavailable: 2 }))
-  expect(world.run(() => world.value.phase === 'done', 600)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v2))
   expect(world.maxDisrupted).toBe(2)
   expect(world.violations).toEqual([])
@@ -18,7 +18,7 @@ test('a fleet is replaced at most K at a time and ends done', () => {
 test('a bad canary is flipped back under its own permit and nobody else is touched', () => {
   const world = createWorld(6, 2, { healthy: digest => digest !== v2, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, strategy: 'canary', canary: 1 }))
-  expect(world.run(() => world.value.phase === 'rolled-back', 600)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'rolled-back', 600)).toBe(true)
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v1))
   expect(world.maxDisrupted).toBe(1)
   expect(world.value.denied).toContain(v2)
@@ -32,7 +32,7 @@ test('an image that is bad on one late host takes all the others back', () => {
     initial: v1,
   })
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
-  expect(world.run(() => world.value.phase === 'rolled-back', 900)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'rolled-back', 900)).toBe(true)
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v1))
   expect(world.violations).toEqual([])
 })
@@ -47,7 +47,7 @@ test('a daemon killed while it holds a permit goes on under the same one', () =>
   expect(world.run(() => !host.alive || host.life > 0, 600)).toBe(true)
   world.setFaults(QUIET)
   expect(world.value.permits.map(permit => permit.token)).toContain(token)
-  expect(world.run(() => world.value.phase === 'done', 600)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
   expect(world.violations).toEqual([])
 })
 
@@ -69,7 +69,7 @@ test('a host that cannot be drained is left in peace for longer and longer while
     world.act({ type, reason: 'its hook is mended', now: world.now })
     world.run(() => false, 5)
   }
-  expect(world.run(() => world.value.phase === 'done', 30)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 30)).toBe(true)
   expect(world.violations).toEqual([])
 })
 
@@ -78,15 +78,15 @@ test('two hundred rough schedules, with crashes at every step, never have more t
     const bad = seed % 3 === 0
     const world = createWorld(5, 1000 + seed, { healthy: digest => !bad || digest !== v2, faults: ROUGH, initial: v1 })
     world.submit(planFor(world, { image: v2, maxUnavailable: 1 + (seed % 2), maxFailed: 1 }))
-    world.run(() => world.value.phase === 'done' || world.value.phase === 'rolled-back', 300)
+    world.run(() => world.rollout.phase === 'done' || world.rollout.phase === 'rolled-back', 300)
     world.setFaults(QUIET)
-    const over = (): boolean => world.value.phase === 'done' || world.value.phase === 'rolled-back'
+    const over = (): boolean => world.rollout.phase === 'done' || world.rollout.phase === 'rolled-back'
     expect(
       world.run(() => over() && world.value.permits.length === 0, 3_600),
-      `seed ${seed}: ${world.value.phase} ${world.hosts.map(host => host.machine.view().stage)}`,
+      `seed ${seed}: ${world.rollout.phase} ${world.hosts.map(host => host.machine.view().stage)}`,
     ).toBe(true)
     expect(world.violations, `seed ${seed}`).toEqual([])
-    if (bad) expect(world.value.phase, `seed ${seed}`).toBe('rolled-back')
+    if (bad) expect(world.rollout.phase, `seed ${seed}`).toBe('rolled-back')
   }
 })
 
@@ -104,7 +104,7 @@ const drift = { reason: 'drift: index.html (content)', due: true, ordered: false
 const settled = (seed: number, faults = QUIET) => {
   const world = createWorld(5, seed, { healthy: () => true, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
-  expect(world.run(() => world.value.phase === 'done' && world.value.permits.length === 0, 900)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done' && world.value.permits.length === 0, 900)).toBe(true)
   world.setFaults(faults)
   return world
 }
@@ -118,7 +118,7 @@ test('marked nodes put their own image in place afresh when no generation is und
   expect(world.hosts.map(host => host.flips)).toEqual([1, 2, 2, 2, 2])
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v2))
   expect(world.maxDisrupted).toBe(1)
-  expect(world.value).toMatchObject({ phase: 'done', generation: 1 })
+  expect(world.rollout).toMatchObject({ phase: 'done', generation: 1 })
   expect(world.violations).toEqual([])
 })
 
@@ -127,7 +127,7 @@ test('a mark that is not due asks for nothing, and the next plan replaces the no
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
-  expect(world.run(() => world.value.phase === 'done', 900)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 900)).toBe(true)
   expect(world.hosts.map(host => host.flips)).toEqual([1, 1, 2, 1, 1])
   expect(world.violations).toEqual([])
 })
@@ -137,7 +137,7 @@ test('a plan that begins while a marked node is renewed waits for it, and its te
   world.mark(world.hosts[1]!, drift)
   expect(world.run(() => world.hosts[1]!.machine.view().stage === 'verifying', 300)).toBe(true)
   world.submit(planFor(world, { image: v1, maxUnavailable: 1 }))
-  expect(world.run(() => world.value.phase === 'done', 900)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 900)).toBe(true)
   expect(world.hosts.map(host => host.current)).toEqual(world.hosts.map(() => v1))
   expect(world.maxDisrupted).toBe(1)
   expect(world.violations).toEqual([])
@@ -152,7 +152,7 @@ test('a hundred rough schedules with marks end with every node renewed, and neve
     if (seed % 4 === 0) world.submit(planFor(world, { image: v1, maxUnavailable: 1, maxFailed: 9 }))
     world.run(() => world.hosts.every(host => host.mark === null), 300)
     world.setFaults(QUIET)
-    const over = () => world.value.phase === 'done' && world.value.permits.length === 0
+    const over = () => world.rollout.phase === 'done' && world.value.permits.length === 0
     expect(
       world.run(() => world.hosts.every(host => host.mark === null) && over(), 3_000),
       `seed ${seed}`,

@@ -10,9 +10,8 @@ import {
   seededRandom,
 } from '../../../protocol/index.ts'
 import {
-  apply,
+  type apply,
   createReplacement,
-  genesis,
   type Intent,
   isRefusal,
   type LedgerAction,
@@ -21,6 +20,8 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
+import { knownPlans } from '../ledger/fixtures.ts'
+import { attempt, ledgerWith, view } from '../ledger/formats.ts'
 
 // A cloud in which hosts launch each other: the real replacement machine on each, the real reducer, a virtual clock. Daemons are killed at any effect; what a host has on its
 // disk outlives them, and ends with the host.
@@ -48,6 +49,8 @@ export interface Cloud {
   readonly instances: Instance[]
   readonly violations: string[]
   value: LedgerValue
+  /** The newest rollout in `value`. */
+  rollout: ReturnType<typeof view>
   now: Millis
   crash: number
   /** The fewest that served at any time. */
@@ -102,10 +105,12 @@ export function createCloud(
     cloud.now >= instance.booted && healthy(instance.image, cloud.instances.indexOf(instance))
   const serves = (one: Instance): boolean => one.exists && !one.drained && isWell(one)
 
+  const first = ledgerWith({ host: initial })
   const cloud: Cloud = {
     instances: [],
     violations: [],
-    value: undefined as never,
+    value: first,
+    rollout: view(first),
     now: millis(1_700_000_000_000),
     crash: 0,
     fewest: count,
@@ -117,9 +122,10 @@ export function createCloud(
       if (isRefusal(result)) throw new Error(result.reason)
     },
     act(action) {
-      const result = apply(cloud.value, action, plan?.body)
+      const result = attempt(cloud.value, action)
       if (!isRefusal(result)) {
         cloud.value = result
+        cloud.rollout = view(result)
         for (const instance of cloud.instances) after(1 + random.int(50), () => observe(instance))
       }
       return result
@@ -151,7 +157,7 @@ export function createCloud(
   }
   const observe = (instance: Instance): void => {
     if (instance.up && instance.exists)
-      input(instance, { type: 'ledger', value: cloud.value, plan, seat: seatOf(instance) })
+      input(instance, { type: 'ledger', value: cloud.value, plans: knownPlans, seat: seatOf(instance) })
   }
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
@@ -192,7 +198,7 @@ export function createCloud(
       case 'ask-permit':
         return later(100, () => {
           const { node } = instance
-          const renew = effect.converges ? { converge: 'app' } : {}
+          const renew = effect.converges ? { converge: 'host' } : {}
           const result = cloud.act({
             type: 'grant',
             node,
@@ -257,6 +263,8 @@ export function createCloud(
           cloud.act({ ...effect, node: instance.node, ...seated, now: cloud.now })
           return undefined
         })
+      case 'remove':
+        throw new Error('no layer here is removable')
       default:
         return effect satisfies never
     }
@@ -287,7 +295,6 @@ export function createCloud(
     if (instance.up) input(instance, health(instance))
     after(2_000 + random.int(2_000), () => beat(instance))
   }
-  cloud.value = { ...genesis('web', []), targets: { host: initial } }
   for (let index = 0; index < count; index++) made(initial, null)
   return cloud
 }

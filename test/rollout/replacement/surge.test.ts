@@ -11,14 +11,14 @@ const v2 = image('v2')
 const HOSTS = 4
 
 const planned = (cloud: Cloud, to: typeof v1, K: number, more: Partial<Plan> = {}) =>
-  planFor({ now: cloud.now, value: cloud.value, hosts: cloud.instances.filter(({ exists }) => exists) } as never, {
+  planFor({ ...cloud, hosts: cloud.instances.filter(({ exists }) => exists) } as never, {
     ...{ image: to, layer: 'host', strategy: 'surge', maxUnavailable: K, maxFailed: 1, ...more },
-    previous: cloud.value.targets.host ?? null,
+    previous: cloud.rollout.targets.host ?? null,
   })
 const images = (cloud: Cloud): string[] => cloud.instances.filter(({ exists }) => exists).map(one => one.image)
 /** Nothing is under way, and nobody waits to be ended. */
 const settled = (cloud: Cloud, phase: string) => (): boolean =>
-  cloud.value.phase === phase &&
+  cloud.rollout.phase === phase &&
   cloud.value.permits.length === 0 &&
   cloud.instances.filter(({ exists }) => exists).length === HOSTS &&
   cloud.instances.every(({ exists, intent }) => !exists || intent === null)
@@ -91,7 +91,7 @@ describe('hosts that replace themselves by others', () => {
   it('are seen to be too few when they go before the new ones answer', () => {
     const cloud = createCloud(HOSTS, 5, v1, () => true, true)
     cloud.submit(planned(cloud, v2, 1, { minHealthy: 0 }))
-    cloud.run(() => cloud.value.phase === 'done', 300)
+    cloud.run(() => cloud.rollout.phase === 'done', 300)
     expect(cloud.fewest).toBeLessThan(HOSTS)
     expect(cloud.violations).toContain('a host is ended before the new one is healthy')
   })

@@ -1,7 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
-import { decodeValue, encodeValue, nextMove } from '../../../rollout/index.ts'
-import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { appState, decodeValue, encodeValue, nextMove } from '../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
+import { FORMAT, labels, view } from '../ledger/formats.ts'
 import { group } from '../ledger/group.ts'
 
 const OUTSIDER = NODES[6]!
@@ -10,13 +11,16 @@ const RACK_B = { select: [['rack', 'b']] as [string, string][] }
 /** What a host in rack a does that runs `version`. By default no roster names it. */
 function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
   const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
-  const plans = (id: string) => {
-    const plan = ledger.plans.get(id)
-    return plan && { plan, selects: plan.body.select?.length === 0 }
-  }
   return nextMove({
-    ...{ now: NOW, node, seat: node, layer: 'app', current: version === null ? null : image(version) },
-    ...{ value: decodeValue(encodeValue(ledger.value)), plan: ledger.plan(), plans },
+    ...{
+      now: NOW,
+      node,
+      seat: node,
+      host: labels,
+      removable: false,
+      current: version === null ? null : image(version),
+    },
+    ...{ value: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans), plans: knownPlans },
     ...{ mark: null, consent: null, failing: false, ...rest },
   })
 }
@@ -53,14 +57,16 @@ describe('a host that no roster names', () => {
     for (let count = 0; count < 20; count++) ledger.roll('v2', { purpose: 'restart', select: undefined })
     for (let count = 0; count < 40; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2'))
-    expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
+    if (FORMAT === 'legacy') expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
   })
 
   test('stays when fleetd 0.1 has dropped the generations that the history no longer has', () => {
-    const ledger = group().roll('v1').roll('v2')
+    const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
-    expect(moveOf(ledger, 'v1', { value })).toMatchObject(stays(/no longer says which hosts/))
+    expect(moveOf(ledger, 'v1', { value: appState(value, 'app', knownPlans) })).toMatchObject(
+      stays(/no longer says which hosts/),
+    )
   })
 
   test('passes the barriers after its image, and counts an undone image as the one before it', () => {
@@ -86,7 +92,7 @@ describe('a converging host is held by', () => {
 
   test('a selector, after a later plan for all hosts was rolled back', () => {
     const ledger = group().roll('v1').roll('v2', RACK_B).start('v3').step(NODES[0]!, 'rolledback')
-    expect(ledger.value.phase).toBe('rolled-back')
+    expect(view(ledger.value).phase).toBe('rolled-back')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/does not select this node/))
   })
 
@@ -109,8 +115,8 @@ describe('a converging host is held by', () => {
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(stays(/irreversible/))
   })
 
-  test('a pause or a rollback in another layer', () => {
-    const ledger = group().roll('v1').roll('v2').roll('os1', { layer: 'base' }).start('os2', { layer: 'base' })
+  test('a pause or a rollback in another layer, in a ledger of 0.1 or 0.2', () => {
+    const ledger = group('legacy').roll('v1').roll('v2').roll('os1', { layer: 'base' }).start('os2', { layer: 'base' })
     expect(moveOf(ledger.step(NODES[0]!), 'v1')).toMatchObject(goesTo('v2'))
     expect(moveOf(ledger.order('pause'), 'v1')).toMatchObject(waits(/paused/))
     expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(waits(/to roll back/))
@@ -158,4 +164,10 @@ test('a failing roster member does not wait for the canary', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   expect(moveOf(ledger, 'v1', { node: NODES[2] })).toMatchObject(waits(/the canary/))
   expect(moveOf(ledger, 'v1', { node: NODES[2], failing: true })).toMatchObject(goesTo('v2', { converges: false }))
+})
+
+test('a pause or a rollback of another app does not hold a converging host', () => {
+  const ledger = group('per-app').roll('v1').roll('v2').roll('db1', { layer: 'db' }).start('db2', { layer: 'db' })
+  expect(moveOf(ledger.step(NODES[0]!).order('pause'), 'v1')).toMatchObject(goesTo('v2'))
+  expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(goesTo('v2'))
 })

@@ -37,7 +37,7 @@ describe('nodes that are behind', () => {
 
   it('go by every barrier to the newest image, each time under a permit', () => {
     const world = behind()
-    expect(world.run(() => world.value.phase === 'done', 600)).toBe(true)
+    expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
     expect(world.hosts.map(({ ran }) => ran)).toEqual(Array(6).fill([v2, v4, v5]))
     expect(world.violations).toEqual([])
     // A permit for each step of each node.
@@ -55,7 +55,7 @@ describe('nodes that are behind', () => {
   it('get there however often their daemons are killed, and never more than K are down', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const world = behind({ noQuorum: 0.2, crash: 0.05, flipFails: 0.1 }, seed)
-      expect(world.run(() => world.value.phase === 'done', 3_000)).toBe(true)
+      expect(world.run(() => world.rollout.phase === 'done', 3_000)).toBe(true)
       expect(world.violations).toEqual([])
       for (const { current, ran } of world.hosts) {
         expect(current).toBe(v5)
@@ -67,7 +67,7 @@ describe('nodes that are behind', () => {
   it('that fail at a barrier go back to where they were', () => {
     const world = createWorld(4, 9, { healthy: image => image !== v2, faults: calm, initial: v1 })
     world.submit(planFor(world, { image: v5, lineage, maxFailed: 1, deadline: 5_000 }))
-    expect(world.run(() => world.value.phase === 'rolled-back', 120)).toBe(true)
+    expect(world.run(() => world.rollout.phase === 'rolled-back', 120)).toBe(true)
     expect(world.run(() => world.value.permits.length === 0, 120)).toBe(true)
     expect(world.hosts.every(({ current }) => current === v1)).toBe(true)
   })
@@ -87,7 +87,7 @@ describe('an image that requires another layer to be something', () => {
     )
     expect(world.value.nextToken).toBe(1)
     for (const host of world.hosts) world.beside(host, 'base', v2)
-    expect(world.run(() => world.value.phase === 'done', 120)).toBe(true)
+    expect(world.run(() => world.rollout.phase === 'done', 120)).toBe(true)
   })
 
   it('says so where the host has no such layer', () => {
@@ -109,10 +109,8 @@ describe('an image that there is no way back from', () => {
       conditions,
     })
     world.submit(planFor(world, { image: v2, reversible: false, maxFailed: 1, maxUnavailable: 1, deadline: 5_000 }))
-    expect(world.run(() => world.value.phase === 'paused', 240)).toBe(true)
-    expect(world.value.reason).toMatch(
-      /failed: not healthy within 5 s.*no way back past shop:x, which says so of itself/,
-    )
+    expect(world.run(() => world.rollout.phase === 'paused', 240)).toBe(true)
+    expect(world.rollout.reason).toMatch(/failed: not healthy within 5 s.*shop:x is marked irreversible/)
     expect(world.hosts[2]!.current).toBe(v2)
     expect(world.act({ type: 'undo', reason: '', now: world.now })).toMatchObject({ refused: 'denied' })
     expect(world.run(() => world.value.permits.length === 0, 60)).toBe(true)

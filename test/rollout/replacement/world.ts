@@ -1,27 +1,22 @@
 import {
   type Digest,
-  type KeyPair,
   keyPairFromSeed,
   type Millis,
   millis,
-  NO_GATES,
   type NodeId,
   nodeIdOf,
-  PLAN,
   type Plan,
   type Random,
   type Statement,
   seededRandom,
   sha256,
-  sign,
 } from '../../../protocol/index.ts'
 import {
-  apply,
+  type apply,
   applyLocally,
   type Conditions,
   type Consent,
   createReplacement,
-  genesis,
   type Intent,
   isRefusal,
   type LedgerAction,
@@ -33,13 +28,13 @@ import {
   type ReplacementInput,
   singleNodePlan,
 } from '../../../rollout/index.ts'
+import { knownPlans, plan as signPlan } from '../ledger/fixtures.ts'
+import { attempt, ledgerWith, view } from '../ledger/formats.ts'
 
 // Many hosts with the real replacement machine and the real reducer, under a virtual clock. The register is one
 // atomic cell that may be unreachable: what several voters do to it is the ledger simulator's subject, not this one's.
 
 export const image = (name: string): Digest => sha256(Buffer.from(name))
-const operator: KeyPair = keyPairFromSeed(new Uint8Array(32).fill(7))
-const FLEET = sha256(Buffer.from('fleet')) as string as never
 
 export interface Host {
   readonly node: NodeId
@@ -76,6 +71,8 @@ export interface Faults {
 export interface World {
   readonly hosts: Host[]
   value: LedgerValue
+  /** The newest rollout in `value`. */
+  rollout: ReturnType<typeof view>
   readonly violations: string[]
   now: Millis
   submit(plan: Statement<Plan>): void
@@ -134,10 +131,12 @@ export function createWorld(
   })
 
   const { node: self } = hosts[0]!
-  const first = options.alone === true ? localGenesis('web', self).value : genesis('web', [self])
+  const targets = options.initial === null ? {} : { app: options.initial }
+  const first = options.alone === true ? { ...localGenesis('web', self).value, targets } : ledgerWith(targets)
   const world: World = {
     hosts,
-    value: { ...first, targets: options.initial === null ? {} : { app: options.initial } },
+    value: first,
+    rollout: view(first),
     violations: [],
     now: millis(1_700_000_000_000),
     maxDisrupted: 0,
@@ -145,7 +144,7 @@ export function createWorld(
       faults = next
     },
     submit(next) {
-      plans.set(next.id, next)
+      plans.set(next.id, options.alone === true ? singleNodePlan(next, self) : next)
       const result = world.act({ type: 'start', plan: next, now: world.now })
       if (isRefusal(result)) throw new Error(result.reason)
     },
@@ -161,10 +160,11 @@ export function createWorld(
       if (host.alive) input(host, { type: 'beside', layers: host.beside })
     },
     act(action) {
-      const result = options.alone === true ? applyAlone(action) : applied(action)
+      const result = options.alone === true ? applyAlone(action) : attempt(world.value, action)
       if (!isRefusal(result)) {
         world.value = result
-        if (action.type === 'start') plan = options.alone === true ? singleNodePlan(action.plan, self) : action.plan
+        world.rollout = view(result)
+        if (action.type === 'start') plan = plans.get(action.plan.id)
         for (const host of hosts) after(1 + random.int(50), () => observe(host))
       }
       return result
@@ -184,11 +184,9 @@ export function createWorld(
     },
   }
 
-  const applied = (action: LedgerAction): ReturnType<typeof apply> =>
-    apply(world.value, action, action.type === 'start' ? action.plan.body : plan?.body)
   const applyAlone = (action: LedgerAction): ReturnType<typeof apply> => {
     const { plan: named } = world.value
-    const result = applyLocally({ value: world.value, plan: named === null ? null : plans.get(named)! }, action, self)
+    const result = applyLocally({ value: world.value, plan: named === null ? null : knownPlans(named)! }, action, self)
     return isRefusal(result) ? result : result.value
   }
 
@@ -204,7 +202,7 @@ export function createWorld(
   }
 
   const observe = (host: Host): void => {
-    if (host.alive) input(host, { type: 'ledger', value: world.value, plan })
+    if (host.alive) input(host, { type: 'ledger', value: world.value, plans: id => plans.get(id) })
   }
 
   const input = (host: Host, next: ReplacementInput): void => {
@@ -323,6 +321,8 @@ export function createWorld(
         })
       case 'retire':
         throw new Error('no layer here is the host itself')
+      case 'remove':
+        throw new Error('no layer here is removable')
       default:
         return effect satisfies never
     }
@@ -366,29 +366,21 @@ export function createWorld(
 }
 
 export function planFor(world: World, body: Partial<Plan> & { image: Digest }): Statement<Plan> {
-  return sign(
-    PLAN,
-    FLEET,
-    world.now,
-    {
-      ...NO_GATES,
-      group: 'web',
-      generation: world.value.generation + 1,
-      layer: 'app',
-      version: 'shop:x',
-      previous: world.value.targets.app ?? null,
-      roster: world.hosts.map(host => host.node),
-      strategy: 'rolling',
-      canary: 0,
-      maxUnavailable: 2,
-      minHealthy: 1_000,
-      deadline: 20_000,
-      maxFailed: 1,
-      notAfter: millis(world.now + 86_400_000),
-      force: false,
-      reason: 'test',
-      ...body,
-    },
-    [operator],
-  )
+  return signPlan({
+    generation: world.value.generation + 1,
+    layer: 'app',
+    version: 'shop:x',
+    previous: world.rollout.targets.app ?? null,
+    roster: world.hosts.map(host => host.node),
+    strategy: 'rolling',
+    canary: 0,
+    maxUnavailable: 2,
+    minHealthy: 1_000,
+    deadline: 20_000,
+    maxFailed: 1,
+    notAfter: millis(world.now + 86_400_000),
+    force: false,
+    reason: 'test',
+    ...body,
+  })
 }

@@ -3,8 +3,9 @@ import { createMemberDirectory } from '../../../../daemon/cluster/members/direct
 import { rolloutBlockers } from '../../../../daemon/rollout/operator/blockers.ts'
 import { statusOf } from '../../../../daemon/rollout/operator/status.ts'
 import { type Plan, seededRandom } from '../../../../protocol/index.ts'
-import { apply, genesis, type LedgerAction, type LedgerValue } from '../../../../rollout/index.ts'
+import { appState, type LedgerAction } from '../../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
 const FAILED = { status: 'failed' }
 const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
@@ -13,10 +14,7 @@ const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, 
 /** A rollout to n0, n1 and n2 of four members, with a budget of one. `changes` are by member. */
 function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], body: Partial<Plan> = {}) {
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
-  const value = [{ type: 'start', plan: signed, now: NOW } as const, ...actions].reduce(
-    (before, action) => apply(before, action, signed.body) as LedgerValue,
-    genesis('web', NODES.slice(0, 1)),
-  )
+  const value = appState(applied(ledgerWith(), { type: 'start', plan: signed, now: NOW }, ...actions), 'app')
   const all = NODES.slice(0, 4).map((id, at) => ({
     ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', layers: [], replaces: null },
     drained: null,

@@ -1,25 +1,22 @@
 import { describe, expect, test } from 'vitest'
-import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
+import type { Digest, Plan } from '../../../../protocol/index.ts'
 import {
+  type AppState,
+  appState,
   type ConvergenceInput,
   convergenceOf,
   divergenceOf,
   genesis,
   type LayerHost,
-  type LedgerValue,
 } from '../../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from '../../ledger/fixtures.ts'
+import { image, knownPlans, NODES, NOW, plan } from '../../ledger/fixtures.ts'
+import { inFormat, labels, ledgerWith } from '../../ledger/formats.ts'
 
 const [v1, v2, v3] = [image('v1'), image('v2'), image('v3')] as [Digest, Digest, Digest]
 const NO_BITS = new Uint8Array(1)
 
-interface Group {
-  readonly value: LedgerValue
-  readonly plans: readonly Statement<Plan>[]
-}
-
 /** A ledger whose generations are all done, except that the last is in `phase`. Only the last node is on a roster. */
-function groupOf(phase: LedgerValue['phase'], ...bodies: Partial<Plan>[]): Group {
+function groupOf(phase: AppState['phase'], ...bodies: Partial<Plan>[]): AppState {
   const plans = bodies.map((body, at) => plan({ generation: at + 1, roster: [NODES[6]!], ...body }))
   const history = plans.map(({ id, body: { generation, layer, image } }) => ({
     ...{ generation, plan: id, layer, image, version: `shop:${generation}`, since: NOW },
@@ -27,7 +24,11 @@ function groupOf(phase: LedgerValue['phase'], ...bodies: Partial<Plan>[]): Group
   }))
   const targets = { app: plans.at(phase === 'done' ? -1 : -2)!.body.image }
   const value = { ...genesis('web', NODES.slice(0, 3)), phase, generation: plans.length, plan: plans.at(-1)!.id }
-  return { value: { ...value, history, targets, ok: NO_BITS, failed: NO_BITS, writtenOff: NO_BITS }, plans }
+  return appState(
+    inFormat({ ...value, history, targets, ok: NO_BITS, failed: NO_BITS, writtenOff: NO_BITS }),
+    'app',
+    knownPlans,
+  )
 }
 
 const to = (of: Digest, more: Partial<Plan> = {}): Partial<Plan> => ({ image: of, select: [], ...more })
@@ -35,13 +36,9 @@ const DONE = groupOf('done', to(v1), to(v2))
 const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${at}`, status, features: ['converge'] })
 
 /** The standing of a live host that only plans with an empty `select` match. */
-function convergence({ value, plans }: Group, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
-  const known: ConvergenceInput['plans'] = id => {
-    const found = plans.find(each => each.id === id)
-    return found && { plan: found, selects: found.body.select?.length === 0 }
-  }
+function convergence(value: AppState, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
   const status = { digest, state: 'waiting' } as const
-  return convergenceOf({ now: NOW, value, plans: known, member: memberAt(0), layer: 'app', status, ...more })
+  return convergenceOf({ now: NOW, value, plans: knownPlans, host: labels, member: memberAt(0), status, ...more })
 }
 
 describe('convergenceOf', () => {
@@ -73,11 +70,13 @@ describe('convergenceOf', () => {
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,
     })
     expect(convergence(DONE, v1, { member: { ...memberAt(0), features: [] } })?.reason).toContain('too old')
-    expect(convergence({ ...DONE, value: { ...DONE.value, fenced: [NODES[0]!] } }, v1)?.reason).toContain('written off')
+    expect(convergence({ ...DONE, fenced: [NODES[0]!] }, v1)?.reason).toContain('written off')
   })
 
   test('the remedy after an abort is undo, but never leads back from an irreversible image', () => {
-    expect(convergence(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe('fleetctl rollout undo --group web')
+    expect(convergence(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe(
+      'fleetctl rollout undo --group web --app app',
+    )
     expect(convergence(groupOf('aborted', to(v2), to(v3, { reversible: false })), v3)?.remedy).toContain(
       `--image ${v3}`,
     )
@@ -92,22 +91,21 @@ describe('convergenceOf', () => {
 })
 
 describe('divergenceOf', () => {
-  const runs = (group: Group, at: number, digest: Digest | null, status = 'alive'): LayerHost => ({
+  const runs = (group: AppState, at: number, digest: Digest | null, status = 'alive'): LayerHost => ({
     member: memberAt(at),
     layer: { digest, version: digest === null ? null : 'shop:x' },
     standing: convergence(group, digest, { member: memberAt(at, status) }),
   })
-  const strayIn = (group: Group, ...digests: Digest[]): string[] =>
+  const strayIn = (group: AppState, ...digests: Digest[]): string[] =>
     divergenceOf(
-      group.value,
-      'app',
+      group,
       digests.map((digest, at) => runs(group, at, digest)),
     ).stragglers.map(({ name }) => name)
 
   test('members that are off the target are named, with since when and why', () => {
     const hosts = [v2, v2, v2, v1].map((digest, at) => runs(DONE, at, digest))
-    const value = { ...DONE.value, progressAt: NOW }
-    const app = divergenceOf(value, 'app', [...hosts, runs(DONE, 4, v1, 'failed'), runs(DONE, 5, null)])
+    const value = { ...DONE, progressAt: NOW }
+    const app = divergenceOf(value, [...hosts, runs(DONE, 4, v1, 'failed'), runs(DONE, 5, null)])
     expect(app).toMatchObject({ group: 'web', layer: 'app', wanted: { digest: v2, version: 'shop:2' } })
     expect(app.running.map(({ digest, nodes }) => [digest, nodes])).toEqual([
       [v2, 3],
@@ -130,8 +128,8 @@ describe('divergenceOf', () => {
   })
 
   test('a layer that never had a plan has no target, so no member is off it', () => {
-    const idle = { value: genesis('web', NODES.slice(0, 3)), plans: [] }
-    expect(divergenceOf(idle.value, 'app', [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
+    const idle = appState(ledgerWith(), 'app')
+    expect(divergenceOf(idle, [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
       ...{ wanted: null, stragglers: [] },
       running: [{ nodes: 1 }, { nodes: 1 }],
     })

@@ -29,8 +29,8 @@ test('it goes by every plan it gets, one permit at a time, and is back in servic
       world.run(() => false, 20)
       world.setFaults(CALM)
       expect(
-        world.run(() => world.value.phase === end && host!.up, 300),
-        `seed ${seed}: ${wanted === BAD ? 'bad' : 'good'} ends ${world.value.phase}: ${world.value.reason}`,
+        world.run(() => world.rollout.phase === end && host!.up, 300),
+        `seed ${seed}: ${wanted === BAD ? 'bad' : 'good'} ends ${world.rollout.phase}: ${world.rollout.reason}`,
       ).toBe(true)
       expect(host!.current).toBe(wanted === BAD ? V2 : wanted)
     }
@@ -46,7 +46,7 @@ test('a newer plan takes the place of one that is under way', () => {
     world.run(() => false, (seed % 20) / 4)
     world.submit(planFor(world, { ...LOCAL, image: image('v3') }))
     expect(
-      world.run(() => world.value.phase === 'done', 100),
+      world.run(() => world.rollout.phase === 'done', 100),
       `seed ${seed}`,
     ).toBe(true)
     expect([world.hosts[0]!.current, world.violations]).toEqual([image('v3'), []])
@@ -61,7 +61,7 @@ test('it waits for its maintenance window, and does nothing once the time of its
   world.submit(planFor(world, { ...LOCAL, image: V2, windows: at('30 22 * * *') }))
   expect(world.run(() => host!.flips > 0, 3_600)).toBe(true)
   expect(new Date(world.now).toISOString()).toMatch(/T22:3[0-4]/)
-  expect(world.run(() => world.value.phase === 'done', 100)).toBe(true)
+  expect(world.run(() => world.rollout.phase === 'done', 100)).toBe(true)
 
   const notAfter = millis(world.now + 60_000)
   world.submit(planFor(world, { ...LOCAL, image: V1, windows: at('0 23 * * *'), notAfter }))

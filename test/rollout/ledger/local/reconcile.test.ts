@@ -2,11 +2,10 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
 import {
-  apply,
   applyLocally,
+  appState,
   decodeLocal,
   encodeLocal,
-  genesis,
   invariants,
   isRefusal,
   type LedgerAction,
@@ -18,7 +17,8 @@ import {
   refusalOf,
   settled,
 } from '../../../../rollout/index.ts'
-import { image, later, NODES, NOW, plan } from '../fixtures.ts'
+import { image, knownPlans, later, NODES, NOW, plan } from '../fixtures.ts'
+import { attempt, ledgerWith, view } from '../formats.ts'
 
 // A device and the ledger of its group, which it reaches from time to time, while operators go on giving plans and orders.
 
@@ -33,12 +33,11 @@ function fleet() {
     /** What it has begun, one after the other. */
     began: [] as number[],
   }
-  let group = genesis('web', [VOTER])
+  let group = ledgerWith()
   let time = 0
 
   const act = (action: LedgerAction): boolean => {
-    const named = group.plan === null ? undefined : plans.get(group.plan)?.body
-    const result = apply(group, action, action.type === 'start' ? action.plan.body : named)
+    const result = attempt(group, action)
     if (!isRefusal(result)) group = result
     return !isRefusal(result)
   }
@@ -74,7 +73,7 @@ function fleet() {
   }
   return {
     device,
-    value: () => group,
+    value: () => view(group),
     pass(ms: number): void {
       time += ms
     },
@@ -82,13 +81,13 @@ function fleet() {
     order: (type: 'pause' | 'resume' | 'abort' | 'undo') => act({ type, reason: 'an operator', now: later(time) }),
     /** A plan that the group's ledger has taken. */
     start(local: boolean, version: string, layer = 'app'): void {
-      const { generation, targets } = settled(group)
+      const { target } = settled(appState(group, layer, knownPlans))
       const next = plan({
         ...{
-          generation: generation + 1,
+          generation: group.generation + 1,
           image: image(version),
           layer,
-          previous: targets[layer] ?? null,
+          previous: target?.image ?? null,
           roster: [DEVICE, VOTER],
         },
         ...(local ? { coordination: 'local', strategy: 'at-once' } : {}),
@@ -173,7 +172,7 @@ test('whatever operators and the sea do, it never goes back to an older plan, an
 })
 
 /** What each has to say of the same plan. */
-function agree({ value }: LocalLedger, group: LedgerValue): void {
+function agree({ value }: LocalLedger, group: ReturnType<typeof view>): void {
   if (value.plan === null || value.plan !== group.plan) return
   const at = (bits: Uint8Array): boolean => (bits[0]! & 1) === 1
   if (group.phase === 'paused') expect(['paused', 'done', 'rolled-back', 'aborted']).toContain(value.phase)

@@ -1,16 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { budgetOf, type Plan, type Policy, type Statement } from '../../../../protocol/index.ts'
-import {
-  apply,
-  genesis,
-  isRefusal,
-  type LedgerAction,
-  type LedgerValue,
-  overPolicy,
-  validatePlan,
-} from '../../../../rollout/index.ts'
+import { type LedgerValue, overPolicy, validatePlan } from '../../../../rollout/index.ts'
 import { FLEET, later, NODES, NOW, plan } from '../fixtures.ts'
+import { applied, ledgerWith } from '../formats.ts'
 
 const policy = (maxUnavailable?: number | string): Policy => ({
   version: 3,
@@ -25,16 +18,15 @@ const policy = (maxUnavailable?: number | string): Policy => ({
   nonce: 0,
 })
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: at < 6 ? 'web' : 'db' }))
-const fresh = genesis('web', NODES.slice(0, 3))
-const did = (value: LedgerValue, action: LedgerAction, under?: Statement<Plan>): LedgerValue => {
-  const result = apply(value, action, under?.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
-const started = did(fresh, { type: 'start', plan: plan(), now: NOW })
-const aborted = did(started, { type: 'abort', reason: '', now: NOW }, plan())
+const fresh = ledgerWith()
+const started = applied(fresh, { type: 'start', plan: plan(), now: NOW })
+const aborted = applied(started, { type: 'abort', reason: '', now: NOW })
 const second = plan({ generation: 2 })
-const later2 = did(did(aborted, { type: 'start', plan: second, now: NOW }), { type: 'abort', reason: '', now: NOW })
+const later2 = applied(applied(aborted, { type: 'start', plan: second, now: NOW }), {
+  type: 'abort',
+  reason: '',
+  now: NOW,
+})
 
 const judge = (p: Statement<Plan>, value: LedgerValue | undefined, budget?: number | string, now = NOW) =>
   validatePlan(p, { now, policy: policy(budget), members, value })?.refused

@@ -1,50 +1,49 @@
 import { expect, test } from 'vitest'
-import { type Digest, LIMITS, type NodeId, nodeIdOf, type PublicKey, recoverySchema } from '../../../protocol/index.ts'
 import {
-  apply,
+  type Digest,
+  LIMITS,
+  type NodeId,
+  nodeIdOf,
+  type PublicKey,
+  recoverySchema,
+} from '../../../../protocol/index.ts'
+import {
   countOverflow,
   decodeValue,
   draftRecovery,
   encodeValue,
-  genesis,
   isDenied,
   isFenced,
-  isRefusal,
   type LedgerAction,
   type LedgerValue,
   recovered,
-} from '../../../rollout/index.ts'
-import { deny } from '../../../rollout/ledger/exclusions.ts'
-import { image, NODES, NOW, plan } from './fixtures.ts'
+} from '../../../../rollout/index.ts'
+import { deny } from '../../../../rollout/ledger/exclusions.ts'
+import { image, NODES, NOW, plan } from '../fixtures.ts'
+import { applied, attempt, ledgerWith } from '../formats.ts'
 
 const DAYS = 3_653
 /** Only the form of these ids matters, and deriving thousands of real keys is slow. */
 const host = (day: number): NodeId => nodeIdOf(image(`host ${day}`) as string as PublicKey)
-const empty: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
+const empty: LedgerValue = ledgerWith({ app: image('v1') }, 'legacy')
 const planOf = (digest: Digest, generation: number, rest: Parameters<typeof plan>[0] = {}) =>
   plan({ image: digest, generation, previous: image('v1'), ...rest })
 const start = (signed: ReturnType<typeof plan>): LedgerAction => ({ type: 'start', plan: signed, now: NOW })
 const writeOff = (node: NodeId): LedgerAction => ({ type: 'write-off', node, reason: 'gone', now: NOW })
 const grant = (node: NodeId): LedgerAction => ({ type: 'grant', node, zone: 'z', unavailable: [], now: NOW })
 
-function act(value: LedgerValue, action: LedgerAction, signed?: ReturnType<typeof plan>): LedgerValue {
-  const result = apply(value, action, signed?.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
-
 function failRollout(value: LedgerValue, digest: Digest): LedgerValue {
   const signed = planOf(digest, value.generation + 1)
-  const granted = act(act(value, start(signed), signed), grant(NODES[0]!), signed)
+  const granted = applied(applied(value, start(signed)), grant(NODES[0]!))
   const { node, token } = granted.permits[0]!
-  return act(granted, { type: 'release', node, token, outcome: 'rolledback', reason: 'unhealthy', now: NOW }, signed)
+  return applied(granted, { type: 'release', node, token, outcome: 'rolledback', reason: 'unhealthy', now: NOW })
 }
 
 /** One write-off and one denied image a day. The first and last hundred images fail in real rollouts. */
 function tenYears(): LedgerValue {
   let value = empty
   for (let day = 0; day < DAYS; day++) {
-    value = act(value, writeOff(host(day)))
+    value = applied(value, writeOff(host(day)))
     const bad = image(`bad ${day}`)
     value = day < 100 || day >= DAYS - 100 ? failRollout(value, bad) : { ...value, ...deny(value, bad) }
   }
@@ -66,16 +65,16 @@ test('ten years of daily failures and write-offs are all remembered', () => {
 test('the lists hold what fleetd 0.1 would compute, and a young ledger has no new field', () => {
   expect(aged.denied).toEqual(Array.from({ length: 64 }, (_, at) => image(`bad ${DAYS - 64 + at}`)))
   expect(aged.fenced).toEqual(Array.from({ length: 256 }, (_, at) => host(DAYS - 256 + at)))
-  expect(failRollout(act(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
+  expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
 })
 
 test('the oldest denied image still needs force, and the oldest written-off host gets no permit', () => {
   const next = aged.generation + 1
-  const run = (signed: ReturnType<typeof plan>) => apply(aged, start(signed), signed.body)
+  const run = (signed: ReturnType<typeof plan>) => attempt(aged, start(signed))
   expect(run(planOf(image('bad 0'), next))).toMatchObject({ refused: 'denied' })
   expect(run(planOf(image('bad 0'), next, { force: true }))).toMatchObject({ generation: next })
   expect(run(planOf(image('good'), next, { roster: [NODES[0]!, host(0)] }))).toMatchObject({ refused: 'fenced' })
-  expect(apply(aged, { ...grant(host(0)), drain: true } as LedgerAction, undefined)).toMatchObject({
+  expect(attempt(aged, { ...grant(host(0)), drain: true } as LedgerAction)).toMatchObject({
     refused: 'fenced',
   })
 })
@@ -89,25 +88,25 @@ test('a recovery carries them all, also through JSON', () => {
 test('a full ledger refuses write-offs, plans and permits, and can still end its rollout', () => {
   const roster = Array.from({ length: 200 }, (_, at) => host(100_000 + at))
   const signed = planOf(image('last'), aged.generation + 1, { roster, maxUnavailable: 200 })
-  let value = act(aged, start(signed), signed)
+  let value = applied(aged, start(signed))
   const fill = (actionOf: (at: number) => LedgerAction): void => {
-    for (let at = 0; ; at++) value = act(value, actionOf(at), signed)
+    for (let at = 0; ; at++) value = applied(value, actionOf(at))
   }
   expect(() => fill(at => writeOff(host(10_000 + at)))).toThrow(/ledger of group web is full/)
   expect(() => fill(at => grant(roster[at]!))).toThrow(/ledger of group web is full/)
   expect(value.permits.length).toBeGreaterThan(10)
 
   const reason = '語'.repeat(LIMITS.reason)
-  value = act(value, { type: 'abort', reason, now: NOW }, signed)
-  value = act(value, { type: 'write-off', node: roster[0]!, reason, now: NOW }, signed)
+  value = applied(value, { type: 'abort', reason, now: NOW })
+  value = applied(value, { type: 'write-off', node: roster[0]!, reason, now: NOW })
   const next = planOf(image('next'), value.generation + 1)
-  expect(() => act(value, start(next), next)).toThrow(/is full/)
-  expectNothingForgotten(decodeValue(encodeValue(act(value, { type: 'reconfigure', voters: NODES }))))
+  expect(() => applied(value, start(next))).toThrow(/is full/)
+  expectNothingForgotten(decodeValue(encodeValue(applied(value, { type: 'reconfigure', voters: NODES }))))
 })
 
 test('a plan for one layer more than a value can hold is refused', () => {
   const targets = Object.fromEntries(Array.from({ length: 256 }, (_, at) => [`layer-${at}`, image('v1')]))
-  const run = (signed: ReturnType<typeof plan>) => apply({ ...empty, targets }, start(signed), signed.body)
+  const run = (signed: ReturnType<typeof plan>) => attempt({ ...empty, targets }, start(signed))
   expect(run(plan({ layer: 'another' }))).toMatchObject({ reason: expect.stringContaining('256 layers') })
   expect(run(plan({ layer: 'layer-0', previous: image('v1') }))).toMatchObject({ generation: 1 })
 })
