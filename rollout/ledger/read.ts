@@ -12,15 +12,19 @@ import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, ty
 
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
+const convertedWithoutPlans = new WeakMap<LedgerValue, AppLedger>()
 
 function read(value: LedgerValue, plans: PlanLookup): AppLedger {
   if (isPerApp(value)) return value
-  const known = converted.get(value)
-  if (known !== undefined && generationsOf(value).every(({ plan }) => plans(plan) !== undefined)) return known
+  const isBare = plans === NO_PLANS
+  const cache = isBare ? convertedWithoutPlans : converted
+  const known = cache.get(value)
+  if (known !== undefined && (isBare || generationsOf(value).every(({ plan }) => plans(plan) !== undefined)))
+    return known
   const { summaries, isComplete } = summariesOf(value, plans)
   // Until the format changes, a permit counts for every layer.
   const ledger = { ...convert(value, summaries), permits: value.permits }
-  if (isComplete) converted.set(value, ledger)
+  if (isComplete || isBare) cache.set(value, ledger)
   return ledger
 }
 
