@@ -115,6 +115,7 @@ const reason = z.looseObject({
   detail: text,
 })
 export const assignment = z.array(node).max(2 * LIMITS.replicas)
+const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
 
 const app = z
   .looseObject({
@@ -122,8 +123,8 @@ const app = z
     layer: label,
     target: target.nullable(),
     budget,
-    placement: placementSchema.loose().nullable(),
-    assignment: assignment.nullable(),
+    ...placed,
+    undeployedFrom: z.looseObject(placed).nullable(),
     reason,
     terms: terms.nullable(),
     before: target.nullable(),

@@ -21,6 +21,11 @@ export async function draftPlacement(
   app: App,
   wanted: Placement | null | undefined,
 ): Promise<PlacementDraft> {
+  // An undeployed app returns to where it ran, and so to its data.
+  if (app.undeployedFrom !== null && wanted !== null) {
+    const { placement, assignment } = app.undeployedFrom
+    return draftPlacement(view, { ...app, assignment, undeployedFrom: null }, wanted ?? placement)
+  }
   if (wanted != null) await compileSelector(wanted.tags)
   await compileSelectors([wanted?.tags ?? [], app.placement?.tags ?? []])
   const change = wanted === undefined ? {} : changeTo(view, app, wanted)

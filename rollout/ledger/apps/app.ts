@@ -17,7 +17,7 @@ export const NO_ROLLOUT = {
 export const newApp = (layer: string): App => ({
   ...NO_ROLLOUT,
   ...{ layer, generation: 0, progressAt: 0 as Millis, history: [] },
-  ...{ target: null, budget: { hosts: 1, perZone: null }, placement: null, assignment: null },
+  ...{ target: null, budget: { hosts: 1, perZone: null }, placement: null, assignment: null, undeployedFrom: null },
 })
 
 export const fingerprintOf = (layer: string): number => createHash('sha256').update(layer).digest().readUIntBE(0, 6)

@@ -1,4 +1,4 @@
-import type { Plan } from '../../../protocol/index.ts'
+import { isUndeployment, type Plan } from '../../../protocol/index.ts'
 import { refuse } from '../refusal.ts'
 import {
   activePhase,
@@ -56,5 +56,6 @@ export function abort(app: AppState, reason: Reason): AppState | Refusal {
 export function undo(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
   if (app.phase === 'rolled-back' || app.phase === 'reversing') return already(app)
   if (rollbackImage(plan) === null) return refuse('denied', `generation ${app.generation}: ${cannotRollBack(plan)}`)
-  return advance(withoutFenced({ ...app, phase: 'reversing', resumeTo: null, reason }, plan), plan)
+  const placed = isUndeployment(plan.version) ? { ...app.undeployedFrom, undeployedFrom: null } : {}
+  return advance(withoutFenced({ ...app, ...placed, phase: 'reversing', resumeTo: null, reason }, plan), plan)
 }

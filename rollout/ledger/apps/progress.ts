@@ -39,7 +39,15 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
-  return { ...going, ...placementAfter(app, plan), phase: 'done', target: completed(app.target, app.terms!) }
+  const { placement, assignment } = app
+  const undeployedFrom = isUndeployment(plan.version) ? (app.undeployedFrom ?? { placement, assignment }) : null
+  return {
+    ...going,
+    ...placementAfter(app, plan),
+    undeployedFrom,
+    phase: 'done',
+    target: completed(app.target, app.terms!),
+  }
 }
 
 /** A placement takes effect when its plan is done, so the new hosts serve before the old ones stop. */
