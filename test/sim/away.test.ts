@@ -10,6 +10,7 @@ import {
   type Refusal,
   type ReplacementInput,
 } from '../../rollout/index.ts'
+import { inFormat } from '../rollout/ledger/formats.ts'
 import { createAgenda } from './heap.ts'
 import { EPOCH_START, planOf, V1, V2 } from './ledger/fleet.ts'
 
@@ -26,9 +27,9 @@ function lastPermit(hosts: number, away: number, budget: number): number {
   const { group, layer, roster } = plan.body
   const agenda = createAgenda()
   let now: Millis = millis(EPOCH_START)
-  let value: LedgerValue = { ...genesis(group, roster.slice(0, 3)), targets: { [layer]: V1 } }
+  let value: LedgerValue = inFormat({ ...genesis(group, roster.slice(0, 3)), targets: { [layer]: V1 } })
   const commit = (action: LedgerAction): Refusal | undefined => {
-    const next = apply(value, action, plan.body)
+    const next = apply(value, action, () => plan)
     if (isRefusal(next)) return next
     value = next
     for (const tell of waiting.values()) agenda.add(now + TELLING, () => tell(next))
@@ -54,14 +55,14 @@ function lastPermit(hosts: number, away: number, budget: number): number {
       }
     }
     const ask = (): void => {
-      const refusal = commit({ type: 'grant', node, zone: '', unavailable: [], now })
+      const refusal = commit({ type: 'grant', node, app: layer, zone: '', unavailable: [], now })
       if (refusal !== undefined) return input({ type: 'not-granted', refusal, reason: refusal.reason })
       waiting.delete(node)
       last = now
       const { token } = value.permits.find(permit => permit.node === node)!
       agenda.add(now + REPLACING, () => void commit({ type: 'release', node, token, outcome: 'ok', reason: '', now }))
     }
-    waiting.set(node, known => input({ type: 'ledger', value: known, plan }))
+    waiting.set(node, known => input({ type: 'ledger', value: known, plans: () => plan }))
   }
   expect(commit({ type: 'start', plan, now })).toBeUndefined()
   for (let next = agenda.next(); next !== undefined && waiting.size > 0; next = agenda.next()) {

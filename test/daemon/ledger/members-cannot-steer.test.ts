@@ -24,7 +24,7 @@ const running = (
     { type: 'start', plan: update, now: now() },
     { type: 'grant', node: HOLDER, zone: 'z', unavailable: [], now: now() },
   ] as LedgerAction[]
-).reduce((value, action) => apply(value, action, update.body) as LedgerValue, first)
+).reduce((value, action) => apply(value, action, () => update) as LedgerValue, first)
 const release = { type: 'release', node: HOLDER, token: 1, outcome: 'ok', reason: '', now: now() } as const
 const abort = { type: 'abort', reason: '', now: now(), meant: { generation: 1, wave: 0 } } as const
 
@@ -100,8 +100,8 @@ test.each([false, true])('a member cannot write or install a value (it poses as 
   const takeover = { ...running, epoch: 3, voters: [HOLDER, ROGUE, ids[1]!] }
   const replies = [
     ...(await send(accept({ ...running, permits: [] }))),
-    ...(await send(accept(apply(running, release, update.body) as LedgerValue, release))),
-    ...(await send(accept(apply(running, abort, update.body) as LedgerValue, abort))),
+    ...(await send(accept(apply(running, release, () => update) as LedgerValue, release))),
+    ...(await send(accept(apply(running, abort, () => update) as LedgerValue, abort))),
     ...(await send({ type: 'prepare', group: 'web', epoch: 2, ballot: { round: 2 ** 53 - 1, node: ROGUE } })),
     ...(await send({ type: 'install', group: 'web', first: takeover })),
     ...(await send({ type: 'install', group: 'web', first: takeover }, [holder])),
@@ -118,7 +118,7 @@ test.each([
   const { send, ledger } = await startFleet(policy)
   peers.old.announced.add(ROGUE)
   peers.old.certified.add(ROGUE)
-  await send(accept(apply(running, abort, update.body) as LedgerValue, abort))
+  await send(accept(apply(running, abort, () => update) as LedgerValue, abort))
   expect(await ledger()).toMatchObject({ phase })
 })
 
@@ -145,7 +145,7 @@ test("a voter does not take an implausible time from a member's accept", async (
   const { send, ledger } = await startFleet()
   peers.old.announced.add(ROGUE)
   const already = { type: 'already', node: ROGUE, generation: 1, image: update.body.image, now: 0 as Millis } as const
-  await send(accept(apply(running, already, update.body) as LedgerValue, already))
+  await send(accept(apply(running, already, () => update) as LedgerValue, already))
   const value = await ledger()
   expect(value?.version).toBe(running.version + 1)
   expect(value?.progressAt).toBeGreaterThanOrEqual(running.progressAt)

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
-import { createHostLock, HOST } from '../../../daemon/rollout/host-lock.ts'
+import { createHostLock, HOST, lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
+import { NODES } from '../../rollout/ledger/fixtures.ts'
+import { grant, group } from '../../rollout/ledger/group.ts'
 
 test('one layer of a host has the turn until it is done, and may ask again meanwhile', () => {
   const turns = createHostLock()
@@ -30,4 +32,30 @@ test('no layer has it while the host is drained as a whole', () => {
   turns.end(HOST)
   expect(turns.take('os')).toBeUndefined()
   expect(turns.take(HOST)).toBe('layer os of this host is replaced first')
+})
+
+test('layers share the lock, and a drain waits for all of them', () => {
+  const lock = createHostLock()
+  lock.resume('db', 'shared')
+  expect(lock.take('web', 'shared')).toBeUndefined()
+  expect(lock.take('web', 'exclusive')).toContain('layer db')
+  lock.end('db')
+  expect(lock.take(HOST)).toContain('layer web')
+  lock.end('web')
+  expect(lock.take(HOST)).toBeUndefined()
+  expect(lock.take('web', 'shared')).toBe('the host is drained')
+})
+
+test("a layer takes only its app's permit, or an old one for the whole host under an exclusive lock", () => {
+  const node = NODES[0]!
+  const own = group('per-app').start('v1').act(grant(node)).value
+  const old = group('legacy').start('v1').act(grant(node)).value
+  const drained = group('per-app').act(grant(node, { drain: true })).value
+  expect(lockModeFor(own, node)).toBe('shared')
+  for (const value of [old, drained, undefined]) expect(lockModeFor(value, node)).toBe('exclusive')
+  expect(permitOfLayer(own, node, 'app', 'shared')).toBe(own.permits[0])
+  expect(permitOfLayer(own, node, 'db', 'exclusive')).toBeUndefined()
+  expect(permitOfLayer(old, node, 'app', 'exclusive')).toBe(old.permits[0])
+  expect(permitOfLayer(old, node, 'app', 'shared')).toBeUndefined()
+  expect(permitOfLayer(drained, node, 'app', 'exclusive')).toBeUndefined()
 })

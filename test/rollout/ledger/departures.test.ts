@@ -3,11 +3,10 @@ import { decode, type NodeId } from '../../../protocol/index.ts'
 import { decodeProposal, decodeRequest, encodeProposal, encodeRequest, vacantSeat } from '../../../rollout/index.ts'
 import { NODES, NOW } from './fixtures.ts'
 import { view } from './formats.ts'
-import { group } from './group.ts'
+import { grant, group } from './group.ts'
 
 const [a, b, c, outsider] = NODES as [NodeId, NodeId, NodeId, NodeId]
 const skip = (...nodes: NodeId[]) => ({ type: 'skip', nodes, generation: 2 }) as const
-const grant = (node: NodeId, rest = {}) => ({ type: 'grant', node, zone: 'z', unavailable: [], ...rest }) as const
 const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[]) =>
   vacantSeat(
     ledger.app(),
@@ -53,7 +52,7 @@ test('a failing member ignores the other members that do not serve, but not the 
 test('any member may converge within the budget, but not during a pause or a rollout of its layer', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
-  expect(view(ledger.order('pause').attempt(grant(outsider, { converge: 'app' })))).toMatchObject({ refused: 'phase' })
+  expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })
   ledger
     .order('resume')
     .finish()

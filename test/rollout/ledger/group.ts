@@ -1,9 +1,28 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { appState, isRefusal, type LedgerAction } from '../../../rollout/index.ts'
+import type { ActionOf } from '../../../rollout/ledger/value.ts'
 import { image, knownPlans, NODES, NOW, plan } from './fixtures.ts'
 import { attempt, FORMAT, type Format, ledgerWith } from './formats.ts'
 
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
+
+export type Group = ReturnType<typeof group>
+
+export const grant = (node: NodeId, rest: Partial<ActionOf<'grant'>> = {}): ActionOf<'grant'> => ({
+  type: 'grant',
+  node,
+  zone: 'z',
+  unavailable: [],
+  now: NOW,
+  ...rest,
+})
+
+/** The fields of a plan that puts one replica on each of these hosts. */
+export const placedOn = (...hosts: NodeId[]): Partial<Plan> => ({
+  roster: hosts,
+  assignment: hosts,
+  placement: { replicas: hosts.length, tags: [], hosts: [], failover: 60_000 },
+})
 
 /** One group's ledger, driven through the real reducer. The roster is the first three nodes unless a plan names another. */
 export function group(format: Format = FORMAT) {
@@ -28,6 +47,10 @@ export function group(format: Format = FORMAT) {
     step(node: NodeId, outcome: 'ok' | 'rolledback' = 'ok', seat?: NodeId) {
       self.act({ type: 'grant', node, seat, zone: 'z', unavailable: [] })
       return self.act({ type: 'release', node, token: self.value.nextToken - 1, outcome, reason: 'the check failed' })
+    },
+    release(node: NodeId, app?: string, outcome: 'ok' | 'rolledback' = 'ok') {
+      const { token } = self.value.permits.find(permit => permit.node === node && permit.app === app)!
+      return self.act({ type: 'release', node, token, outcome, reason: 'the check failed' })
     },
     order: (type: 'pause' | 'resume' | 'abort' | 'undo') => self.act({ type, reason: `${type} was ordered` }),
     /** Takes every roster member through its step, forward or back. */

@@ -112,7 +112,7 @@ describe('waves', () => {
     l.did(order('pause'))
     l.did(order('promote'))
     expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 2, resumeTo: null })
-    expect(view(l.refused(order('promote')))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(order('promote'))).toMatchObject({ refused: 'phase' })
     l.replace(3)
     l.replace(4)
     expect(view(l.value()).phase).toBe('done')
@@ -122,7 +122,7 @@ describe('waves', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(order('pause'))
-    expect(view(l.refused(soaked(later(MINUTE))))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(soaked(later(MINUTE)))).toMatchObject({ refused: 'phase' })
     l.did(order('resume'))
     expect(view(l.value())).toMatchObject({ phase: 'soaking', soakUntil: later(10_000) })
   })
@@ -172,9 +172,9 @@ describe('the watch over what was replaced', () => {
   test('once it is done, or undone, nobody counts any more', () => {
     const l = ledger(plan({ roster: NODES.slice(0, 1), previous: image('v1') }))
     l.replace(0)
-    expect(view(l.refused(unwell(0)))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
     l.did(order('undo'))
-    expect(view(l.refused(unwell(0)))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
   })
 })
 
@@ -248,8 +248,8 @@ test('the ledger remembers what became of each generation, and the oldest is for
   }
   expect(view(value).history.map(past => past.generation)).toEqual(Array.from({ length: 16 }, (_, at) => at + 5))
   expect(view(value).history.at(-1)).toMatchObject({ generation: 20, end: null })
-  expect(view(view(value).history.at(-2))).toMatchObject({ generation: 19, end: { phase: 'done', ok: 1, failed: 0 } })
-  expect(view(view(value).history.at(-3))).toMatchObject({
+  expect(view(value).history.at(-2)).toMatchObject({ generation: 19, end: { phase: 'done', ok: 1, failed: 0 } })
+  expect(view(value).history.at(-3)).toMatchObject({
     generation: 18,
     end: { phase: 'aborted', reason: { detail: 'no' }, ok: 0 },
   })

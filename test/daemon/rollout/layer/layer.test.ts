@@ -3,34 +3,23 @@ import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
 import { createHostLock, createLayer, type Layer } from '../../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../../protocol/index.ts'
-import {
-  apply,
-  genesis,
-  type Intent,
-  isRefusal,
-  type LedgerAction,
-  type LedgerValue,
-} from '../../../../rollout/index.ts'
-import { image, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { applied, attempt, type Format, ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Two layers of one host and the register that both ask: the host has one permit, whichever of them it was granted to.
+// Two layers of one host and the register that both ask. In a ledger of 0.1 or 0.2, they share one permit.
 
 const [node] = NODES as [(typeof NODES)[number]]
 const update = plan({ previous: image('v1') })
-const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
-  const result = apply(value, action, update.body)
-  if (isRefusal(result)) throw new Error(result.reason)
-  return result
-}
 const layers: Layer[] = []
 afterEach(() => Promise.all(layers.splice(0).map(layer => layer.stop())))
 
 /** A host whose layers are driven by nothing. `ledger` is what a majority has; `asked` are the grants that were asked for, by layer. */
-function host() {
+function host(format: Format = 'per-app') {
   const turns = createHostLock()
   const asked: string[] = []
-  let ledger: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
+  let ledger: LedgerValue = ledgerWith({ app: image('v1') }, format)
   const layer = (name: string, intent: Intent | null, runs: Digest): Layer => {
     const driver = {
       current: () => ({ digest: runs, slot: 'a', marks: [] }),
@@ -48,7 +37,7 @@ function host() {
       ledger: {
         async propose(action) {
           if (action.type === 'grant') asked.push(name)
-          const result = apply(ledger, action, update.body)
+          const result = attempt(ledger, action)
           if (isRefusal(result)) return { type: 'refused', refusal: result, value: ledger }
           ledger = result
           return { type: 'committed', value: ledger }
@@ -88,12 +77,12 @@ function host() {
     made.start()
     return made
   }
-  const begin = (): LedgerValue => {
-    ledger = act(ledger, { type: 'start', plan: update, now: NOW })
+  const begin = (of = update): LedgerValue => {
+    ledger = applied(ledger, { type: 'start', plan: of, now: NOW })
     return ledger
   }
   const hold = (): void => {
-    ledger = act(ledger, { type: 'grant', node, zone: 'z', unavailable: [], now: NOW })
+    ledger = applied(ledger, { type: 'grant', node, zone: 'z', unavailable: [], now: NOW })
   }
   return { layer, asked, begin, hold }
 }
@@ -104,22 +93,30 @@ const BOUND: Intent = {
 }
 
 test('a layer does not go by the permit that another layer of its host is bound to', async () => {
-  const { layer, asked, begin, hold } = host()
+  const { layer, asked, begin, hold } = host('legacy')
   const value = begin()
   hold()
   layer('os', BOUND, image('o1'))
   const app = layer('app', null, image('v1'))
-  app.observe({ value, plan: update })
+  app.observe({ value, plans: knownPlans })
   await eventually('it to wait for the other', () => /layer os of this host is replaced first/.test(app.explain()))
   expect(asked).toEqual([])
   expect(app.idle()).toBe(false)
+})
+
+test('with a permit per app, a layer does not wait for another layer of its host', async () => {
+  const { layer, begin } = host()
+  layer('os', { ...BOUND, token: 9 }, image('o1'))
+  const app = layer('app', null, image('v1'))
+  app.observe({ value: begin(), plans: knownPlans })
+  await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
 })
 
 test('a layer alone asks, and is bound to what it is granted', async () => {
   const { layer, asked, begin } = host()
   const value = begin()
   const app = layer('app', null, image('v1'))
-  app.observe({ value, plan: update })
+  app.observe({ value, plans: knownPlans })
   await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
   expect(asked).toEqual(['app'])
 })
@@ -136,7 +133,7 @@ test('a layer sleeps until a window that opens in months', async () => {
   const warnings: string[] = []
   const warned = ({ name }: Error): void => void warnings.push(name)
   process.on('warning', warned)
-  app.observe({ value: { ...begin(), plan: late.id }, plan: late })
+  app.observe({ value: begin(late), plans: knownPlans })
   await eventually('it to wait', () => /window/.test(app.explain()))
   await new Promise(done => setTimeout(done, 50))
   process.off('warning', warned)

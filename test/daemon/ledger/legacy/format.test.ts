@@ -1,0 +1,32 @@
+import { expect, test } from 'vitest'
+import { hostsTooOld, mayConvert } from '../../../../daemon/ledger/legacy/format.ts'
+import { AGENT_LAYER } from '../../../../protocol/index.ts'
+import { NODES } from '../../../rollout/ledger/fixtures.ts'
+import { ledgerWith } from '../../../rollout/ledger/formats.ts'
+
+const value = ledgerWith({}, 'legacy')
+/** The first three are the voters. */
+const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
+const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
+
+test('an upgraded group converts with any plan but one for fleetd itself', () => {
+  expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
+})
+
+test.each([
+  ['member that is down', 4, { status: 'failed' }],
+  ['live member of another group', 4, { group: 'db' }],
+  ['voter that has left', 0, { status: 'left' }],
+])('an old %s prevents the conversion', (_, at, change) => {
+  expect(hostsTooOld(value, withOld(at, change))).toEqual([`n${at}`])
+  expect(mayConvert(value, 'app', withOld(at, change))).toBe(false)
+})
+
+test('a voter that is not listed prevents the conversion', () => {
+  expect(mayConvert(value, 'app', members.slice(1))).toBe(false)
+})
+
+test('an old member that has left or was written off does not prevent the conversion', () => {
+  expect(mayConvert(value, 'app', withOld(4, { status: 'left' }))).toBe(true)
+  expect(mayConvert({ ...value, fenced: [NODES[4]!] }, 'app', withOld(4, {}))).toBe(true)
+})

@@ -1,0 +1,160 @@
+import { describe, expect, test } from 'vitest'
+import { type NodeId, recoverySchema } from '../../../../protocol/index.ts'
+import {
+  apply,
+  appState,
+  decodeValue,
+  draftRecovery,
+  encodeValue,
+  findRecoveryDefect,
+  recovered,
+} from '../../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW } from '../fixtures.ts'
+import { refused, view } from '../formats.ts'
+import { grant, group, placedOn } from '../group.ts'
+
+const [a, b, c] = NODES as [NodeId, NodeId, NodeId]
+const DB = { layer: 'db' }
+
+describe('two apps', () => {
+  const rolling = () => group().roll('v1').roll('db1', DB).start('v2').start('db2', DB)
+
+  test('roll at the same time, also on one host, each within its own budget', () => {
+    const ledger = rolling()
+      .act(grant(a, { app: 'app' }))
+      .act(grant(a, { app: 'db' }))
+    for (const app of ['app', 'db']) expect(ledger.attempt(grant(b, { app }))).toMatchObject({ refused: 'budget' })
+    ledger.release(a, 'db').finish()
+    expect([ledger.app().phase, ledger.app('db').phase]).toEqual(['rolling', 'done'])
+    expect(() => ledger.start('v3')).toThrow(/generation 3 of app is active/)
+  })
+
+  test('fail separately', () => {
+    const ledger = rolling()
+      .act(grant(a, { app: 'app' }))
+      .release(a, 'app', 'rolledback')
+      .finish()
+    expect(ledger.app()).toMatchObject({ phase: 'rolled-back', reason: { code: 'host-failed', node: a } })
+    expect(view(ledger.value).targets).toEqual({ app: image('v1'), db: image('db2') })
+  })
+
+  test('take the orders for their own generation', () => {
+    const ledger = rolling()
+      .act({ type: 'pause', reason: '', meant: { generation: 3, wave: 0 } })
+      .finish()
+    expect([ledger.app().phase, ledger.app('db').phase]).toEqual(['paused', 'done'])
+  })
+
+  test('count an unhealthy host only against the app that it fails', () => {
+    const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
+    expect(['app', 'db'].map(app => refused(rolling().value, grant(a, { app, unavailable })))).toEqual([
+      'allowed',
+      'budget',
+    ])
+  })
+
+  test("share the policy's cap, which counts hosts", () => {
+    const { value } = rolling().act(grant(a, { app: 'app', cap: 1 }))
+    expect([a, b].map(node => refused(value, grant(node, { app: 'db', cap: 1 })))).toEqual(['allowed', 'budget'])
+    expect(refused(value, grant(b, { app: 'db', cap: 2 }))).toBe('allowed')
+  })
+
+  test('both stop waiting for a host that is written off', () => {
+    const ledger = rolling()
+    for (const app of ['app', 'db']) {
+      for (const node of [a, b]) ledger.act(grant(node, { app })).release(node, app)
+      ledger.act(grant(c, { app }))
+    }
+    ledger.act({ type: 'write-off', node: c, reason: 'gone' })
+    expect([ledger.app().phase, ledger.app('db').phase, ledger.value.permits]).toEqual(['done', 'done', []])
+  })
+})
+
+test('a drain needs room in the budget of every app on the host', () => {
+  const drain = (node: NodeId, ...apps: string[]) => grant(node, { drain: true, apps })
+  const ledger = group()
+    .roll('db1', DB)
+    .roll('v1', { maxUnavailable: 2 })
+    .act(drain(a, 'app', 'db'))
+  expect(ledger.attempt(drain(b, 'app', 'db'))).toMatchObject({
+    refused: 'budget',
+    reason: expect.stringMatching(/^db: /),
+  })
+  expect(ledger.act(drain(b, 'app')).attempt(drain(c, 'app'))).toMatchObject({ refused: 'budget' })
+})
+
+test('a daemon that names no app is told to upgrade', () => {
+  expect(apply(group().start('v1').value, grant(a), knownPlans)).toMatchObject({
+    reason: expect.stringContaining('upgrade'),
+  })
+})
+
+test('a host may reinstall layers that have had no rollout, one at a time', () => {
+  const { value } = group()
+    .roll('v1')
+    .act(grant(a, { converge: 'base' }))
+  expect(refused(value, grant(a, { converge: 'firmware' }))).toBe('turn')
+  expect(refused(value, grant(b, { converge: 'base' }))).toBe('budget')
+})
+
+test('onFailure: stop ends a failed first rollout, and a later one still rolls back', () => {
+  const ledger = group().start('v1', { onFailure: 'stop' }).step(a, 'rolledback')
+  expect(ledger.app()).toMatchObject({ phase: 'aborted', stopped: true, target: null, denied: [image('v1')] })
+  ledger.roll('v2').start('v3', { onFailure: 'stop' }).step(a, 'rolledback')
+  expect(ledger.app()).toMatchObject({ phase: 'rolled-back', stopped: false, target: { image: image('v2') } })
+})
+
+describe('a placement', () => {
+  test('takes effect when its plan is done, and outlasts a plan without one', () => {
+    const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b))
+    expect(ledger.app().assignment).toEqual([a])
+    expect(
+      ledger
+        .finish()
+        .roll('v2', { roster: [b] })
+        .app().assignment,
+    ).toEqual([b])
+  })
+
+  test('stays if the new host fails, and the image is not denied', () => {
+    const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b)).step(b, 'rolledback')
+    expect(ledger.app()).toMatchObject({ phase: 'rolled-back', assignment: [a], denied: [] })
+  })
+
+  test('ends with an undeploy, and returns when that is undone', () => {
+    const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed')
+    expect(ledger.app()).toMatchObject({ placement: null, assignment: null, undeployedFrom: { assignment: [a] } })
+    expect(ledger.order('undo').app()).toMatchObject({
+      placement: { replicas: 1 },
+      assignment: [a],
+      undeployedFrom: null,
+    })
+  })
+
+  test('is reassigned only from its current state, and only to hosts in service', () => {
+    const ledger = group()
+      .roll('v1', placedOn(a))
+      .act(grant(c, { drain: true }))
+    const move = { type: 'assign', app: 'app', generation: 1, from: [a], to: [b] } as const
+    expect(refused(ledger.value, { ...move, generation: 0 })).toBe('stale')
+    for (const to of [[c], [b, b]]) expect(refused(ledger.value, { ...move, to })).toBe('conflict')
+    expect(ledger.act(move).app().assignment).toEqual([b])
+    expect(refused(ledger.value, move)).toBe('stale')
+  })
+
+  test('survives a recovery, with the budget and the history', () => {
+    const ledger = group()
+      .roll('v1', placedOn(a, b))
+      .start('v2', { roster: [a, b], maxUnavailable: 2 })
+    const draft = draftRecovery(ledger.value, { voters: [a], lost: [c], members: [], planned: 0, now: NOW, chance: 1 })
+    const first = recovered(recoverySchema.parse(JSON.parse(JSON.stringify(draft))))
+    expect(decodeValue(encodeValue(first))).toStrictEqual(first)
+    expect(appState(first, 'app')).toMatchObject({
+      ...{ phase: 'idle', placement: ledger.app().placement, assignment: [a, b], budget: { hosts: 2 } },
+      target: { image: image('v1'), hold: { cause: 'recovered' } },
+      history: [{ end: { phase: 'done' } }, { end: { phase: 'aborted' } }],
+    })
+    expect(findRecoveryDefect(draft, ledger.value, [])).toBeUndefined()
+    expect(findRecoveryDefect({ ...draft, apps: undefined }, ledger.value, [])).toContain('placement')
+  })
+})

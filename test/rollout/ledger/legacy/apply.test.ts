@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import { NODES } from '../fixtures.ts'
+import { refused } from '../formats.ts'
+import { grant, group, placedOn } from '../group.ts'
+
+const node = NODES[0]!
+
+test('fleetd 0.1 may not reinstall during a rollout or after an abort', () => {
+  const ledger = group('legacy').start('v1')
+  expect(refused(ledger.value, grant(node, { renew: true }))).toBe('phase')
+  expect(refused(ledger.order('abort').value, grant(node, { renew: true }))).toBe('phase')
+})
+
+test('a paused rollout holds up every layer', () => {
+  const ledger = group('legacy').start('v1').order('pause')
+  expect(refused(ledger.value, grant(node, { converge: 'base' }))).toBe('phase')
+  expect(() => ledger.start('os', { layer: 'base' })).toThrow(/is active/)
+})
+
+test('a placement is refused', () => {
+  expect(() => group('legacy').start('v1', placedOn(node))).toThrow(/upgraded/)
+})
+
+test('a failure is stored in the words that older voters compute', () => {
+  const { value } = group('legacy').start('v1', { reversible: false, onFailure: 'stop' }).step(node, 'rolledback')
+  expect(value).toMatchObject({
+    phase: 'paused',
+    reason: 'node 1 of the roster failed: the check failed; there is no way back past v1, which says so of itself',
+  })
+})

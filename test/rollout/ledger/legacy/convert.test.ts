@@ -1,0 +1,77 @@
+import { expect, test } from 'vitest'
+import type { NodeId } from '../../../../protocol/index.ts'
+import { decodeValue, encodeValue, type GroupRules, isPerApp, withRules } from '../../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW } from '../fixtures.ts'
+import { refused } from '../formats.ts'
+import { type Group, grant, group } from '../group.ts'
+
+const [a, b, c] = NODES as [NodeId, NodeId, NodeId]
+const RULES: GroupRules = { cap: () => 2, mayConvert: () => true }
+const startDb = (ledger: Group) => ({ type: 'start', plan: ledger.draft('db1', { layer: 'db' }), now: NOW }) as const
+
+function converted(ledger: Group): Group {
+  const { value } = ledger.act(withRules(ledger.value, startDb(ledger), RULES, knownPlans))
+  expect(isPerApp(value)).toBe(true)
+  expect(decodeValue(encodeValue(value))).toStrictEqual(value)
+  return ledger
+}
+
+test('a paused rollout keeps its progress and its permit, and can be completed and undone', () => {
+  const ledger = converted(group('legacy').roll('v1').start('v2').step(a).act(grant(b)).order('pause')).finish()
+  expect(ledger.app('db').phase).toBe('done')
+  expect(ledger.app()).toMatchObject({ phase: 'paused', permits: [{ node: b, token: 5, app: 'app' }] })
+  const order = { reason: '', meant: { generation: 2, wave: 0 } }
+  const step = (node: NodeId) => ledger.act(grant(node, { app: 'app' })).release(node, 'app')
+  ledger.release(b, 'app').act({ type: 'resume', ...order })
+  expect(step(c).app()).toMatchObject({ phase: 'done', target: { image: image('v2') } })
+  ledger.act({ type: 'undo', ...order })
+  for (const node of [a, b, c]) step(node)
+  expect(ledger.app().target).toMatchObject({ image: image('v1'), scopes: [{ generation: 1 }] })
+})
+
+test.each([{ drain: true }, { reboot: 'zincati' }, { converge: 'app' }] as const)(
+  'a permit for %o goes on counting for every app',
+  kind => {
+    const ledger = converted(group('legacy').roll('v1').act(grant(c, kind)))
+    expect(refused(ledger.value, grant(a))).toBe('budget')
+    expect(refused(ledger.release(c).value, grant(a))).toBe('allowed')
+  },
+)
+
+test('an app that has dropped out of the shared history keeps its target and its budget', () => {
+  const ledger = group('legacy').roll('v1', { maxUnavailable: 2 })
+  for (let at = 0; at < 20; at++) ledger.roll(`os${at}`, { layer: 'base' })
+  expect(converted(ledger).app()).toMatchObject({
+    target: { image: image('v1'), scopes: [{ generation: 1, select: [] }] },
+    budget: { hosts: 2 },
+    history: [{ version: 'v1', end: { phase: 'done' } }],
+  })
+  expect(ledger.value).not.toHaveProperty('older')
+})
+
+test('unknown fields are carried over', () => {
+  const ledger = group('legacy').roll('v1')
+  ledger.value = { ...ledger.value, ...{ quota: 7 } }
+  expect(converted(ledger).finish().value).toMatchObject({ quota: 7 })
+})
+
+test('a voter that lacks a plan starts the rollout in the old format', () => {
+  const ledger = group('legacy').roll('v1').roll('v2')
+  const action = withRules(ledger.value, startDb(ledger), RULES, id =>
+    id === ledger.value.plan ? ledger.plan() : undefined,
+  )
+  expect(isPerApp(ledger.act(action).value)).toBe(false)
+})
+
+test('a member cannot supply the conversion or the cap', () => {
+  const ledger = group('legacy').roll('v1')
+  const start = { ...startDb(ledger), convert: [] }
+  const none: GroupRules = { cap: () => undefined, mayConvert: () => false }
+  expect(withRules(ledger.value, start, none, knownPlans)).not.toHaveProperty('convert')
+  expect(withRules(ledger.value, start, RULES, knownPlans)).toMatchObject({ convert: [{ version: 'v1' }] })
+  const { value } = converted(ledger)
+  for (const asked of [grant(a), grant(a, { cap: 99 })]) {
+    expect(withRules(value, asked, RULES, knownPlans)).toMatchObject({ cap: 2 })
+    expect(withRules(value, asked, none, knownPlans)).not.toHaveProperty('cap')
+  }
+})

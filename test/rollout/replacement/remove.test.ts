@@ -1,0 +1,71 @@
+import { expect, test } from 'vitest'
+import type { NodeId } from '../../../protocol/index.ts'
+import type { ReplacementInput } from '../../../rollout/index.ts'
+import { image, later, NODES, NOW } from '../ledger/fixtures.ts'
+import { type Group, group, placedOn } from '../ledger/group.ts'
+import { stepper } from './stepper.ts'
+
+const [a, b] = NODES as [NodeId, NodeId]
+const moved = () => group().roll('v1', placedOn(a)).roll('v1', placedOn(b))
+const movedBack = () => moved().act({ type: 'assign', app: 'app', generation: 2, from: [b], to: [a] })
+const read = (ledger: Group | null): ReplacementInput => ({ type: 'reread', asked: NOW, value: ledger?.value ?? null })
+
+test.each([
+  ['is placed elsewhere', moved()],
+  ['failed in its first rollout', group().start('v1', { onFailure: 'stop' }).step(a).step(b, 'rolledback')],
+])('an app that %s stops after a quorum read, with no permit', (_, ledger) => {
+  const { machine, step, observe } = stepper()
+  expect(observe(ledger)).toEqual(['reread'])
+  expect(step(read(ledger))).toEqual(['remove'])
+  expect(step({ type: 'removed' })).toEqual([])
+  expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
+})
+
+test('an app goes on running until the plan that moves it is done', () => {
+  expect(stepper().observe(group().roll('v1', placedOn(a)).start('v1', placedOn(b)))).toEqual([])
+})
+
+test('a host without a quorum keeps the app, asks again, and ignores the earlier read', () => {
+  const { step, observe } = stepper()
+  observe(moved())
+  expect(step(read(null))).toEqual([])
+  expect(step({ type: 'wake' }, 60_000)).toEqual(['reread'])
+  expect(step(read(moved()), 60_000)).toEqual([])
+})
+
+test('a stale value stops nothing', () => {
+  const { machine, step, observe } = stepper()
+  observe(moved())
+  expect(step(read(movedBack()))).toEqual([])
+  expect(machine.view()).toMatchObject({ stage: 'idle', current: image('v1') })
+})
+
+test('a removal that has begun is retried and completed before the app is installed again', () => {
+  const { step, observe } = stepper()
+  observe(moved())
+  step(read(moved()))
+  step({ type: 'remove-failed', reason: 'the disk is full' })
+  expect(observe(movedBack())).toEqual([])
+  expect(step({ type: 'wake' }, 60_000)).toEqual(['remove'])
+  expect(step({ type: 'removed' }, 60_000)).toEqual(['stage'])
+})
+
+test('a new host of a move that is undone stops the app and reports that', () => {
+  const ledger = group().roll('v1', placedOn(b)).start('v1', placedOn(a, b)).step(a).order('undo')
+  const { step, observe } = stepper()
+  observe(ledger)
+  expect(step(read(ledger))).toEqual(['remove'])
+  expect(step({ type: 'removed' })).toEqual(['already'])
+})
+
+test('a configured layer is never emptied', () => {
+  expect(stepper(false).observe(moved())).toEqual([])
+})
+
+test('a host of a protected group waits for consent', () => {
+  const { step, observe } = stepper()
+  const consent = { until: NOW, plan: null, ask: 'fleetctl node consent' }
+  step({ type: 'consent', consent })
+  expect(observe(moved())).toEqual([])
+  expect(step({ type: 'consent', consent: { ...consent, until: later(1_000) } })).toEqual(['reread'])
+})

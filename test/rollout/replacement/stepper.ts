@@ -1,0 +1,25 @@
+import { seededRandom } from '../../../protocol/index.ts'
+import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
+import { labels } from '../ledger/formats.ts'
+import type { Group } from '../ledger/group.ts'
+
+/** The machine of the first node, which runs v1. Each step returns the types of its effects, apart from status and timers. */
+export function stepper(removable = true) {
+  const machine = createReplacement({
+    node: NODES[0]!,
+    layer: 'app',
+    current: image('v1'),
+    intent: null,
+    removable,
+    random: seededRandom(1),
+  })
+  const step = (input: ReplacementInput, ms = 0): string[] =>
+    machine
+      .step(later(ms), input)
+      .map(({ type }) => type)
+      .filter(type => type !== 'state' && type !== 'wakeAt')
+  const observe = ({ value }: Group, ms = 0): string[] =>
+    step({ type: 'ledger', value, plans: knownPlans, host: labels }, ms)
+  return { machine, step, observe }
+}
