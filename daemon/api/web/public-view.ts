@@ -10,6 +10,7 @@ import {
   type MemberView,
   type Result,
   type RolloutHost,
+  type RolloutStatusView,
   type RouteName,
   type Update,
 } from '../../../protocol/index.ts'
@@ -33,8 +34,14 @@ const withoutReason = <T extends { readonly reason: string }>(value: T): T => ({
 })
 
 /** The ledger quotes a host only when it counts that host as failed. */
-const rollout = <T extends { readonly reason: string; readonly failed: number }>(status: T): T =>
+const generation = <T extends { readonly reason: string; readonly failed: number }>(status: T): T =>
   status.failed === 0 ? status : withoutReason(status)
+
+function rollout(status: RolloutStatusView): RolloutStatusView {
+  const { cause, failed } = status
+  if (failed === 0 && cause?.code !== 'host-failed') return status
+  return { ...withoutReason(status), ...(cause && { cause: { ...cause, detail: withhold(cause.detail) } }) }
+}
 
 const members = <T extends { readonly members: readonly MemberView[] }>(value: T): T => ({
   ...value,
@@ -93,10 +100,13 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/images/:ref': image => (image.manifest.release === undefined ? image : undefined),
   'GET /v1/images/:ref/peers': unchanged,
   'GET /v1/apps': ({ apps, unknown }) => ({ apps: apps.map(app), unknown }),
-  'GET /v1/rollouts': ({ rollouts }) => ({ rollouts: rollouts.map(rollout) }),
+  'GET /v1/rollouts': ({ rollouts, concurrent }) => ({
+    rollouts: rollouts.map(rollout),
+    ...(concurrent && { concurrent: concurrent.map(rollout) }),
+  }),
   'GET /v1/rollouts/:group': rollout,
   'GET /v1/rollouts/:group/watch': rollout,
-  'GET /v1/rollouts/:group/history': ({ group, generations }) => ({ group, generations: generations.map(rollout) }),
+  'GET /v1/rollouts/:group/history': ({ group, generations }) => ({ group, generations: generations.map(generation) }),
   'GET /v1/rollouts/:group/hosts': ({ generation, hosts }) => ({ generation, hosts: hosts.map(rolloutHost) }),
   'GET /v1/rollouts/:group/explain/:node': withoutReason,
   'GET /v1/ledger/:group': withoutReason,

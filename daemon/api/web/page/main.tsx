@@ -121,7 +121,7 @@ function View({ route, fleet, info }: { route: PageRoute; fleet: Fleet; info: In
     case 'rollouts':
       return <Rollouts fleet={fleet} />
     case 'rollout':
-      return <Rollout key={route.name} fleet={fleet} group={route.name} />
+      return <Rollout key={`${route.name}/${route.app}`} fleet={fleet} group={route.name} app={route.app} />
     case 'images':
       return <ImagesView fleet={fleet} />
     case 'image':

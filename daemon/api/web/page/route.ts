@@ -4,7 +4,9 @@ import { type Filter, NO_FILTER } from './fleet.ts'
 export type PageRoute =
   | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }
-  | { readonly view: 'member' | 'rollout' | 'image'; readonly name: string }
+  | { readonly view: 'member' | 'image'; readonly name: string }
+  /** Without `app`, the newest rollout of group `name`. */
+  | { readonly view: 'rollout'; readonly name: string; readonly app?: string }
   | { readonly view: 'app'; readonly group: string; readonly name: string }
   /** `node` is empty for this daemon's own. */
   | { readonly view: 'audit'; readonly node: string }
@@ -26,7 +28,9 @@ export function parseRoute(hash: string): PageRoute {
       return name === '' || app === '' ? { view } : { view: 'app', group: name, name: app }
     }
     case 'rollouts':
-      return name === '' ? { view } : { view: 'rollout', name }
+      return name === ''
+        ? { view }
+        : { view: 'rollout', name, ...(decoded(inner) === '' ? {} : { app: decoded(inner) }) }
     case 'images':
       return name === '' ? { view } : { view: 'image', name }
     case 'audit':
@@ -48,7 +52,8 @@ export function membersLink(filter: Partial<Filter> = {}): string {
 export const memberLink = (id: string): string => `#/members/${encodeURIComponent(id)}`
 export const appLink = (group: string, app: string): string =>
   `#/apps/${encodeURIComponent(group)}/${encodeURIComponent(app)}`
-export const rolloutLink = (group: string): string => `#/rollouts/${encodeURIComponent(group)}`
+export const rolloutLink = (group: string, app?: string): string =>
+  `#/rollouts/${encodeURIComponent(group)}${app === undefined ? '' : `/${encodeURIComponent(app)}`}`
 export const auditLink = (id: string): string => `#/audit/${encodeURIComponent(id)}`
 export const imageLink = (digest: string): string => `#/images/${encodeURIComponent(digest)}`
 

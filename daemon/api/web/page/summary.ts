@@ -1,4 +1,4 @@
-import type { MemberView } from '../../../../protocol/index.ts'
+import type { MemberView, RolloutList, RolloutStatusView } from '../../../../protocol/index.ts'
 import { CONDITIONS, type Condition, compare, conditionOf, type Fleet } from './fleet.ts'
 
 export type Counts = Readonly<Record<Condition, number>>
@@ -99,3 +99,7 @@ export function fetchingOf(members: readonly MemberView[]): { count: number; mea
   if (progress.length === 0) return undefined
   return { count: progress.length, mean: progress.reduce((sum, part) => sum + part, 0) / progress.length }
 }
+
+/** Each group's newest rollout, followed by its others that are in progress. */
+export const allRollouts = ({ rollouts, concurrent = [] }: RolloutList): RolloutStatusView[] =>
+  rollouts.flatMap(newest => [newest, ...concurrent.filter(({ group }) => group === newest.group)])

@@ -1,7 +1,7 @@
-import type { AppHost, AppView } from '../../../../../protocol/index.ts'
+import type { AppHost, AppView, Placement } from '../../../../../protocol/index.ts'
 import { Private } from '../access.tsx'
 import type { Fleet } from '../fleet.ts'
-import { numberOf, plural, short } from '../format.ts'
+import { ageOf, numberOf, plural, short } from '../format.ts'
 import { appHealthOf, HEALTH_STYLES, healthParts } from '../health.ts'
 import { useAnswer } from '../live.ts'
 import { Answered, Bar, HealthWord, Legend, Phase, Section } from '../parts.tsx'
@@ -45,14 +45,15 @@ export function AppsView({ fleet }: { fleet: Fleet }) {
 }
 
 function AppCard({ fleet, app }: { fleet: Fleet; app: AppView }) {
-  const troubled = worstFirst(fleet, app).filter(({ problem }) => problem !== null)
+  // An app without a placement runs on every host, so only those with a problem are worth naming.
+  const listed = worstFirst(fleet, app).filter(({ problem }) => problem !== null || app.placement !== undefined)
   return (
     <li class="card">
       <h2>
         <a href={appLink(app.group, app.app)}>{app.app}</a> <span class="quiet">in {app.group}</span>
       </h2>
       <Summary fleet={fleet} app={app} />
-      <Hosts fleet={fleet} app={app} hosts={troubled} most={SHOWN.card} />
+      <Hosts fleet={fleet} app={app} hosts={listed} most={SHOWN.card} />
     </li>
   )
 }
@@ -118,16 +119,32 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
           {plural(hosts.length, 'host')}
         </p>
       )}
+      {app.placement !== undefined && <Placed placement={app.placement} hosts={hosts} />}
       <Bar label={`${app.app} in ${app.group}`} parts={parts} />
       <Legend parts={parts} />
       {rollout !== null && (
         <p class="payload">
           <Phase phase={rollout.phase} />{' '}
-          <a href={rolloutLink(app.group)}>{rollout.image.version ?? short(rollout.image.digest)}</a>{' '}
+          <a href={rolloutLink(app.group, app.app)}>{rollout.image.version ?? short(rollout.image.digest)}</a>{' '}
           <span class="quiet">{rollout.reason}</span>
         </p>
       )}
     </div>
+  )
+}
+
+function Placed({ placement, hosts }: { placement: Placement; hosts: readonly AppHost[] }) {
+  const { replicas, tags, failover } = placement
+  const missing = (replicas ?? 0) - hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
+  return (
+    <p class="quiet payload">
+      {replicas === null ? 'Every host' : plural(replicas, 'replica')}
+      {placement.hosts.length > 0 && ` among ${placement.hosts.join(', ')}`}
+      {tags.length > 0 && ` with ${tags.map(pair => pair.join('=')).join(' ')}`}
+      {replicas !== null &&
+        ` · failover ${failover === null ? 'never' : failover < 1_000 ? 'at once' : `after ${ageOf(failover)}`}`}
+      {missing > 0 && <span class="problem"> · {numberOf(missing)} missing</span>}
+    </p>
   )
 }
 

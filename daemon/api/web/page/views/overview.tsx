@@ -7,7 +7,7 @@ import { useAnswer } from '../live.ts'
 import { FleetMapView } from '../map.tsx'
 import { HealthBar, isUnderWay, Mark, Section, Tally } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
-import { countsOf, divergenceOf } from '../summary.ts'
+import { allRollouts, countsOf, divergenceOf } from '../summary.ts'
 import { Tainted } from './divergence.tsx'
 import { Promises } from './promises.tsx'
 import { RolloutLine } from './rollouts.tsx'
@@ -19,7 +19,8 @@ const IMAGES_SHOWN = 6
 export function Overview({ fleet }: { fleet: Fleet }) {
   const counts = useMemo(() => countsOf(fleet.members.values()), [fleet])
   const rollouts = useAnswer<RolloutList>('v1/rollouts', 2_000)
-  const underWay = rollouts.state === 'answered' ? rollouts.value.rollouts.filter(({ phase }) => isUnderWay(phase)) : []
+  const underWay =
+    rollouts.state === 'answered' ? allRollouts(rollouts.value).filter(({ phase }) => isUnderWay(phase)) : []
   return (
     <>
       <h1>{plural(fleet.members.size, 'member')}</h1>
@@ -35,7 +36,7 @@ export function Overview({ fleet }: { fleet: Fleet }) {
         <Section title="In progress">
           <ul class="cards">
             {underWay.map(status => (
-              <RolloutLine key={status.group} fleet={fleet} status={status} />
+              <RolloutLine key={`${status.group}/${status.app}`} fleet={fleet} status={status} />
             ))}
           </ul>
         </Section>

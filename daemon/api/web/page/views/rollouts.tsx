@@ -12,7 +12,7 @@ import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.t
 import { useAnswer, useNow } from '../live.ts'
 import { Answered, Bar, isUnderWay, Legend, Phase, Progress, Section } from '../parts.tsx'
 import { imageLink, memberLink, rolloutLink } from '../route.ts'
-import { fetchingOf } from '../summary.ts'
+import { allRollouts, fetchingOf } from '../summary.ts'
 import { HandIn } from './hand-in.tsx'
 import { Why } from './member.tsx'
 import { MemberList } from './members.tsx'
@@ -27,15 +27,15 @@ export function Rollouts({ fleet }: { fleet: Fleet }) {
     <>
       <h1>Rollouts</h1>
       <Answered answer={answer}>
-        {({ rollouts }) =>
-          rollouts.length === 0 ? (
+        {list =>
+          list.rollouts.length === 0 ? (
             <p class="quiet">
               No group has had one yet. <code>fleetctl rollout start</code> starts one.
             </p>
           ) : (
             <ul class="cards">
-              {rollouts.map(status => (
-                <RolloutLine key={status.group} fleet={fleet} status={status} />
+              {allRollouts(list).map(status => (
+                <RolloutLine key={`${status.group}/${status.app}`} fleet={fleet} status={status} />
               ))}
             </ul>
           )
@@ -53,7 +53,7 @@ export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutSt
   return (
     <li class="card">
       <div class="between">
-        <a href={rolloutLink(group)}>
+        <a href={rolloutLink(group, status.app)}>
           <b>{group}</b> to {image?.version ?? 'an image not known here'}
         </a>
         <span>
@@ -103,14 +103,33 @@ function partsOf(status: RolloutStatusView, unhealthy: number): Part[] {
   ]
 }
 
-/** A group's rollout, live. */
-export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
-  const answer = useAnswer<RolloutStatusView>(`v1/rollouts/${encodeURIComponent(group)}`, 1_000)
+const pathOf = (group: string, app: string | undefined, part = ''): string =>
+  `v1/rollouts/${encodeURIComponent(group)}${part}${app === undefined ? '' : `?${new URLSearchParams({ app })}`}`
+
+function OtherRollouts({ status: { group, otherActive } }: { status: RolloutStatusView }) {
+  if (otherActive === undefined) return null
+  return (
+    <p class="quiet">
+      Also in progress:{' '}
+      {otherActive.map((app, at) => (
+        <>
+          {at > 0 && ', '}
+          <a href={rolloutLink(group, app)}>{app}</a>
+        </>
+      ))}
+    </p>
+  )
+}
+
+/** An app's rollout, or the group's newest, live. */
+export function Rollout({ fleet, group, app }: { fleet: Fleet; group: string; app: string | undefined }) {
+  const answer = useAnswer<RolloutStatusView>(pathOf(group, app), 1_000)
   const members = useMemo(() => select(fleet, { ...NO_FILTER, group }, 'condition'), [fleet, group])
   const fetching = fetchingOf(members)
   return (
     <>
-      <h1>Rollout of {group}</h1>
+      <h1>Rollout of {app === undefined ? group : `${app} in ${group}`}</h1>
+      {answer.state === 'answered' && <OtherRollouts status={answer.value} />}
       <Answered answer={answer}>{status => <Status fleet={fleet} status={status} />}</Answered>
       {fetching !== undefined && (
         <Section title="Fetching">
@@ -125,15 +144,15 @@ export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
       <Section title="Members of the group">
         <MemberList label={`Members of ${group}`} members={members} />
       </Section>
-      <History group={group} />
+      <History group={group} app={app} />
       <Ledger group={group} />
     </>
   )
 }
 
 /** The hosts of the plan, in its order. */
-function useRolloutHosts({ group, generation, phase }: RolloutStatusView): readonly RolloutHost[] {
-  const path = `v1/rollouts/${encodeURIComponent(group)}/hosts`
+function useRolloutHosts({ group, app, generation, phase }: RolloutStatusView): readonly RolloutHost[] {
+  const path = pathOf(group, app, '/hosts')
   const answer = useAnswer<{ generation: number; hosts: RolloutHost[] }>(path, isUnderWay(phase) ? 1_000 : 3_000)
   return answer.state === 'answered' && answer.value.generation === generation ? answer.value.hosts : []
 }
@@ -141,7 +160,8 @@ function useRolloutHosts({ group, generation, phase }: RolloutStatusView): reado
 function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
   const now = useNow()
   const hosts = useRolloutHosts(status)
-  if (status.phase === 'idle') return <p class="quiet">This group has had no rollout yet.</p>
+  if (status.phase === 'idle')
+    return <p class="quiet">This {status.app === undefined ? 'group' : 'app'} has had no rollout yet.</p>
   const { image, generation, phase, reason, permits } = status
   const healths = healthsOf(fleet, status)
   const parts = partsOf(status, unhealthyOf(status, [...healths.values()]))
@@ -250,10 +270,11 @@ function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView })
 const WAITING: readonly string[] = ['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying', 'reverting']
 
 /** The generations before the newest one, and how they ended. */
-function History({ group }: { group: string }) {
+function History({ group, app }: { group: string; app: string | undefined }) {
   const now = useNow()
-  const answer = useAnswer<RolloutHistory>(`v1/rollouts/${encodeURIComponent(group)}/history`, 5_000)
-  const earlier = answer.state === 'answered' ? answer.value.generations.slice(1) : []
+  const answer = useAnswer<RolloutHistory>(pathOf(group, app, '/history'), 5_000)
+  const earlier =
+    answer.state === 'answered' ? answer.value.generations.slice(1).filter(({ phase }) => !isUnderWay(phase)) : []
   if (earlier.length === 0) return null
   return (
     <Section title="Earlier rollouts">
