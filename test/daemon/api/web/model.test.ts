@@ -123,6 +123,7 @@ test('a link leads back to what it was made from, and nonsense to the fleet', ()
   const filter = { text: 'a b&c', condition: 'failed', zone: 'z/1', group: '' }
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
   expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: NO_FILTER })
+  expect(parseRoute('#/rollouts/web/shop')).toEqual({ view: 'rollout', name: 'web', app: 'shop' })
   expect(parseRoute('#/rollouts/web')).toEqual({ view: 'rollout', name: 'web' })
   expect(parseRoute(appLink('web', 'shop'))).toEqual({ view: 'app', group: 'web', name: 'shop' })
   expect(parseRoute('#/apps/web')).toEqual({ view: 'apps' })

@@ -29,7 +29,7 @@ function pathsOfText(value: unknown, path: string): string[] {
 
 /** Fields that hold a name, an address or a code. */
 const NAMES =
-  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|what|by)$/
+  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
 /** The daemon describes the hosts that hold up a rollout by their names and states alone. */
 const BLOCKERS = /\.blocked\./
 
@@ -67,6 +67,13 @@ test("keeps a rollout's reason until a host has failed", () => {
   const show = filter('GET /v1/rollouts/:group')
   expect(show({ failed: 0, reason: 'paused for lunch' })).toMatchObject({ reason: 'paused for lunch' })
   expect(show({ failed: 1, reason: 'n1 failed: exit 1: oops' })).toMatchObject({ reason: '(reason withheld)' })
+})
+
+test('lists concurrent rollouts, with the host that failed but not what it said', () => {
+  const status = { failed: 1, reason: 'n1 failed: oops', cause: { code: 'host-failed', name: 'n1', detail: 'oops' } }
+  expect(filter('GET /v1/rollouts')({ rollouts: [], concurrent: [status] })).toMatchObject({
+    concurrent: [{ reason: '(reason withheld)', cause: { name: 'n1', detail: '(reason withheld)' } }],
+  })
 })
 
 test('applies to every update of a stream', async () => {
