@@ -66,8 +66,24 @@ export const APPS: readonly Spec[] = [
     load: async () => forApp(status),
   },
   {
+    usage: 'ps [app]',
+    summary: 'List which host runs which app',
+    flags: [{ flags: '--group <group>', help: 'only this group' }],
+    example: `fleetctl ps shop
+    one line for each host that runs the app or should, with its release and health`,
+    load: async () => forApp((await import('./ps.ts')).ps),
+  },
+  {
+    usage: 'scale <app> <replicas>',
+    summary: 'Change how many hosts run an app',
+    flags: [GROUP, { flags: '--dry-run', help: 'show what would change, and change nothing' }, ...PACE, ...ROLLOUT],
+    example: `fleetctl scale worker 3
+    makes no new release, and does not restart the replicas that stay`,
+    load: async () => forApp((await load()).scale),
+  },
+  {
     usage: 'restart <app>',
-    summary: "Restart an app host by host, within the group's budget",
+    summary: 'Restart an app host by host, within its budget',
     flags: [GROUP, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
     example: `fleetctl restart shop
     also applies run settings that changed in a host's own configuration`,

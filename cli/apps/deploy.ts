@@ -3,6 +3,7 @@ import {
   type Digest,
   FleetError,
   type Manifest,
+  type Plan,
   parseWindow,
   type Release,
   releaseSchema,
@@ -16,14 +17,18 @@ import { plain, plural, short, size } from '../output/text.ts'
 import { follow } from '../rollouts/follow.ts'
 import type { RolloutStartOptions as PlanOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
+import { signerOf } from '../trust/signer.ts'
 import { changesBetween, describeChange } from './changes.ts'
 import { type DeployFile, readDeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { writeDeployFile } from './init.ts'
 import { deployedEarlier } from './legacy/earlier-release.ts'
+import { leftRunning, USE_PLACEMENT } from './misplaced.ts'
+import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend } from './placement.ts'
 import { type Host, listed, preflight, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, publish, releaseManifest } from './release.ts'
-import { isUnderWay, rollOut, signerOf } from './roll-out.ts'
+import { announce, appReport } from './report.ts'
+import { isUnderWay, rollOut } from './roll-out.ts'
 import { secretVersions } from './secrets/list.ts'
 import { withSource } from './source.ts'
 
@@ -39,6 +44,8 @@ interface Candidate {
   readonly measured: Measured
   readonly app: AppView | undefined
   readonly running: Manifest | undefined
+  readonly release: Release
+  readonly placement: Plan['placement']
 }
 
 export async function deploy(context: Context, place: string | undefined, options: Options): Promise<number> {
@@ -63,20 +70,28 @@ export async function deploy(context: Context, place: string | undefined, option
       context.keyFile,
     )
   const release = await releaseOf(context, file, group)
+  const placement = await placementToSend(
+    context,
+    file.placement === undefined ? null : placementOf(file.placement, release),
+  )
 
   const outcome = await withSource(context, file, async measured => {
-    const built = await candidateOf(context, { name, version, group, release, measured })
+    const built = await candidateOf(context, { name, version, group, release, placement, measured })
     const namesakes = await namesakesOf(context, built)
     const candidate = { ...built, ...(await deployedEarlier(context, file, built.manifest, namesakes)) }
     const done = await withoutRollout(context, candidate, options)
-    if (done !== undefined) return { code: done }
+    if (done !== undefined) {
+      await warnOfLeftRunning(context, candidate)
+      return { code: done }
+    }
     assertVersionFree(candidate, namesakes)
-    const hosts = await preflight(context, { group, layer }, candidate.manifest)
+    const hosts = await preflight(context, { group, layer, placement }, candidate.manifest)
     if (hosts.length === 0)
       throw new FleetError(
         'refused',
-        `${file.path}: rollout.select matches no host of group ${group}; see "fleetctl members"`,
+        `${file.path}: ${placement == null ? 'rollout.select' : 'placement'} matches no host of group ${group}; see "fleetctl members"`,
       )
+    await warnOfLeftRunning(context, candidate)
     if (file.run.checks.length === 0)
       warn(context, `${file.path} has no run.checks, so the release counts as healthy as long as it keeps running`)
     if (signer === undefined) return { code: await showPlan(context, candidate, hosts) }
@@ -85,10 +100,27 @@ export async function deploy(context: Context, place: string | undefined, option
       summaryOf(candidate, true),
       () => `deploying ${labelOf(candidate.manifest)} to ${plural(hosts.length, 'host')} of group ${group}`,
     )
+    for (const line of placementLines(candidate)) announce(context, line)
     return { signer, image }
   })
   if ('code' in outcome) return outcome.code
-  return rollOut(context, outcome.signer, { group, layer, image: outcome.image, options: { ...pace, ...flags } })
+  return rollOut(context, outcome.signer, {
+    action: 'deploy',
+    group,
+    layer,
+    image: outcome.image,
+    placement,
+    onFailure: 'stop',
+    options: { ...pace, ...flags },
+  })
+}
+
+const placementLines = ({ app, placement = null, release }: Candidate): string[] =>
+  placement === null && app?.placement === undefined ? [] : [placementLine(placement, release)]
+
+async function warnOfLeftRunning(context: Context, { app, release }: Candidate): Promise<void> {
+  const text = app && (await leftRunning(context, app, release))
+  if (text !== undefined) warn(context, `${text}; to stop it there, ${USE_PLACEMENT}`)
 }
 
 /** The `rollout` section. Its selector is part of the release instead. */
@@ -132,8 +164,9 @@ async function candidateOf(
     version,
     group,
     release,
+    placement,
     measured,
-  }: { name: string; version: string | undefined; group: string; release: Release; measured: Measured },
+  }: Pick<Candidate, 'group' | 'release' | 'placement' | 'measured'> & { name: string; version: string | undefined },
 ): Promise<Candidate> {
   const app = await findApp(context, release.layer, group)
   const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
@@ -142,16 +175,16 @@ async function candidateOf(
   const isSame =
     version === undefined && running !== undefined && digestOf(named(running.version)) === digestOf(running)
   const manifest = isSame ? running : named(version)
-  return { group, manifest, measured, app, running }
+  return { group, manifest, measured, app, running, release, placement }
 }
 
-/** The exit code if the release runs everywhere already, or is being rolled out. */
+/** The exit code if the release runs where it should already, or is being rolled out. */
 async function withoutRollout(
   context: Context,
   candidate: Candidate,
   { dryRun, detach }: Options,
 ): Promise<number | undefined> {
-  const { app, group, manifest } = candidate
+  const { app, group, manifest, placement } = candidate
   const digest = digestOf(manifest)
   if (app === undefined) return undefined
   if (isUnderWay(app.rollout)) {
@@ -160,11 +193,24 @@ async function withoutRollout(
       summaryOf(candidate, false),
       () => `${labelOf(manifest)} is already being rolled out to group ${group}`,
     )
-    return dryRun === true || detach === true
-      ? 0
-      : follow(context, { group, generation: app.rollout.generation, untilPaused: true })
+    if (dryRun === true || detach === true) {
+      if (!isPlacedAs(app, placement))
+        warn(context, 'that rollout keeps the placement that it started with; to change it, deploy again when it ends')
+      return 0
+    }
+    const report = appReport(context, app.app, 'deploy')
+    const code = await follow(context, {
+      group,
+      app: app.app,
+      generation: app.rollout.generation,
+      untilPaused: true,
+      report,
+    })
+    const after = code === 0 ? await findApp(context, app.app, group) : undefined
+    return after === undefined || isPlacedAs(after, placement) ? code : undefined
   }
-  const present = app.hosts.filter(({ reachable }) => reachable)
+  if (!isPlacedAs(app, placement)) return undefined
+  const present = app.hosts.filter(({ reachable, standing }) => reachable && standing?.state !== 'unselected')
   if (app.target?.digest !== digest || present.some(host => host.digest !== digest)) return undefined
   context.show(summaryOf(candidate, false), () => `${labelOf(manifest)} already runs in group ${group}; nothing to do`)
   for (const { name, problem } of app.hosts) if (problem !== null) warn(context, `${name}: ${problem}`)
@@ -204,15 +250,19 @@ const summaryOf = ({ group, manifest }: Candidate, changed: boolean): object => 
 })
 
 async function showPlan(context: Context, candidate: Candidate, hosts: readonly Host[]): Promise<number> {
-  const { group, manifest, measured, running } = candidate
+  const { group, manifest, measured, running, app, placement } = candidate
   const changes = changesBetween(running, manifest)
   const uploadBytes = await missingBytes(context, measured)
   const filesChanged = running?.index !== manifest.index
   const names = hosts.map(({ name }) => name)
-  context.show({ ...summaryOf(candidate, true), hosts: names, filesChanged, uploadBytes, changes }, () =>
+  const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)
+  const placed = placementLines(candidate).length === 0 ? {} : { placement, stopping }
+  context.show({ ...summaryOf(candidate, true), hosts: names, ...placed, filesChanged, uploadBytes, changes }, () =>
     [
       `would deploy ${labelOf(manifest)} to group ${group}${running === undefined ? '' : `, replacing ${labelOf(running)}`}`,
       `hosts: ${listed(names)}`,
+      ...placementLines(candidate),
+      ...(stopping.length === 0 ? [] : [`stops on: ${listed(stopping)}`]),
       `files: ${filesChanged ? `${size(manifest.size)}, of which ${size(uploadBytes)} to upload` : 'unchanged'}`,
       `settings:${changes.length === 0 ? ' unchanged' : ''}`,
       ...changes.map(change => `  ${describeChange(change)}`),

@@ -14,6 +14,7 @@ import {
 } from '../../protocol/index.ts'
 import { openYaml } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
+import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
 
@@ -33,7 +34,16 @@ const deployFileSchema = z
     run: settings.runSchema
       .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
+    placement: placementSection.optional(),
     rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
+  })
+  .refine(({ placement, rollout }) => placement === undefined || rollout.select === undefined, {
+    path: ['rollout', 'select'],
+    message: 'it cannot be used with placement; move its patterns to placement.tags',
+  })
+  .refine(({ placement, rollout }) => placement === undefined || rollout.coordination !== 'local', {
+    path: ['rollout', 'coordination'],
+    message: 'local cannot be used with placement, which needs the voters',
   })
   // Also when other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
@@ -133,10 +143,12 @@ function unknownVariables(value: unknown, path: PropertyKey[]): { path: Property
     .map(name => ({ path, name }))
 }
 
-/** A key with nothing after it counts as absent, except within `rollout`, where that could lift a restriction. */
+/** A key with nothing after it counts as absent, except where that could lift a restriction. */
 function withoutEmptyKeys(file: unknown): unknown {
   const tidy = (section: unknown): unknown =>
-    isRecord(section) ? Object.fromEntries(Object.entries(section).filter(([, value]) => value !== null)) : section
+    isRecord(section)
+      ? Object.fromEntries(Object.entries(section).filter(([key, value]) => value !== null || key === 'placement'))
+      : section
   const top = tidy(file)
   return isRecord(top) ? { ...top, run: tidy(top.run) } : top
 }

@@ -2,3 +2,4 @@
 // need the schemas and archive formats, so they are loaded on demand.
 export { deploy } from './deploy.ts'
 export { restart, rollback, undeploy } from './operate.ts'
+export { scale } from './scale.ts'

@@ -61,6 +61,10 @@ run:
   # services:                 # announced over DNS and the API
   #   web: { port: 8080 }
 
+# placement:            # the default is every host of the group
+#   replicas: 2
+#   tags: { disk: ssd }
+
 # rollout:
 #   maxUnavailable: 1   # hosts that may be down at once, or a share such as 25%
 #   minHealthy: 10s     # how long a host must stay healthy before the next one goes

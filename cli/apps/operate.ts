@@ -5,25 +5,26 @@ import { measure } from '../images/build/index.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { findNode } from '../nodes/find.ts'
 import { plural, short } from '../output/text.ts'
-import { follow } from '../rollouts/follow.ts'
-import { saveOrder } from '../rollouts/order.ts'
+import { readRollout } from '../rollouts/find.ts'
+import { goBack, type Image } from '../rollouts/go-back.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
-import { abortRepeat, assertReversible, findRepeat } from '../rollouts/undo-repeat.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
+import { type Signer, signerOf } from '../trust/signer.ts'
 import { findApp, requireApp } from './group.ts'
 import { preflight } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
-import { giveOrder, isUnderWay, paceOf, rollOut, type Signer, signerOf } from './roll-out.ts'
+import { announce, appReport } from './report.ts'
+import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
 
-// restart, rollback and undeploy. Each is a rollout, so each keeps the group's budget.
+// restart, rollback and undeploy. Each is a rollout, so each keeps the app's budget.
 
-async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
+export async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
   const signer = await signerOf(context)
   assertMayDeploy(signer.authority, signer.key.publicKey, { app, layer: app, group, secrets: [] }, context.keyFile)
   return signer
 }
 
-async function requireManifest(
+export async function requireManifest(
   context: Context,
   { digest, version }: { digest: Digest; version: string | null },
 ): Promise<Manifest> {
@@ -34,8 +35,6 @@ async function requireManifest(
     `no reachable host has ${version ?? short(digest)} any more; deploy it again from its source`,
   )
 }
-
-const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(text))
 
 export async function restart(
   context: Context,
@@ -65,7 +64,10 @@ export async function restart(
     group,
     layer: name,
     image: target.digest,
+    action: 'restart',
     purpose: 'restart',
+    rosterOnly: true,
+    forceIfDenied: true,
     hosts,
     options: paceOf(app, flags),
   })
@@ -80,17 +82,15 @@ export async function rollback(
   const { group, rollout, target } = app
   const signer = await signerFor(context, app)
   const isUndo = to === undefined && isUnderWay(rollout) && target !== null
-  const repeat = isUndo ? await findRepeat(context, group) : undefined
+  const status = isUndo ? await readRollout(context, app) : undefined
+  const repeat = status?.repeat == null ? undefined : status
+  const options = { ...flags, report: appReport(context, name, 'rollback') }
   if (isUndo && repeat === undefined) {
-    const { generation } = rollout
-    const order = { group, generation, verb: 'undo', reason: flags.reason ?? '' } as const
     const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
     warnOfIgnored(context, flags, planFlags, 'when a rollout in progress is undone')
-    if (flags.sign !== undefined) return (await saveOrder(context, order, flags.sign)) ?? 0
     const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
-    announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
-    await giveOrder(context, signer, order)
-    return flags.detach === true ? 0 : follow(context, { group, generation, untilPaused: true, wanted: 'rolled-back' })
+    if (flags.sign === undefined) announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
+    return goBack(context, signer, { group, app: name, generation: rollout.generation }, options)
   }
   const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
   if (image.digest === target?.digest && app.hosts.every(host => !host.reachable || host.digest === image.digest)) {
@@ -101,21 +101,13 @@ export async function rollback(
     return 0
   }
   const manifest = await requireManifest(context, image)
-  if (target !== null && image.digest !== target.digest && flags.force !== true)
-    await assertReversible(context, target, image)
-  const hosts = await preflight(context, { group, layer: name }, manifest)
-  if (repeat !== undefined && flags.sign === undefined) await abortRepeat(context, repeat, flags.reason ?? '')
-  announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
-  return rollOut(context, signer, {
-    group,
-    layer: name,
-    image: image.digest,
-    purpose: 'rollback',
-    options: paceOf(app, flags),
-  })
+  const prepare = async (): Promise<RolloutStartOptions> => {
+    const hosts = await preflight(context, { group, layer: name }, manifest)
+    announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
+    return withQuickPace(paceOf(app, flags))
+  }
+  return goBack(context, signer, { group, app: name, from: target ?? image, to: image, repeat, prepare }, options)
 }
-
-type Image = AppView['earlier'][number]
 
 /**
  * After an aborted rollout, the hosts that took part go back to the target. Otherwise all go to the release before it.
@@ -166,9 +158,10 @@ export async function undeploy(
     undeploy: purge === true ? 'purge' : 'keep-data',
   } as const
   const manifest = releaseManifest(name, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
-  const hosts = (await preflight(context, { group, layer: name }, manifest))
-    .filter(({ hasLayer }) => hasLayer)
-    .map(({ node }) => node)
+  const asked = await preflight(context, { group, layer: name }, manifest)
+  const holders = asked.filter(({ hasLayer }) => hasLayer)
+  // After a failed first release no host may have the layer, while the ledger still lists the app.
+  const hosts = (holders.length > 0 ? holders : asked).map(({ node }) => node)
   const image = await publish(context, signer, measured, manifest)
   announce(
     context,
@@ -177,6 +170,7 @@ export async function undeploy(
   return rollOut(context, signer, {
     group,
     layer: name,
+    action: 'removal',
     image,
     hosts,
     options: { ...paceOf(app, flags), minHealthy: 0 },

@@ -1,4 +1,5 @@
-import { FleetError, type Manifest, type NodeId } from '../../protocol/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import type { Manifest, NodeId, Plan } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
@@ -23,13 +24,14 @@ export async function preflight(
     layer,
     restart = false,
     only,
-  }: { group: string; layer: string; restart?: boolean; only?: NodeId | undefined },
+    placement,
+  }: { group: string; layer: string; restart?: boolean; only?: NodeId | undefined; placement?: Plan['placement'] },
   { kind, release }: Pick<Manifest, 'kind' | 'release'>,
 ): Promise<readonly Host[]> {
   const body = { layer, kind, restart, ...(release === undefined ? {} : { release }) }
   const answer = await context.client.stream(
     'POST /v1/rollouts/:group/preflight',
-    { params: { group }, body },
+    { params: { group }, query: { placement: JSON.stringify(placement) }, body },
     () => undefined,
   )
   const hosts = answer.hosts.filter(({ node }) => node === (only ?? node))

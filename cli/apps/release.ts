@@ -12,7 +12,7 @@ import type { ContentFields } from '../images/build/content.ts'
 import { type Measured, upload } from '../images/build/index.ts'
 import { short } from '../output/text.ts'
 import { endorsementOf } from '../trust/authority.ts'
-import type { Signer } from './roll-out.ts'
+import type { Signer } from '../trust/signer.ts'
 
 export const digestOf = (manifest: Manifest): Digest => sha256(encodeManifest(manifest))
 

@@ -5,12 +5,14 @@ import { plain, plural } from '../output/text.ts'
 import { reasonsOf } from '../rollouts/follow.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { readApps, requireApp } from './group.ts'
+import { leftRunning, missingReplicas, USE_PLACEMENT } from './misplaced.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
 
 /** How many hosts should run the target. */
-const selected = ({ hosts }: AppView): number => hosts.filter(({ standing }) => standing?.state !== 'unselected').length
+const selected = ({ hosts, placement }: AppView): number =>
+  Math.max(placement?.replicas ?? 0, hosts.filter(({ standing }) => standing?.state !== 'unselected').length)
 
 const isHealthy = (app: AppView): boolean => app.healthy > 0 && app.healthy === selected(app)
 
@@ -38,12 +40,14 @@ export async function status(
     if (unreadable !== undefined) throw quorumError(unreadable)
     await requireApp(context, app, group)
   }
+  const misplaced = context.json ? [] : await Promise.all(answer.apps.map(each => placementProblem(context, each)))
   showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
     const unreadable = unknown.map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
+      ...misplaced.filter(text => text !== undefined),
       ...unreadable,
     ]
     return [
@@ -52,6 +56,15 @@ export async function status(
     ].join('\n')
   })
   return
+}
+
+async function placementProblem(context: Context, app: AppView): Promise<string | undefined> {
+  if (app.placement !== undefined || app.target === null) return missingReplicas(app)
+  const params = { digest: app.target.digest }
+  // The rest of the status is worth showing even if no reachable member has the manifest.
+  const manifest = await context.client.call('GET /v1/manifests/:digest', { params }).catch(() => undefined)
+  const text = manifest?.release && (await leftRunning(context, app, manifest.release))
+  return text && `${text}; to stop it there, ${USE_PLACEMENT}`
 }
 
 function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {

@@ -34,6 +34,7 @@ const MEANING: Readonly<Record<string, Live | 'files'>> = {
   group: 'group',
   zone: 'zone',
   layer: 'layer',
+  app: 'layer',
   digest: 'evidence',
   generation: 'generation',
   path: 'files',

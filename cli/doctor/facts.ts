@@ -14,7 +14,8 @@ import { gatherVoters } from './voters.ts'
 const MAX_CONCURRENT_LEDGER_READS = 8
 
 /** Fetches everything that the checks need from the daemon. Throws if it does not answer. */
-export async function gather({ client }: Context): Promise<Facts> {
+export async function gather(context: Context): Promise<Facts> {
+  const { client } = context
   const info = await client.call('GET /v1/info')
   const fleetctl = VERSION
   if (info.fleet === null)
@@ -22,7 +23,7 @@ export async function gather({ client }: Context): Promise<Facts> {
       ...{ fleetctl, info, checkup: await client.call('GET /v1/checkup') },
       ...{ members: [], rollouts: [], ledgers: [], promises: [], releases: [] },
     }
-  const [{ members }, { rollouts }, { promises }] = await Promise.all([
+  const [{ members }, { rollouts, concurrent = [] }, { promises }] = await Promise.all([
     client.call('GET /v1/members'),
     client.call('GET /v1/rollouts'),
     client.call('GET /v1/promises', { query: {} }),
@@ -38,7 +39,7 @@ export async function gather({ client }: Context): Promise<Facts> {
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
   const [checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
-    gatherReleases(client, members),
+    gatherReleases(context, members),
     gatherTargets(client),
     gatherVoters(client),
     gatherFetches(client, members),
@@ -51,7 +52,7 @@ export async function gather({ client }: Context): Promise<Facts> {
     info,
     checkup,
     members,
-    rollouts,
+    rollouts: [...rollouts, ...concurrent],
     ledgers,
     promises,
     targets,

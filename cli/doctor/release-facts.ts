@@ -1,12 +1,11 @@
 import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
+import { leftRunning, missingReplicas } from '../apps/misplaced.ts'
 import type { Context } from '../context.ts'
 import { type Facts, isReachable, type ReleaseFact } from './types.ts'
 
 const CONCURRENCY = 8
-
-type Client = Context['client']
 
 /** An older daemon does not have these routes, and no reachable member may have the manifest. */
 function unlessNotFound(error: unknown): undefined {
@@ -16,21 +15,23 @@ function unlessNotFound(error: unknown): undefined {
 
 /** Never throws: the other checks matter most in a fleet that is too broken to answer this. */
 export function gatherReleases(
-  client: Client,
+  context: Context,
   members: readonly MemberView[],
 ): Promise<Pick<Facts, 'releases' | 'releasesError'>> {
-  return readReleases(client, members).then(
+  return readReleases(context, members).then(
     releases => ({ releases }),
     (error: unknown) => ({ releases: [], releasesError: toFleetError(error).message }),
   )
 }
 
 /** The apps whose target is a release, and why hosts that should run one do not have it. */
-async function readReleases(client: Client, members: readonly MemberView[]): Promise<ReleaseFact[]> {
+async function readReleases(context: Context, members: readonly MemberView[]): Promise<ReleaseFact[]> {
+  const { client } = context
   const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)
   const reachable = new Map(members.filter(isReachable).map(member => [member.id, member]))
 
-  async function releaseOf({ app, group, target, hosts }: AppView): Promise<ReleaseFact | undefined> {
+  async function releaseOf(view: AppView): Promise<ReleaseFact | undefined> {
+    const { app, group, target, hosts } = view
     if (target === null) return undefined
     const manifest = await client
       .call('GET /v1/manifests/:digest', { params: { digest: target.digest } })
@@ -55,6 +56,8 @@ async function readReleases(client: Client, members: readonly MemberView[]): Pro
     return {
       app,
       group,
+      leftRunning: await leftRunning(context, view, release),
+      missingReplicas: missingReplicas(view),
       isContainer: kind === 'oci',
       runsOn: hosts.filter(({ digest }) => digest !== null).map(({ node }) => node),
       refusals: verdicts.flatMap(({ node, name, problem }) =>

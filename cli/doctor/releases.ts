@@ -1,4 +1,5 @@
 import type { MemberView } from '../../protocol/api/index.ts'
+import { USE_PLACEMENT } from '../apps/misplaced.ts'
 import { plural } from '../output/text.ts'
 import { type Check, type Facts, type Finding, isReachable, names, type ReleaseFact } from './types.ts'
 
@@ -16,10 +17,24 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
   })
 }
 
+function placementFindings({ app, group, leftRunning, missingReplicas }: ReleaseFact, { info }: Facts): Finding[] {
+  const finding = (severity: Finding['severity'], what: string | undefined, mend: string): Finding[] =>
+    what === undefined ? [] : [{ severity, what, mend, on: info.name, run: `fleetctl ps ${app} --group ${group}` }]
+  return [
+    ...finding(
+      'problem',
+      missingReplicas,
+      'Bring its hosts back, add a host that matches, or deploy another placement.',
+    ),
+    ...finding('warning', leftRunning, `To stop it there, ${USE_PLACEMENT}.`),
+  ]
+}
+
 const RELEASES: Check = {
   name: 'releases',
   inspect(facts) {
-    if (facts.releasesError === undefined) return facts.releases.flatMap(release => refusalsOf(release, facts))
+    if (facts.releasesError === undefined)
+      return facts.releases.flatMap(release => [...refusalsOf(release, facts), ...placementFindings(release, facts)])
     return [
       {
         severity: 'warning',

@@ -1,64 +1,81 @@
-import type { NodeId } from '../../protocol/index.ts'
+import type { NodeId, RolloutStatusView } from '../../protocol/index.ts'
 import { plural } from '../output/text.ts'
+import { flagsFor } from '../rollouts/find.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
-import { fleetctlMismatch, upgradesNeeded } from './upgrades.ts'
+import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
+
+/** A rollout's app, if its group has others that a command could mean. */
+const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
+  all.some(other => other.group === group && other.app !== app) ? app : undefined
 
 const ROLLOUTS: Check = {
   name: 'rollouts',
   inspect(facts) {
-    const { rollouts, members, info } = facts
+    const { rollouts, ledgers, members, info } = facts
     const failed = new Set(members.filter(({ status }) => status === 'failed').map(({ id }) => id))
-    const paused = rollouts
+    const named = rollouts.map(status => {
+      const { group, generation } = status
+      const app = appAmong(rollouts, status)
+      const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
+      return { ...status, title, flags: flagsFor({ group, app }) }
+    })
+    const paused = named
       .filter(({ phase }) => phase === 'paused')
       .map(
-        ({ group, generation, reason }): Finding => ({
+        ({ title, flags, reason }): Finding => ({
           severity: 'problem',
-          what: `generation ${generation} of group ${group} is paused${reason === '' ? '' : `: ${reason}`}`,
-          mend: `Fix the cause and resume, or roll back with: fleetctl rollout undo --group ${group}; if neither is allowed, abort with: fleetctl rollout abort --group ${group}`,
+          what: `${title} is paused${reason === '' ? '' : `: ${reason}`}`,
+          mend: `Fix the cause and resume, or roll back with: fleetctl rollout undo ${flags}; if neither is allowed, abort with: fleetctl rollout abort ${flags}`,
           on: info.name,
-          run: `fleetctl rollout resume --group ${group}`,
+          run: `fleetctl rollout resume ${flags}`,
         }),
       )
-    const held = rollouts.flatMap(({ group, permits }) =>
-      permits
-        .filter(({ node }) => failed.has(node))
-        .map(
-          ({ name, token }): Finding => ({
-            severity: 'problem',
-            what: `${name} failed while it held permit ${token} of group ${group}, and counts as down until it is back`,
-            mend: 'Bring the host back. Write it off to release its permit only if it is permanently gone.',
-            on: info.name,
-            run: `fleetctl node write-off ${name} --reason "it is gone"`,
-          }),
-        ),
+    // A rollout lists only the permits that concern its app, and a group's ledger may be unreadable.
+    const permits = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>
+      permits.map(permit => [`${group} ${permit.node}`, { ...permit, group }] as const),
     )
+    const held = [...new Map(permits).values()]
+      .filter(({ node }) => failed.has(node))
+      .map(
+        ({ name, token, group }): Finding => ({
+          severity: 'problem',
+          what: `${name} failed while it held permit ${token} of group ${group}, and counts as down until it is back`,
+          mend: 'Bring the host back. Write it off to release its permit only if it is permanently gone.',
+          on: info.name,
+          run: `fleetctl node write-off ${name} --reason "it is gone"`,
+        }),
+      )
     // A dead permit holder is reported above, and a stall's reason names the hosts.
-    const blocked = rollouts.flatMap(({ group, generation, permits, reason, blocked }): Finding[] => {
+    const blocked = named.flatMap(({ title, flags, permits, reason, blocked }): Finding[] => {
       const isHeld = (node: NodeId): boolean => failed.has(node) && permits.some(permit => permit.node === node)
       if (blocked === undefined || reason.includes(blocked.message)) return []
       if (blocked.hosts.every(({ node }) => isHeld(node))) return []
       return [
         {
           severity: 'problem',
-          what: `generation ${generation} of group ${group} cannot go on: ${blocked.message}`,
+          what: `${title} cannot go on: ${blocked.message}`,
           mend: 'No other host is updated until these hosts serve again, or no longer count.',
           on: info.name,
-          run: `fleetctl rollout status --group ${group} --watch`,
+          run: `fleetctl rollout status ${flags} --watch`,
         },
       ]
     })
     return [...paused, ...held, ...blocked]
   },
   good: ({ rollouts }) =>
-    rollouts.length === 0 ? 'none yet' : rollouts.map(({ group, phase }) => `${group} ${phase}`).join(', '),
+    rollouts.length === 0
+      ? 'none yet'
+      : rollouts
+          .map(status => [status.group, appAmong(rollouts, status) ?? [], status.phase].flat().join(' '))
+          .join(', '),
 }
 
 const VERSIONS: Check = {
   name: 'versions',
   inspect(facts) {
     const { members } = facts
-    const found = [...upgradesNeeded(facts), ...fleetctlMismatch(facts)]
+    const found = [...upgradesNeeded(facts), ...tooOldForLedger(facts), ...fleetctlMismatch(facts)]
     const counts = new Map<string, string[]>()
     for (const { version, name, status } of members)
       if (status === 'alive' || status === 'suspect') counts.set(version, [...(counts.get(version) ?? []), name])

@@ -40,7 +40,9 @@ function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
   if (targets === undefined || 'error' in targets) return []
   return targets.layers.flatMap((found): OffTarget[] => {
     const { group, layer, wanted } = found
-    const rollout = rollouts.find(each => each.group === group && !ENDED.includes(each.phase))
+    const rollout = rollouts.find(
+      each => each.group === group && (each.app ?? layer) === layer && !ENDED.includes(each.phase),
+    )
     if (wanted === null || rollout?.image == null || rollout.image.digest === wanted.digest) return []
     const { generation, phase, image } = rollout
     const hosts = members

@@ -46,6 +46,9 @@ export interface Facts {
 export interface ReleaseFact {
   readonly app: string
   readonly group: string
+  /** Set if it runs on more hosts than it should, or on fewer. */
+  readonly leftRunning?: string | undefined
+  readonly missingReplicas?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]
   /** Hosts that should run it and cannot, each with its own reason. */

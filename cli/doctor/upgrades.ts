@@ -17,6 +17,25 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
   }))
 }
 
+/** Members of 0.1 or 0.2 that joined or returned after their group's ledger changed its format. */
+export function tooOldForLedger({ members, ledgers }: Facts): Finding[] {
+  return ledgers.flatMap(({ group, ledger }): Finding[] => {
+    const hosts = members
+      .filter(member => member.group === group && isReachable(member) && !member.features?.includes('app-ledger'))
+      .map(({ name }) => name)
+    if (ledger?.perApp !== true || hosts.length === 0) return []
+    return [
+      {
+        severity: 'problem',
+        what: `fleetd on ${names(hosts)} is too old for the ledger of group ${group}: its programs keep running, but it follows no rollout`,
+        mend: 'Install the current package there to upgrade fleetd, and restart it. "fleetctl upgrade" cannot reach it.',
+        on: hosts[0]!,
+        run: 'systemctl restart fleetd',
+      },
+    ]
+  })
+}
+
 /** A fleetctl of another version than its daemon. After `fleetctl upgrade`, a package no longer replaces the daemon. */
 export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] {
   if (fleetctl === info.version) return []

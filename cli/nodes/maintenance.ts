@@ -2,6 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, stamp } from '../output/text.ts'
+import { readRollout } from '../rollouts/find.ts'
 import { oneLine } from '../rollouts/follow.ts'
 import { giveOrder } from '../rollouts/order.ts'
 import { findNode } from './find.ts'
@@ -103,10 +104,10 @@ export const undrain = command({
 
 export const replace = command({
   act: 'taint',
-  async isOver({ client }, { layers }, { id, group }) {
+  async isOver(context, { layers }, { id, group }) {
     if (layers.some(({ marks }) => marks.some(({ why }) => why === 'manual'))) return false
-    const { permits } = await client.call('GET /v1/rollouts/:group', { params: { group } })
-    return permits.every(({ node }) => node !== id)
+    const rollouts = await Promise.all(layers.map(({ layer }) => readRollout(context, { group, app: layer })))
+    return rollouts.every(({ permits }) => permits.every(({ node }) => node !== id))
   },
   begun: "will be reinstalled when its group's budget allows",
   over: 'was reinstalled and is healthy',

@@ -23,8 +23,8 @@ export async function findTargetNode(context: Context, text: string): Promise<Ta
   } catch (error) {
     const id = error instanceof FleetError && error.code === 'not-found' ? parseFullId(text) : undefined
     if (id === undefined) throw error
-    const { rollouts } = await context.client.call('GET /v1/rollouts')
-    const holding = rollouts.find(({ permits }) => permits.some(({ node }) => node === id))
+    const { rollouts, concurrent = [] } = await context.client.call('GET /v1/rollouts')
+    const holding = [...rollouts, ...concurrent].find(({ permits }) => permits.some(({ node }) => node === id))
     return { id, name: id, group: holding?.group ?? (await groupOr(context, undefined)) }
   }
 }

@@ -1,7 +1,15 @@
-import { type Authority, approvalsMissing, type Plan, type Statement, toDocument } from '../../protocol/index.ts'
+import {
+  type Authority,
+  approvalsMissing,
+  type Plan,
+  type RolloutStatusView,
+  type Statement,
+  toDocument,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { describePlacement } from '../output/placement.ts'
 import { plain, plural, span, stamp } from '../output/text.ts'
-import { follow, oneLine } from './follow.ts'
+import { follow, type Report, reportOr } from './follow.ts'
 
 /** Summarizes a plan for the operator who is about to sign it. */
 export function describe({ body, signers }: Statement<Plan>, names: readonly string[]): string {
@@ -9,6 +17,7 @@ export function describe({ body, signers }: Statement<Plan>, names: readonly str
     `plan ${body.generation} for group ${body.group}: layer ${body.layer} to ${body.version} (${body.image.slice(0, 12)})`,
     `  ${plural(body.roster.length, 'node')}, at most ${body.maxUnavailable} down at once; ${body.strategy}; rolls back after ${plural(body.maxFailed, 'failure')}`,
     `  each host must stay healthy for ${span(body.minHealthy)}, with a deadline of ${span(body.deadline)}; expires on ${stamp(body.notAfter)}`,
+    ...(body.placement === undefined ? [] : [`  placement: ${describePlacement(body.placement)}; other hosts stop it`]),
     ...(body.force ? ['  even if this image failed before (--force)'] : []),
     ...(body.reason === '' ? [] : [`  reason: ${body.reason}`]),
     `  ${names.join(', ')}`,
@@ -23,12 +32,17 @@ export function countSigned(authority: Authority, plan: Statement<Plan>): { sign
   return { signed: needed - approvalsMissing(authority, plan), needed }
 }
 
-/** Submits a fully signed plan and, unless `detach`, follows it until it ends. Returns the exit code. */
-export async function submitPlan(context: Context, plan: Statement<Plan>, detach: boolean): Promise<number> {
-  const { group, generation } = plan.body
-  const status = await context.client.call('POST /v1/rollouts', { body: { statement: toDocument(plan.bytes) } })
-  if (!detach) return follow(context, { group, generation, untilPaused: true })
-  context.show(status, () => oneLine(status))
-  context.hint(`Follow it with: fleetctl rollout status --group ${group} --watch`)
+export const submitPlan = ({ client }: Context, plan: Statement<Plan>): Promise<RolloutStatusView> =>
+  client.call('POST /v1/rollouts', { body: { statement: toDocument(plan.bytes) } })
+
+/** Follows a submitted plan until it ends, unless `detach`. Returns the exit code. */
+export async function followPlan(
+  context: Context,
+  { group, layer, generation }: Plan,
+  status: RolloutStatusView,
+  { detach, report }: { readonly detach?: true; readonly report?: Report | undefined },
+): Promise<number> {
+  if (detach !== true) return follow(context, { group, app: layer, generation, untilPaused: true, report })
+  reportOr(context, report).detach(status)
   return 0
 }

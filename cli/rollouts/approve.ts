@@ -3,7 +3,7 @@ import type { Context } from '../context.ts'
 import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 import { readStatement, saveStatement } from '../trust/statement-file.ts'
-import { countSigned, describe, submitPlan } from './approval.ts'
+import { countSigned, describe, followPlan, submitPlan } from './approval.ts'
 import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
 
 interface Options extends SpareCopyOptions {
@@ -28,7 +28,7 @@ export async function approve(context: Context, file: string, options: Options):
   const approved = cosign(PLAN, plan, operator)
   if (approvalsMissing(authority, approved) === 0) {
     await ensureSpareCopy(context, plan.body, options)
-    return submitPlan(context, approved, options.detach === true)
+    return followPlan(context, plan.body, await submitPlan(context, approved), options)
   }
   await saveStatement(file, approved, { fresh: false })
   const count = countSigned(authority, approved)

@@ -1,3 +1,4 @@
+import { storedAppName } from '../../protocol/input/names.ts'
 import {
   collect,
   coordination,
@@ -13,6 +14,11 @@ import type { Flag, Group, Spec } from '../spec.ts'
 import { ledgerShow, rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from './status.ts'
 
 const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
+const APP_FLAG: Flag = {
+  flags: '--app <app>',
+  help: "the app or layer (default: that of the group's newest rollout)",
+  parse: storedAppName,
+}
 const REASON: Flag = {
   flags: '--reason <text>',
   help: 'a note to store with the rollout and show in its status',
@@ -27,7 +33,7 @@ const SIGN_ORDER: Flag = {
 const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, more: string): Spec => ({
   usage: verb,
   summary,
-  flags: [GROUP_FLAG, REASON, SIGN_ORDER],
+  flags: [GROUP_FLAG, APP_FLAG, REASON, SIGN_ORDER],
   example: `fleetctl rollout ${verb} --group web\n    ${more}`,
   load: async () => (await import('./index.ts')).orders(verb),
 })
@@ -130,20 +136,20 @@ export const ROLLOUT: Group = {
     {
       usage: 'status',
       summary: "Show the progress of a group's rollout",
-      flags: [GROUP_FLAG, { flags: '--watch', help: 'follow the rollout until it ends' }],
+      flags: [GROUP_FLAG, APP_FLAG, { flags: '--watch', help: 'follow the rollout until it ends' }],
       example: 'fleetctl rollout status --group web --watch',
       load: async () => rolloutStatus,
     },
     {
       usage: 'list',
-      summary: 'List the newest rollout of every group',
+      summary: 'List the newest rollout of every group, and all that are in progress',
       example: 'fleetctl rollout list',
       load: async () => rolloutList,
     },
     {
       usage: 'history',
       summary: "List a group's rollouts, newest first",
-      flags: [GROUP_FLAG],
+      flags: [GROUP_FLAG, { ...APP_FLAG, help: 'only this app or layer' }],
       example: 'fleetctl rollout history --group web',
       load: async () => rolloutHistory,
     },
@@ -164,6 +170,7 @@ export const ROLLOUT: Group = {
       summary: 'Roll a group back to its previous image',
       flags: [
         GROUP_FLAG,
+        APP_FLAG,
         {
           flags: '--to <generation>',
           help: "go back to this generation's image (default: the previous one)",

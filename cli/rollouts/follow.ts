@@ -7,11 +7,12 @@ import { fitted } from '../output/fit.ts'
 import type { Tint } from '../output/paint.ts'
 import { bar } from '../output/progress.ts'
 import { plain, stamp } from '../output/text.ts'
-import { describeFailure, type Failure, watchHostStages } from './host-stages.ts'
+import { flagsFor, type RolloutRef } from './find.ts'
+import { describeFailure, EVERY_STAGE, type Failure, type StageWording, watchHostStages } from './host-stages.ts'
 
 /** The exit code for each final phase of a followed rollout. */
 const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
-const PAUSED = 4
+export const PAUSED = 4
 
 /** How long to keep reconnecting. A daemon that upgrades itself is down for seconds while its rollout continues. */
 const RECONNECT_FOR_MS = 60_000
@@ -36,8 +37,18 @@ export const phaseTint = (phase: RolloutPhase): Tint => {
   }
 }
 
-export interface Followed {
-  readonly group: string
+/** How a command words a rollout's progress. JSON output is the same for all commands. */
+export interface Report extends View {
+  readonly wording: StageWording
+  /** The rollout has started, and is not followed. */
+  detach(status: RolloutStatusView): void
+  /** `code` is the command's exit code. */
+  conclude(status: RolloutStatusView, code: number, failures: readonly Failure[]): Promise<void> | void
+}
+
+export interface Followed extends RolloutRef {
+  /** The default is that of the `rollout` commands. */
+  readonly report?: Report | undefined
   /** Undefined follows the newest generation. */
   readonly generation: number | undefined
   /** Stop following with exit code 4 if the rollout is paused. */
@@ -48,9 +59,9 @@ export interface Followed {
 
 /** Shows a rollout until it ends, and returns the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
 export async function follow(context: Context, followed: Followed): Promise<number> {
-  const view = createView(context)
-  const stages = watchHostStages(context, followed.group, view.note)
-  let { generation } = followed
+  const report = reportOr(context, followed.report)
+  const stages = watchHostStages(context, report.wording, report.note)
+  let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
   let lostAt: number | undefined
 
@@ -58,14 +69,15 @@ export async function follow(context: Context, followed: Followed): Promise<numb
   const watch = async (): Promise<Outcome | undefined> => {
     const params = { group: followed.group }
     try {
-      for await (const status of context.client.updates('GET /v1/rollouts/:group/watch', { params })) {
+      for await (const status of context.client.updates('GET /v1/rollouts/:group/watch', { params, query: { app } })) {
         lostAt = undefined
         // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
+        app ??= status.app
         if (status.generation < (generation ?? 0)) continue // the daemon has not seen the submitted plan yet
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
-        await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status.generation)
-        view.show(status)
+        await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status)
+        report.show(status)
         if (outcome !== undefined) return outcome
       }
       return undefined
@@ -81,13 +93,20 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         if (!away || context.signal.aborted || performance.now() - lostAt! > RECONNECT_FOR_MS) throw error
         return undefined
       })
-      if (outcome?.status.phase === followed.wanted && outcome?.superseded === false) return 0
-      if (outcome !== undefined) return conclude(context, outcome, stages.failures())
+      if (outcome?.superseded === true) throw supersededError(outcome.status)
+      if (outcome !== undefined) {
+        const isWanted = outcome.status.phase === followed.wanted
+        const code = isWanted ? 0 : outcome.code
+        await report.conclude(outcome.status, code, isWanted ? [] : stages.failures())
+        return code
+      }
       await wait(RETRY_MS, undefined, { signal: context.signal })
     }
   } catch (error) {
     if (context.signal.aborted)
-      context.hint(`The rollout continues; follow it with: fleetctl rollout status --group ${followed.group} --watch`)
+      context.hint(
+        `The rollout continues; follow it with: fleetctl rollout status ${flagsFor({ ...followed, app })} --watch`,
+      )
     throw error
   } finally {
     stages.stop()
@@ -141,7 +160,7 @@ const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
   strategy === 'surge' ? 'being replaced now' : 'down now'
 
 /** The hosts that a rollout went on without, as a continuation of its other counts. */
-const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
+export const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
   `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
 
 /** The reason for a rollout's phase, and the hosts that hold it up. A stall's reason already names them. */
@@ -181,33 +200,42 @@ export function draw(status: RolloutStatusView, { paint, width }: Context): stri
 
 const untilText = (until: number | null): string => (until === null ? '' : ` until ${stamp(until)}`)
 
-function conclude(
-  { json, terminal, print, live, hint }: Context,
-  { code, status, superseded }: Outcome,
-  failures: readonly Failure[],
-): number {
-  const { group, generation, phase, image, ok, total } = status
-  if (superseded) {
-    throw new FleetError(
-      'conflict',
-      `the rollout was superseded by generation ${generation} of group ${group}; see: fleetctl rollout list`,
-      {
-        detail: { generation },
-      },
-    )
+const supersededError = ({ group, generation }: RolloutStatusView): FleetError =>
+  new FleetError(
+    'conflict',
+    `the rollout was superseded by generation ${generation} of group ${group}; see: fleetctl rollout list`,
+    { detail: { generation } },
+  )
+
+export const pausedHint = (ref: RolloutRef): string =>
+  [
+    `Resume it with: fleetctl rollout resume ${flagsFor(ref)}`,
+    `Roll it back with: fleetctl rollout undo ${flagsFor(ref)}`,
+    `If neither is allowed, abort it with: fleetctl rollout abort ${flagsFor(ref)}`,
+  ].join('\n')
+
+export function reportOr(context: Context, report: Report | undefined): Report {
+  const { json, terminal, print, live, hint } = context
+  if (report !== undefined && !json) return report
+  return {
+    ...createView(context),
+    wording: EVERY_STAGE,
+    detach(status) {
+      context.show(status, () => oneLine(status))
+      hint(`Follow it with: fleetctl rollout status ${flagsFor(status)} --watch`)
+    },
+    conclude(status, code, failures) {
+      const { group, generation, phase, image, ok, total } = status
+      for (const line of failures.flatMap(describeFailure)) terminal.stderr.write(`${line}\n`)
+      if (live && code === 0)
+        print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}${skippedText(status)}`)
+      if (json || code === 0) return
+      const reason = reasonsOf(status)
+      const why = reason === '' ? '' : `: ${reason}`
+      terminal.stderr.write(
+        plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n',
+      )
+      if (code === PAUSED) hint(pausedHint(status))
+    },
   }
-  for (const line of failures.flatMap(describeFailure)) terminal.stderr.write(`${line}\n`)
-  if (json) return code
-  if (code === 0) {
-    if (live) print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}${skippedText(status)}`)
-    return code
-  }
-  const reason = reasonsOf(status)
-  const why = reason === '' ? '' : `: ${reason}`
-  terminal.stderr.write(plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n')
-  if (code === PAUSED)
-    hint(
-      `Resume it with: fleetctl rollout resume --group ${group}\nRoll it back with: fleetctl rollout undo --group ${group}\nIf neither is allowed, abort it with: fleetctl rollout abort --group ${group}`,
-    )
-  return code
 }

@@ -1,4 +1,4 @@
-import type { HostStage, RolloutHost } from '../../protocol/api/index.ts'
+import type { HostStage, RolloutHost, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 
@@ -13,6 +13,9 @@ const MAX_PAUSE_MS = 15_000
 /** A host that stays in one stage has its reason printed after this long, and no more often. */
 const EXPLAIN_AFTER_MS = 10_000
 
+/** How often brief output says that a host is still in a later stage. */
+const STILL_BUSY_MS = 30_000
+
 const LABELS: Readonly<Record<HostStage, string>> = {
   fetching: 'fetching',
   unpacking: 'unpacking',
@@ -22,6 +25,18 @@ const LABELS: Readonly<Record<HostStage, string>> = {
   checking: 'checking',
   reverting: 'rolling back',
 }
+
+export interface StageWording {
+  /** Leaves out the stages that pass quickly, and hosts that only wait for their turn. */
+  readonly brief: boolean
+  /** The stages that are printed when a host enters them. */
+  readonly entered: Readonly<Partial<Record<HostStage, string>>>
+  readonly done: string
+}
+
+export const EVERY_STAGE: StageWording = { brief: false, entered: LABELS, done: 'done' }
+
+type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation'>
 
 export interface Failure {
   readonly name: string
@@ -33,9 +48,9 @@ export interface Failure {
 /** Reports each stage that a host enters while a rollout is followed. An older daemon reports no stages. */
 export interface HostStages {
   /** Catches up now, and keeps polling for this generation. Never rejects. */
-  poll(generation: number): Promise<void>
+  poll(rollout: Rollout): Promise<void>
   /** Like `poll`, but does nothing during the pause after a slow poll. */
-  pollUnlessPaused(generation: number): Promise<void>
+  pollUnlessPaused(rollout: Rollout): Promise<void>
   failures(): Failure[]
   stop(): void
 }
@@ -47,17 +62,26 @@ interface Seen {
   printedAt: number
 }
 
-export function watchHostStages({ client }: Context, group: string, print: (line: string) => void): HostStages {
+export function watchHostStages({ client }: Context, wording: StageWording, print: (line: string) => void): HostStages {
   const seen = new Map<string, Seen>()
   const failures = new Map<string, Failure>()
   let latest = Promise.resolve()
   let timer: NodeJS.Timeout | undefined
   let pausedUntil = 0
   let isStopped = false
+  /** When a host was last seen to do anything but wait. */
+  let busyAt = performance.now()
+
+  /** Why a host stays in its stage. Brief output leaves a failing check to the report of the failure. */
+  function explanationOf({ stage, reason }: RolloutHost['steps'][number]): string | undefined {
+    if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
+    if (!wording.brief || stage !== 'waiting') return `${LABELS[stage]}: ${reason}`
+    return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
+  }
 
   function report(host: RolloutHost): void {
     const { node, name, steps, problem, failure, outcome } = host
-    const last = seen.get(node) ?? { seq: 0, outcome: 'pending', detail: '', printedAt: 0 }
+    const last = seen.get(node) ?? { seq: 0, outcome: 'pending', detail: '', printedAt: performance.now() }
     seen.set(node, last)
     const say = (text: string): void => {
       last.printedAt = performance.now()
@@ -66,43 +90,59 @@ export function watchHostStages({ client }: Context, group: string, print: (line
     const current = steps.at(-1)
     // While it retries, the same stages come round again.
     const isRetrying = problem !== null && problem === last.detail
-    for (const { seq, stage } of steps) if (seq > last.seq && !isRetrying) say(LABELS[stage])
+    for (const { seq, stage } of steps) {
+      if (seq <= last.seq || isRetrying) continue
+      last.printedAt = performance.now()
+      if (wording.entered[stage] !== undefined) say(wording.entered[stage])
+    }
+    if (outcome === 'pending' && current !== undefined && current.stage !== 'waiting') busyAt = performance.now()
     last.seq = Math.max(last.seq, current?.seq ?? 0)
     const isStuck = outcome === 'pending' && performance.now() - last.printedAt > EXPLAIN_AFTER_MS
-    const detail = problem ?? (isStuck && current?.reason ? `${LABELS[current.stage]}: ${current.reason}` : last.detail)
+    const detail = problem ?? (isStuck && current !== undefined ? explanationOf(current) : undefined) ?? last.detail
     if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
     else if (isStuck && problem === null && (current?.stage === 'fetching' || current?.stage === 'unpacking'))
       say(`still ${LABELS[current.stage]}`)
+    else if (
+      isStuck &&
+      wording.brief &&
+      current !== undefined &&
+      current.stage !== 'waiting' &&
+      performance.now() - last.printedAt > STILL_BUSY_MS
+    )
+      say(`still ${LABELS[current.stage]}`)
     last.detail = detail
-    if (outcome !== last.outcome) say(outcomeText(host))
+    if (outcome !== last.outcome) say(outcomeText(host, wording))
     last.outcome = outcome
-    if (failure !== null && outcome === 'failed') failures.set(node, { name, ...failure })
+    if (failure !== null) failures.set(node, { name, ...failure })
   }
 
-  async function once(generation: number): Promise<void> {
+  async function once(rollout: Rollout): Promise<void> {
+    const { group, app, generation } = rollout
     clearTimeout(timer)
     if (isStopped) return
     const began = performance.now()
-    const answer = await client.call('GET /v1/rollouts/:group/hosts', { params: { group } }).catch(() => undefined)
+    const answer = await client
+      .call('GET /v1/rollouts/:group/hosts', { params: { group }, query: { app } })
+      .catch(() => undefined)
     if (isStopped) return
     if (answer?.generation === generation) answer.hosts.forEach(report)
     const pauseMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - began - SLOW_POLL_MS))
     pausedUntil = performance.now() + pauseMs
-    timer = setTimeout(poll, Math.max(POLL_MS, pauseMs), generation)
+    timer = setTimeout(poll, Math.max(POLL_MS, pauseMs), rollout)
   }
 
-  function poll(generation: number): Promise<void> {
-    latest = latest.then(() => once(generation))
+  function poll(rollout: Rollout): Promise<void> {
+    latest = latest.then(() => once(rollout))
     return latest
   }
 
   return {
     poll,
-    async pollUnlessPaused(generation) {
+    async pollUnlessPaused(rollout) {
       await latest
-      if (performance.now() >= pausedUntil) await poll(generation)
+      if (performance.now() >= pausedUntil) await poll(rollout)
     },
-    failures: () => [...failures.values()],
+    failures: () => [...failures].flatMap(([node, failure]) => (seen.get(node)?.outcome === 'failed' ? [failure] : [])),
     stop() {
       isStopped = true
       clearTimeout(timer)
@@ -110,9 +150,9 @@ export function watchHostStages({ client }: Context, group: string, print: (line
   }
 }
 
-function outcomeText({ outcome, passedOver }: RolloutHost): string {
+function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWording): string {
   if (passedOver === true) return 'passed over, as it left or stayed down'
-  return outcome === 'ok' ? 'done' : outcome === 'pending' ? 'rolled back' : outcome
+  return outcome === 'ok' ? done : outcome === 'pending' ? 'rolled back' : outcome
 }
 
 export function describeFailure({ name, reason, output }: Failure): string[] {

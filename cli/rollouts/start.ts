@@ -2,29 +2,26 @@ import {
   type Authority,
   FleetError,
   isProtected,
-  type KeyPair,
   type Millis,
   type NodeId,
-  PLAN,
   type Plan,
   parseWindow,
   type RolloutDraft,
-  sign,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes/find.ts'
+import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
-import { saveStatement } from '../trust/statement-file.ts'
-import { countSigned, submitPlan } from './approval.ts'
 import { adjustments } from './plan/adjustments.ts'
 import { blastRadius, inOrder } from './plan/blast-radius.ts'
 import { composePlan, type PlanRequest } from './plan/compose.ts'
 import { estimate } from './plan/estimate.ts'
 import { readPlanFile } from './plan/file.ts'
-import { warnings } from './plan/lint.ts'
-import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
+import { alreadyDown, warnings } from './plan/lint.ts'
+import type { SpareCopyOptions } from './spare-copy.ts'
+import { type Submission, signAndSubmit } from './submit.ts'
 
 export interface RolloutStartOptions extends Omit<PlanRequest, 'window'>, SpareCopyOptions {
   readonly window?: readonly string[]
@@ -51,40 +48,69 @@ export async function rolloutStart(context: Context, flags: RolloutStartOptions)
   const authority = await readAuthority(context)
   if (operator !== undefined) assertOperator(authority, operator.publicKey, context.keyFile)
 
-  const { plan, draft, adjusted } = await draftPlan(context, authority, { ...options, layer, image, group })
-  const warned = [
-    ...warnings(plan, draft),
-    ...(isProtected(authority.policy, group)
-      ? [`group ${group} is protected: each host waits for "fleetctl node consent HOST"`]
-      : []),
-  ]
+  const drafted = await draftPlan(context, authority, { ...options, layer, image, group })
   if (operator === undefined) {
-    const all = [...adjusted, ...warned]
+    const { plan, draft, adjusted } = drafted
+    const all = [...adjusted, ...risksOf(authority, drafted)]
     const time = estimate(plan, Date.now() as Millis)
     context.show({ plan, roster: inOrder(plan, draft), excluded: draft.excluded, warnings: all, estimate: time }, () =>
       blastRadius(plan, draft, time, all),
     )
     return 0
   }
-  printWarnings(context, adjusted)
-  for (const warning of warned) context.hint(`Warning: ${warning}.`)
-
-  return signAndSubmit(context, { authority, key: operator }, plan, options)
+  hintAtRisks(context, authority, drafted)
+  return signAndSubmit(context, { authority, key: operator }, drafted, options)
 }
 
-/** Builds the plan for these options and the group's current state. `hosts` narrows its roster. */
+const risksOf = ({ policy }: Authority, { plan, draft }: Drafted): string[] => [
+  ...warnings(plan, draft),
+  ...(isProtected(policy, plan.group)
+    ? [`group ${plan.group} is protected: each host waits for "fleetctl node consent HOST"`]
+    : []),
+]
+
+/** What the `rollout` commands say before they sign. */
+export function hintAtRisks(context: Context, authority: Authority, drafted: Drafted): void {
+  printWarnings(context, drafted.adjusted)
+  for (const risk of risksOf(authority, drafted)) context.hint(`Warning: ${risk}.`)
+}
+
+/** What other commands say before they sign. */
+export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
+  printWarnings(context, [...adjusted, ...(draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)])].map(plain))
+}
+
+/** What a command, rather than its user, decides about a plan. */
+export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placement'> {
+  /** Narrows the roster. */
+  readonly hosts?: readonly NodeId[] | undefined
+  /** Binds only the roster, and leaves it to earlier plans which other hosts must run the image. */
+  readonly rosterOnly?: boolean
+  /** An image that completed here before is not held to a later failure, such as that of a restart. */
+  readonly forceIfDenied?: boolean
+}
+
+export interface Drafted extends Submission {
+  readonly draft: RolloutDraft
+  /** Where the plan differs from the request. */
+  readonly adjusted: readonly string[]
+}
+
+/** Builds the plan for these options and the group's current state. */
 export async function draftPlan(
-  { client }: Context,
+  context: Context,
   authority: Authority,
   options: RolloutStartOptions & { readonly layer: string; readonly image: string; readonly group: string },
-  { hosts, forceIfDenied }: { readonly hosts?: readonly NodeId[] | undefined; readonly forceIfDenied?: boolean } = {},
-): Promise<{ plan: Plan; draft: RolloutDraft; adjusted: string[] }> {
+  scope: PlanScope = {},
+): Promise<Drafted> {
+  const { client } = context
+  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure } = scope
   const { layer, image, group } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
   const [whole, { members }] = await Promise.all([
     client.call('GET /v1/rollouts/:group/draft', {
       params: { group },
-      query: { layer, image, select, coordination: options.coordination },
+      query: { layer, image, select, coordination: options.coordination, placement: JSON.stringify(placement) },
     }),
     client.call('GET /v1/members'),
   ])
@@ -97,7 +123,7 @@ export async function draftPlan(
   const { window: texts, ...request } = options
   const window = texts === undefined ? {} : { window: texts.map(parseWindow) }
   const plan = composePlan(
-    draft,
+    rosterOnly === true ? { ...draft, select: undefined } : draft,
     { ...request, ...window, ...forced },
     {
       ...{ policy: authority.policy, groupSize, now },
@@ -105,34 +131,12 @@ export async function draftPlan(
       classOf: node => known.get(node)?.class,
     },
   )
-  return { plan, draft, adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}) }
-}
-
-/** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */
-export async function signAndSubmit(
-  context: Context,
-  { authority, key }: { readonly authority: Authority; readonly key: KeyPair },
-  plan: Plan,
-  options: Pick<RolloutStartOptions, 'sign' | 'detach' | 'copy'>,
-): Promise<number> {
-  const signed = sign(PLAN, authority.fleet, Date.now() as Millis, plan, [key])
-  const { signed: have, needed } = countSigned(authority, signed)
-  if (options.sign !== undefined) {
-    await saveStatement(options.sign, signed, { fresh: true })
-    context.show({ file: options.sign, signed: have, needed }, () =>
-      have < needed
-        ? `${options.sign} has ${have} of ${needed} signatures; next: fleetctl rollout approve ${options.sign}`
-        : `${options.sign} has all signatures; submit it on the web page, or with: fleetctl rollout approve ${options.sign}`,
-    )
-    return 0
+  return {
+    plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }) },
+    draft,
+    adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}),
+    redraft: async () => (await draftPlan(context, authority, options, scope)).plan,
   }
-  if (have < needed)
-    throw new FleetError(
-      'refused',
-      `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
-    )
-  await ensureSpareCopy(context, plan, options)
-  return submitPlan(context, signed, options.detach === true)
 }
 
 async function withFile(context: Context, flags: RolloutStartOptions, file: string): Promise<RolloutStartOptions> {

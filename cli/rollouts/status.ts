@@ -5,28 +5,33 @@ import type { Context } from '../context.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
 import { fields, type TableColumn, table } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
+import { findRollout, noRolloutYet, readHistory } from './find.ts'
 import { draw, follow, oneLine, phaseTint, reasonsOf } from './follow.ts'
 import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
 
 interface RolloutStatusOptions {
   readonly group?: string
+  readonly app?: string
   readonly watch?: true
 }
 
 export async function rolloutStatus(context: Context, options: RolloutStatusOptions): Promise<number> {
   const group = await groupOr(context, options.group)
+  const ref = { group, app: options.app }
   await assertQuorum(context, group)
   // Read it even with --watch, so that a lost quorum is reported as an error instead of an empty view.
-  const status = await context.client.call('GET /v1/rollouts/:group', { params: { group } })
+  const status = await findRollout(context, ref)
   if (options.watch === true) {
     if (status.phase === 'idle') await hintAtGroups(context, group)
-    return follow(context, { group, generation: undefined, untilPaused: false })
+    return follow(context, { ...ref, generation: undefined, untilPaused: false })
   }
   context.show(status, () => {
-    if (status.phase === 'idle') return `group ${group} has had no rollout yet`
+    if (status.phase === 'idle') return noRolloutYet(ref)
     return context.live ? draw(status, context).join('\n') : oneLine(status)
   })
   if (status.phase === 'idle') await hintAtGroups(context, group)
+  if (options.app === undefined && status.otherActive !== undefined)
+    context.hint(`Also in progress: ${status.otherActive.join(', ')}; choose one with --app.`)
   return 0
 }
 
@@ -43,10 +48,14 @@ const ROLLOUT_LIST_COLUMNS: readonly TableColumn<RolloutStatusView>[] = [
 
 export async function rolloutList(context: Context): Promise<undefined> {
   const answer = await context.client.call('GET /v1/rollouts')
+  const all = answer.rollouts.flatMap(newest => [
+    newest,
+    ...(answer.concurrent ?? []).filter(({ group }) => group === newest.group).toReversed(),
+  ])
   context.show(answer, () =>
     answer.rollouts.length === 0
       ? 'no rollouts yet; start one with: fleetctl rollout start --layer LAYER --image IMAGE'
-      : table(ROLLOUT_LIST_COLUMNS, answer.rollouts, context.paint, context.width),
+      : table(ROLLOUT_LIST_COLUMNS, all, context.paint, context.width),
   )
   return
 }
@@ -63,12 +72,15 @@ const ROLLOUT_HISTORY_COLUMNS: readonly TableColumn<RolloutHistory['generations'
   { head: 'REASON', cell: past => past.reason },
 ]
 
-export async function rolloutHistory(context: Context, options: { readonly group?: string }): Promise<undefined> {
-  const group = await groupOr(context, options.group)
-  const history = await context.client.call('GET /v1/rollouts/:group/history', { params: { group } })
+export async function rolloutHistory(
+  context: Context,
+  options: Omit<RolloutStatusOptions, 'watch'>,
+): Promise<undefined> {
+  const ref = { group: await groupOr(context, options.group), app: options.app }
+  const history = await readHistory(context, ref)
   context.show(history, () =>
     history.generations.length === 0
-      ? `group ${group} has had no rollout yet`
+      ? noRolloutYet(ref)
       : table(ROLLOUT_HISTORY_COLUMNS, history.generations, context.paint, context.width),
   )
   return
@@ -102,7 +114,11 @@ export async function ledgerShow(context: Context, group: string | undefined): P
         ['generation', `${ledger.generation}${ledger.plan === null ? '' : `, plan ${short(ledger.plan)}`}`],
         ['permits', permits.length === 0 ? 'none' : `${permits.length} held`],
         ...permits.map(
-          permit => [`  ${permit.token}`, `${permit.name}, ${permit.kind}, since ${stamp(permit.since)}`] as const,
+          permit =>
+            [
+              `  ${permit.token}`,
+              `${permit.name}, ${permit.kind}${permit.app === undefined ? '' : ` of ${permit.app}`}, since ${stamp(permit.since)}`,
+            ] as const,
         ),
         ['next token', String(ledger.nextToken)],
         ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),

@@ -1,61 +1,82 @@
-import { FleetError } from '../../protocol/index.ts'
+import { FleetError, type RolloutStatusView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { groupOr } from '../nodes/find.ts'
-import { oneLine } from './follow.ts'
-import { giveOrder, saveOrder } from './order.ts'
-import { rolloutStart } from './start.ts'
-import { findRepeat, undoRepeat } from './undo-repeat.ts'
+import { assertOperator } from '../trust/authority.ts'
+import { signerOf } from '../trust/signer.ts'
+import { flagsFor, type RolloutRef, readHistory, rolloutToOrder } from './find.ts'
+import { goBack, hasEnded, type Image, imageName } from './go-back.ts'
+import { repeatInHistory } from './legacy/repeat.ts'
+import type { RolloutStartOptions } from './start.ts'
 
-interface Options {
-  readonly group?: string
-  readonly reason?: string
-  readonly to?: number
-  readonly detach?: true
-  readonly force?: true
-  readonly sign?: string
-}
+type Options = RolloutStartOptions & { readonly app?: string; readonly to?: number }
 
-/**
- * Rolls back the newest generation with an undo order. With `--to`, starts a new plan without canaries for an earlier
- * generation's image, as it does for a repeat (see undo-repeat.ts). All of them respect the budget.
- */
-export async function undo(context: Context, options: Options): Promise<number | undefined> {
-  const group = await groupOr(context, options.group)
-  if (options.to !== undefined) return backTo(context, group, options.to, options)
-  const repeat = await findRepeat(context, group)
-  if (repeat !== undefined) return undoRepeat(context, repeat, options)
-  warnOfIgnored(context, options, ['force'], 'without --to')
-  const order = { group, verb: 'undo', reason: options.reason ?? '' } as const
-  if (options.sign !== undefined) return saveOrder(context, order, options.sign)
-  const status = await giveOrder(context, order)
-  context.show(status, () => oneLine(status))
-  context.hint(`Follow it with: fleetctl rollout status --group ${group} --watch`)
-  return
-}
-
-async function backTo(context: Context, group: string, to: number, options: Options): Promise<number> {
-  const { reason, detach, force, sign } = options
-  const { generations } = await context.client.call('GET /v1/rollouts/:group/history', { params: { group } })
-  const target = generations.find(past => past.generation === to)
-  if (target === undefined)
-    throw new FleetError(
-      'not-found',
-      `group ${group} has no generation ${to} in its history; see: fleetctl rollout history --group ${group}`,
-    )
-  if (target.phase !== 'done')
+export async function undo(context: Context, { app, to, ...flags }: Options): Promise<number> {
+  const group = await groupOr(context, flags.group)
+  const signer = await signerOf(context)
+  if (to !== undefined) {
+    const way = { group, ...(await completed(context, { group, app }, to)), prepare: () => ({}) }
+    assertOperator(signer.authority, signer.key.publicKey, context.keyFile)
+    return goBack(context, signer, way, { reason: `back to generation ${to}`, ...flags })
+  }
+  const status = await rolloutToOrder(context, { group, app })
+  const { generation, image } = status
+  const repeat = await findRepeat(context, status)
+  if (repeat === undefined || image === null) {
+    warnOfIgnored(context, flags, ['force'], 'without --to')
+    return goBack(context, signer, status, { ...flags, detach: true })
+  }
+  const { layer, earlier } = repeat
+  if (earlier === undefined)
     throw new FleetError(
       'refused',
-      `cannot go back to generation ${to} of group ${group}: it is ${target.phase}, not done`,
+      `cannot undo generation ${generation}: it repeats ${image.version}, and there is no previous image to roll back to; ${hasEnded(status) ? 'roll out another image' : `end it with: fleetctl rollout abort ${flagsFor(status)}`}`,
     )
-  return rolloutStart(context, {
-    layer: target.layer,
-    image: target.image.digest,
-    group,
-    strategy: 'rolling',
-    reason: reason ?? `back to generation ${to}`,
-    ...(detach === undefined ? {} : { detach }),
-    ...(force === undefined ? {} : { force }),
-    ...(sign === undefined ? {} : { sign }),
+  context.hint(`Generation ${generation} repeats ${image.version}, so a new plan goes back to ${imageName(earlier)}.`)
+  return goBack(
+    context,
+    signer,
+    { group, app: layer, from: image, to: earlier, repeat: status, prepare: hosts => paceOf(status, hosts) },
+    { reason: `undo of generation ${generation}`, ...flags, detach: true },
+  )
+}
+
+async function completed(context: Context, ref: RolloutRef, generation: number): Promise<{ app: string; to: Image }> {
+  const past = (await readHistory(context, ref)).generations.find(each => each.generation === generation)
+  if (past?.phase === 'done') return { app: past.layer, to: past.image }
+  const owner = `${ref.app === undefined ? '' : `${ref.app} in `}group ${ref.group}`
+  throw past === undefined
+    ? new FleetError(
+        'not-found',
+        `${owner} has no generation ${generation} in its history; see: fleetctl rollout history ${flagsFor(ref)}`,
+      )
+    : new FleetError('refused', `cannot go back to generation ${generation} of ${owner}: it is ${past.phase}, not done`)
+}
+
+/** For a repeat: its layer, and the last different image whose rollout completed. */
+async function findRepeat(
+  context: Context,
+  status: RolloutStatusView,
+): Promise<{ layer: string; earlier: Image | undefined } | undefined> {
+  const { group, repeat } = status
+  if (repeat === null) return undefined
+  if (repeat === undefined) return repeatInHistory(await readHistory(context, status))
+  const { apps } = await context.client.call('GET /v1/apps', {
+    query: { app: repeat.layer, group, undeployed: 'true' },
   })
+  return { layer: repeat.layer, earlier: apps[0]?.earlier[0] }
+}
+
+/** The limits of the repeat, without its canaries, waves and windows, which an undo order ignores too. */
+function paceOf({ repeat, strategy }: RolloutStatusView, hosts: number): RolloutStartOptions {
+  if (repeat == null) return {}
+  const { coordination, maxUnavailable, maxPerZone, minHealthy, deadline } = repeat
+  if (coordination === 'local') return { coordination, minHealthy, deadline }
+  return {
+    strategy: strategy === 'surge' ? 'surge' : 'rolling',
+    // `at-once` was meant for the hosts of that plan, and this one may name more.
+    maxUnavailable: strategy === 'at-once' ? 1 : Math.max(1, Math.min(maxUnavailable, hosts - 1)),
+    ...(maxPerZone === null ? {} : { maxPerZone }),
+    ...{ minHealthy, deadline },
+  }
 }

@@ -1,13 +1,13 @@
-import { ARCHITECTURE_LABEL, FleetError, type Manifest, storedVersion } from '../../../protocol/index.ts'
+import { AGENT_LAYER, ARCHITECTURE_LABEL, FleetError, type Manifest, storedVersion } from '../../../protocol/index.ts'
 import { listed, warn } from '../../apps/preflight.ts'
 import { digestOf, publish } from '../../apps/release.ts'
-import { signerOf } from '../../apps/roll-out.ts'
 import type { Context } from '../../context.ts'
 import type { ContentFields } from '../../images/build/content.ts'
 import { measure } from '../../images/build/index.ts'
 import { plain, plural } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { assertOperator } from '../../trust/authority.ts'
+import { signerOf } from '../../trust/signer.ts'
 import { installationOf, openPackage, type Package } from './package.ts'
 import { type GroupUpgrade, upgradeGroup } from './roll-out.ts'
 import {
@@ -97,7 +97,7 @@ async function workOf({ client }: Context, all: readonly Host[], target: Target,
   for (const group of groupsOf(all)) {
     const hosts = all.filter(host => host.group === group)
     const names = hosts.filter(host => verdict(host) === 'outdated').map(({ name }) => name)
-    const status = await client.call('GET /v1/rollouts/:group', { params: { group } })
+    const status = await client.call('GET /v1/rollouts/:group', { params: { group }, query: { app: AGENT_LAYER } })
     const isUnderWay = !IDLE_PHASES.includes(status.phase) && status.image?.digest === target.digest
     if (names.length === 0 && !isUnderWay) continue
     const fit = hosts.filter(host => !hasOtherArchitecture(host, target)).map(({ id }) => id)

@@ -16,6 +16,7 @@ import {
   sha256,
 } from '../../../protocol/index.ts'
 import { checked } from '../../input/checked.ts'
+import { flagsFor } from '../find.ts'
 
 /** The operator's settings for a plan. Missing ones get defaults. Times are in milliseconds. */
 export interface PlanRequest {
@@ -84,6 +85,8 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     reversible: draft.image.reversible,
     roster: roster.map(({ node }) => node),
     ...(draft.select === undefined ? {} : { select: draft.select }),
+    ...(draft.placement === undefined ? {} : { placement: draft.placement }),
+    ...(draft.assignment === undefined ? {} : { assignment: draft.assignment }),
     strategy,
     coordination: request.coordination ?? NO_GATES.coordination,
     canary: strategy === 'canary' ? Math.min(request.canary ?? 1, size) : 0,
@@ -218,12 +221,14 @@ function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
 }
 
 function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
-  const { group, phase, generation } = draft
+  const { group, phase, waitsFor } = draft
   if (phase !== 'idle' && phase !== 'done' && phase !== 'rolled-back' && phase !== 'aborted') {
+    const generation = waitsFor?.generation ?? draft.generation - 1
+    const what = waitsFor === undefined ? '' : `a rollout of ${waitsFor.app} has not ended: `
     throw new FleetError(
       'conflict',
-      `generation ${generation - 1} of group ${group} is ${phase}; wait for it, or end it with: fleetctl rollout abort --group ${group}`,
-      { detail: { generation: generation - 1, phase } },
+      `${what}generation ${generation} of group ${group} is ${phase}; wait for it, or end it with: fleetctl rollout abort ${flagsFor({ group, app: waitsFor?.app })}`,
+      { detail: { generation, phase } },
     )
   }
   if (draft.roster.length === 0) {

@@ -61,10 +61,11 @@ export function statusOf(
 const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean =>
   hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
 
-/** Null unless an undo order would leave the plan's image in place. For an unfinished restart, that is its purpose. */
+/** Null unless an undo order would leave the plan's image in place. For an unfinished restart or move, that is meant. */
 export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
   const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan
-  if (image !== previous || (purpose === 'restart' && phase !== 'done' && phase !== 'aborted')) return null
+  const keepsImage = purpose === 'restart' || plan.placement !== undefined
+  if (image !== previous || (keepsImage && phase !== 'done' && phase !== 'aborted')) return null
   return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
 }
 

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { readDeployFile } from '../../../cli/apps/file.ts'
+import { placementOf } from '../../../cli/apps/placement.ts'
 import { fleetctl } from '../../support/daemons.ts'
 
 let directory: string
@@ -156,4 +157,27 @@ test('deploy --init writes a file that deploy accepts, and never overwrites one'
 
 test.each(['select', 'window'])('an empty rollout.%s is refused, since it would lift a restriction', async key => {
   expect(await problemsIn(`${CLEAN}rollout:\n  ${key}:\n`)).toEqual([expect.stringContaining(`${key}: it is empty`)])
+})
+
+test.each([
+  ['{ command: ./serve }', '', 60_000],
+  ['{ command: ./serve }', 'failover: Never', null],
+  ['{ command: ./serve $FLEET_DATA }', '', null],
+  ['{ volumes: ["data:/data"] }', '', null],
+  ['{ command: ./serve $FLEET_DATA }', 'failover: 30s', 30_000],
+])('with run %s and "%s", failover is %s', async (run, line, failover) => {
+  const file = await read(`name: shop\nsource: .\nrun: ${run}\nplacement:\n  replicas: 2\n  hosts: [b, a]\n  ${line}\n`)
+  const release = { layer: 'shop', run: file.written, secrets: {}, select: {} }
+  expect(placementOf(file.placement!, release)).toEqual({ replicas: 2, tags: [], hosts: ['a', 'b'], failover })
+})
+
+test.each([
+  ['', 'it is empty'],
+  ['{ replicas: 0 }', 'fleetctl undeploy'],
+  ['{ replica: 2 }', 'did you mean replicas?'],
+  ['{ hosts: [] }', 'name a host'],
+  ['{ failover: soon }', 'expected never, or a length of time'],
+  ['{ replicas: 1 }\nrollout: { select: { disk: ssd } }', 'move its patterns to placement.tags'],
+])('refuses the placement %j', async (text, message) => {
+  expect(await problemsIn(`${CLEAN}placement: ${text}\n`)).toEqual([expect.stringContaining(message)])
 })

@@ -386,6 +386,22 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
+    'a paused rollout beside a newer one',
+    facts({ rollouts: [rollout({ app: 'shop', generation: 8 }), rollout({ app: 'blog', phase: 'paused' })] }),
+    [/^rollouts problem: generation 7 \(blog\) of group web is paused.* resume --group web --app blog$/],
+  ],
+  [
+    'a member that cannot read a per-app ledger',
+    facts({
+      members: [
+        ...[ALPHA, BETA, GAMMA].map(each => ({ ...each, features: ['app-ledger'] })),
+        { ...DELTA, features: [] },
+      ],
+      ledgers: [ledger({ perApp: true })],
+    }),
+    [/^versions problem: fleetd on delta is too old for the ledger of group web.*Install the current package/],
+  ],
+  [
     'a permit in dead hands',
     facts({
       members: [ALPHA, BETA, GAMMA, dead(DELTA)],

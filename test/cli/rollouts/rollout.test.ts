@@ -256,6 +256,33 @@ test('an order where there was no rollout, or that the ledger refuses, is a conf
   })
 })
 
+test('an order asks for --app while another app has a rollout in progress', async () => {
+  fake.push({ app: 'shop', generation: 2, phase: 'rolling', otherActive: ['blog'] })
+  fake.handlers['GET /v1/rollouts/:group'] = async ({ query }) =>
+    query.app === 'blog' ? { ...fake.status, app: 'blog', generation: 1, otherActive: ['shop'] } : fake.status
+  expect(await ctl.run(['rollout', 'abort'])).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('blog, shop; choose one with --app'),
+  })
+  await ctl.json('rollout', 'abort', '--app', 'blog')
+  expect(fake.orders).toMatchObject([{ generation: 1, verb: 'abort' }])
+})
+
+test.for([
+  { winner: 'another app', own: 0, code: 0, started: [2] },
+  { winner: 'the same app', own: 1, code: 6, started: [] },
+])('start exits with $code if $winner takes its generation first', async ({ own, code, started }) => {
+  const submit = fake.handlers['POST /v1/rollouts']
+  fake.handlers['GET /v1/rollouts/:group'] = async () => ({ ...fake.status, generation: own })
+  fake.handlers['POST /v1/rollouts'] = async () => {
+    fake.handlers['POST /v1/rollouts'] = submit
+    fake.push({ generation: 1, phase: 'done' })
+    throw new FleetError('conflict', 'too late', { detail: { refused: 'stale' } })
+  }
+  expect(await ctl.run(start('--detach'))).toMatchObject({ code })
+  expect(fake.plans.map(({ generation }) => generation)).toEqual(started)
+})
+
 test('write-off names its node by id in the order', async () => {
   await ctl.json(...start('--detach'))
   expect((await ctl.run(['node', 'write-off', 'beta', '--reason', 'disk died'])).code).toBe(0)

@@ -60,7 +60,12 @@ test('a change of env alone is a release that moves no content, and can be rolle
   const app = await appNamed('env')
   const first = await app.deploy('one on ${FLEET_NODE_NAME} as ${FLEET_TAG_ROLE}', {}, '--version', 'v1')
   expectExit(first, 0)
-  const stages = first.stdout.split('\n').filter(line => /^n1: [a-z ]+$/.test(line))
+  expect(first.stdout.match(/^n1: .*/gm)).toEqual(['n1: starting', 'n1: healthy'])
+  expect(first.stdout).toMatch(/\nenv:v1 runs on 2 hosts\n$/)
+  expect(first.stdout).not.toMatch(/generation|permit/)
+  const stages = (await hosts[0].ctl('rollout', 'status', '--app', 'env', '--watch')).stdout
+    .split('\n')
+    .filter(line => /^n1: [a-z ]+$/.test(line))
   expect(stages).toEqual(
     ['fetching', 'unpacking', 'waiting for a permit', 'draining', 'starting', 'checking', 'done'].map(
       each => `n1: ${each}`,
@@ -86,6 +91,47 @@ test('a change of env alone is a release that moves no content, and can be rolle
   expect((await hosts[0].ctl('rollback', 'env', '--to', 'v9')).stderr).toContain('choose one of: v1, v2')
   expectExit(await hosts[0].ctl('rollback', 'env', '--to', 'v2'), 0)
   expect(await app.status()).toMatchObject({ target: { version: 'env:v2' }, onTarget: 2, healthy: 2 })
+})
+
+test('a failed release gives its cause once, and says that the earlier one is healthy', LONG, async () => {
+  const app = await appNamed('reported')
+  expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
+  const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout: IMPATIENT })
+  expectExit(failed, 3)
+  expect((failed.stdout + failed.stderr).match(/not healthy within/g), failed.stderr).toHaveLength(1)
+  expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
+})
+
+test(
+  'scale and a change of placement alone keep the replica that stays, and name the one that stops',
+  LONG,
+  async () => {
+    const app = await appNamed('scaled')
+    expectExit(await app.deploy('up'), 0)
+    const pid = await bodyAt(0, app.port, '/pid')
+    expect((await hosts[0].ctl('scale', 'scaled', '1', '--dry-run')).stdout).toMatch(/^stops on: n[01]$/m)
+    expectExit(await hosts[0].ctl('scale', 'scaled', '2'), 0)
+    expect((await hosts[0].ctl('scale', 'scaled', '2')).stdout).toContain('nothing to do')
+
+    const file = { placement: { replicas: 1, hosts: ['n0'] } }
+    expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
+    const moved = await app.deploy('up', file)
+    expectExit(moved, 0)
+    expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
+    await eventually('ps to list only n0', async () =>
+      /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
+    )
+    expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
+    expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
+  },
+)
+
+test('deploy, status and doctor name a host that rollout.select leaves running', LONG, async () => {
+  const app = await appNamed('narrowed')
+  expectExit(await app.deploy('up'), 0)
+  const warning = /narrowed still runs on n1.*"placement"/s
+  expect((await app.deploy('up', { rollout: { ...PATIENT, select: { role: 'r0' } } })).stderr).toMatch(warning)
+  for (const command of ['status', 'doctor']) expect((await hosts[0].ctl(command)).stdout).toMatch(warning)
 })
 
 test('restart replaces every process, or that of one host', LONG, async () => {
@@ -125,14 +171,17 @@ test('undeploy stops an app and keeps its data until it is purged', LONG, async 
   await eventually('its data to be deleted', () => !existsSync(starts))
 })
 
-test('an app that crash-loops is shown as it is, and is not held against another', LONG, async () => {
+test('an app that crash-loops from its first release is stopped, and is not held against another', LONG, async () => {
   const crashing = await appNamed('crashing')
   const failed = await crashing.deploy('', { run: { command: 'echo no database; exit 7' }, rollout: IMPATIENT })
   expectExit(failed, 1)
   expect(failed.stderr).toMatch(/^n[01] failed: .*\n {2}\| no database$/m)
-  const { healthy, hosts: listed } = await crashing.status()
-  expect(healthy).toBe(0)
-  expect(listed.map(({ problem }) => problem).join()).toMatch(/the program ended \(exit 7\)|being started|check http/)
+  expect(failed.stderr).toContain('so crashing is stopped')
+  expect(await crashing.status()).toMatchObject({
+    healthy: 0,
+    rollout: { phase: 'aborted', reason: expect.stringMatching(/^n[01] failed: /) },
+  })
+  await eventually('it to stop', async () => (await crashing.status()).hosts.every(({ digest }) => digest === null))
 
   const good = await appNamed('good')
   expectExit(await good.deploy('fine', { rollout: { ...PATIENT, deadline: '20s' } }), 0)

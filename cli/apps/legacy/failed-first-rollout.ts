@@ -1,0 +1,22 @@
+import type { Context } from '../../context.ts'
+import { readRollout } from '../../rollouts/find.ts'
+import { giveOrder } from '../../rollouts/order.ts'
+import type { Signer } from '../../trust/signer.ts'
+
+/**
+ * Aborts an app's first rollout if it has failed and paused, and returns whether it did. The voters end such a rollout
+ * themselves, unless the ledger has the format of 0.1 and 0.2, or an older fleetctl signed the plan.
+ */
+export async function endFailedFirstRollout(
+  context: Context,
+  signer: Signer,
+  group: string,
+  app: string,
+): Promise<boolean> {
+  const { phase, failed, target, generation, reason } = await readRollout(context, { group, app })
+  if (phase !== 'paused' || failed === 0 || target !== null) return false
+  const [found] = (await context.client.call('GET /v1/apps', { query: { app, group } })).apps
+  if (found?.rollout?.generation !== generation) return false
+  await giveOrder(context, { group, generation, verb: 'abort', reason }, signer)
+  return true
+}

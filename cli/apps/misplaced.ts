@@ -1,0 +1,31 @@
+// Apps that run on more or fewer hosts than they should. `status` loads this with every command.
+
+import type { AppView, Release } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { plural } from '../output/text.ts'
+import { listed } from './preflight.ts'
+
+export const USE_PLACEMENT = 'use "placement" instead of "rollout.select" in deploy.yaml'
+
+/** Names the hosts that still run an app although its release's `rollout.select` leaves them out. */
+export async function leftRunning(
+  { client, signal }: Pick<Context, 'client' | 'signal'>,
+  { app, hosts }: AppView,
+  { select }: Release,
+): Promise<string | undefined> {
+  if (Object.keys(select).length === 0) return undefined
+  const { compileFilter, tagConditions } = await import('../../protocol/patterns/index.ts')
+  const { members } = await client.call('GET /v1/members')
+  const filter = await compileFilter(tagConditions<(typeof members)[number]>(select))
+  const selected = new Set((await filter(members, signal)).map(({ id }) => id))
+  const names = hosts.filter(({ node, digest }) => digest !== null && !selected.has(node)).map(({ name }) => name)
+  return names.length === 0 ? undefined : `${app} still runs on ${listed(names)}, which rollout.select does not match`
+}
+
+export function missingReplicas({ app, group, placement, hosts }: AppView): string | undefined {
+  const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
+  if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
+  if (placement.replicas === null) return `${app} in ${group} runs on no host`
+  const pinned = placement.failover === null ? '; with failover never, a replica does not move by itself' : ''
+  return `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}${pinned}`
+}

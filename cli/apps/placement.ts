@@ -1,0 +1,86 @@
+// The placement that `deploy` and `scale` ask for.
+
+import { isDeepStrictEqual } from 'node:util'
+import * as z from 'zod'
+import {
+  type AppView,
+  FleetError,
+  fields,
+  LIMITS,
+  type Placement,
+  type Release,
+  settings,
+} from '../../protocol/index.ts'
+import { durationAmbiguity, parseDuration } from '../../protocol/input/duration.ts'
+import type { Context } from '../context.ts'
+import { describePlacement } from '../output/placement.ts'
+import type { Host } from './preflight.ts'
+
+const DEFAULT_FAILOVER_MS = 60_000
+
+const failover = settings.timeText.transform((text, context) => {
+  const ms = text.trim().toLowerCase() === 'never' ? null : parseDuration(text)
+  if (ms === null || (ms !== undefined && Number.isSafeInteger(ms))) return ms
+  context.addIssue({
+    code: 'custom',
+    message: durationAmbiguity(text) ?? 'expected never, or a length of time such as 30s or 5m',
+  })
+  return z.NEVER
+})
+
+/** The `placement` section of deploy.yaml. An empty key is an error, since it could lift a restriction. */
+export const placementSection = z.strictObject({
+  replicas: z
+    .number()
+    .int()
+    .min(1, 'expected at least 1; "fleetctl undeploy" stops an app')
+    .max(LIMITS.replicas)
+    .optional(),
+  tags: z
+    .record(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern))
+    .refine(tags => Object.keys(tags).length <= LIMITS.tagPatterns, `expected at most ${LIMITS.tagPatterns} tags`)
+    .optional(),
+  hosts: z.array(fields.label).min(1, 'name a host, or remove the key').max(LIMITS.replicas).optional(),
+  failover: failover.optional(),
+})
+
+const keepsData = ({ run }: Release): boolean =>
+  (Array.isArray(run.volumes) && run.volumes.length > 0) || JSON.stringify(run).includes('FLEET_DATA')
+
+/** Fills in the defaults. Lists are sorted, so that their order in the file is no change. */
+export function placementOf(section: z.output<typeof placementSection>, release: Release): Placement {
+  const { replicas = null, tags = {}, hosts = [], failover = keepsData(release) ? null : DEFAULT_FAILOVER_MS } = section
+  return { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
+}
+
+export function placementLine(placement: Placement | null, release: Release): string {
+  const note = placement?.replicas != null && keepsData(release) ? ' (the app keeps data, which does not move)' : ''
+  return `placement: ${describePlacement(placement)}${note}`
+}
+
+/** Whether the app has this placement, and a host for each replica. It lacks one after that host was written off. */
+export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
+  isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)
+
+/** The placement to send. A daemon of 0.2 takes none, so for it null becomes undefined, and any other is refused. */
+export async function placementToSend(
+  { client }: Context,
+  placement: Placement | null,
+): Promise<Placement | null | undefined> {
+  const [{ id, name, version }, { members }] = await Promise.all([
+    client.call('GET /v1/info'),
+    client.call('GET /v1/members'),
+  ])
+  if (members.find(member => member.id === id)?.features?.includes('app-ledger') === true) return placement
+  if (placement === null) return undefined
+  throw new FleetError(
+    'refused',
+    `the daemon on ${name} is fleetd ${version}, which is too old for placement; upgrade it`,
+  )
+}
+
+/** For a dry run, which has no draft: the names of the app's hosts that are not among `placed`. */
+export const hostsThatStop = ({ hosts }: AppView, placed: readonly Host[]): string[] =>
+  hosts
+    .filter(({ node, digest }) => digest !== null && !placed.some(host => host.node === node))
+    .map(({ name }) => name)

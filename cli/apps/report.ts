@@ -1,0 +1,101 @@
+// The progress and outcome of a rollout, in terms of the app and its hosts.
+
+import { isUndeployment, type RolloutStatusView } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { plain, plural } from '../output/text.ts'
+import { flagsFor } from '../rollouts/find.ts'
+import { PAUSED, pausedHint, type Report, reasonsOf, skippedText } from '../rollouts/follow.ts'
+import { hasEnded, imageName } from '../rollouts/go-back.ts'
+import { describeFailure, type Failure } from '../rollouts/host-stages.ts'
+import { findApp } from './group.ts'
+import { listed } from './preflight.ts'
+
+/** Unhealthy hosts that are named after a rollback. */
+const MAX_LISTED = 5
+
+export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal'
+
+export const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(plain(text)))
+
+export function appReport(context: Context, app: string, action: Action): Report {
+  const say = (line: string): void => announce(context, line)
+  const subjectOf = ({ image }: RolloutStatusView): string =>
+    `the ${action} of ${action === 'deploy' ? (image?.version ?? app) : app}`
+  let lastDelay = ''
+  return {
+    wording:
+      action === 'removal'
+        ? { brief: true, entered: {}, done: 'stopped' }
+        : { brief: true, entered: { starting: 'starting', reverting: 'rolling back' }, done: 'healthy' },
+    note: context.say,
+    show(status) {
+      const delay = delayOf(status)
+      if (delay !== '' && delay !== lastDelay) say(`${app}: ${delay}`)
+      lastDelay = delay
+    },
+    detach(status) {
+      say(`${subjectOf(status)} has started`)
+      context.hint(`Follow it with: fleetctl rollout status ${flagsFor(status)} --watch`)
+    },
+    async conclude(status, code, failures) {
+      const { phase, group } = status
+      const complain = (line: string): void => void context.terminal.stderr.write(`${line}\n`)
+      if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, group)).forEach(say)
+      const failure = failureOf(status, failures)
+      failure.forEach(complain)
+      if (code === 0) return say(successOf(app, action, status))
+      const isExplained = failure.length > 0 && (status.cause?.code ?? 'host-failed') === 'host-failed'
+      const reason = reasonsOf(isExplained ? { ...status, reason: '' } : status)
+      complain(plain(`fleetctl: ${subjectOf(status)} ${endingOf(app, status)}${reason && `: ${reason}`}`))
+      if (phase === 'rolled-back') (await healthOf(context, app, group)).map(plain).forEach(complain)
+      if (code === PAUSED) context.hint(pausedHint(status))
+    },
+  }
+}
+
+/** What the rollout waits for. The operator's own note and a host's failure are not repeated. */
+function delayOf(status: RolloutStatusView): string {
+  const { phase, cause, reason } = status
+  if (hasEnded(status) || phase === 'paused') return ''
+  const isKnown = cause === undefined ? phase === 'reversing' : cause.detail !== '' && reason.endsWith(cause.detail)
+  return reasonsOf(isKnown ? { ...status, reason: '' } : status)
+}
+
+/** The failure that ended the rollout, with the program's output, and the names of the other hosts that failed. */
+function failureOf({ cause }: RolloutStatusView, failures: readonly Failure[]): string[] {
+  const name = (cause?.code === 'host-failed' ? cause.name : undefined) ?? failures[0]?.name
+  if (name === undefined) return []
+  const first = failures.find(failure => failure.name === name)
+  const others = failures.filter(failure => failure !== first).map(failure => failure.name)
+  return [
+    ...(first === undefined ? [plain(`${name} failed: ${cause?.detail}`)] : describeFailure(first)),
+    ...(others.length === 0 ? [] : [plain(`${listed(others)} failed too`)]),
+  ]
+}
+
+function successOf(app: string, action: Action, status: RolloutStatusView): string {
+  const { image, ok, total, failed } = status
+  const hosts = `${ok === total ? '' : `${ok} of `}${plural(total, 'host')}${failed === 0 ? '' : `, ${failed} failed`}${skippedText(status)}`
+  if (action === 'removal') return `${app} was removed from ${hosts}`
+  return `${image?.version ?? app} ${action === 'restart' ? 'was restarted' : 'runs'} on ${hosts}`
+}
+
+function endingOf(app: string, { phase, stopped }: RolloutStatusView): string {
+  if (stopped === true)
+    return `failed; there is no earlier release to go back to, so ${app} is stopped; see "fleetctl logs ${app}"`
+  return phase === 'paused' ? 'is paused' : phase === 'aborted' ? 'was aborted' : 'was rolled back'
+}
+
+/** Whether the release that came back is healthy. Never rejects, so that the exit code stays the rollout's. */
+async function healthOf(context: Context, name: string, group: string): Promise<string[]> {
+  const app = await findApp(context, name, group, true).catch(() => undefined)
+  if (app?.target == null) return [`the health of ${name} is unknown; see "fleetctl status ${name}"`]
+  if (isUndeployment(app.target.version)) return [`${name} is undeployed again`]
+  const hosts = app.hosts.filter(({ standing }) => standing?.state !== 'unselected')
+  const back = `${imageName(app.target)} is back`
+  if (app.healthy > 0 && app.healthy === hosts.length) return [`${back} and healthy on ${plural(hosts.length, 'host')}`]
+  return [
+    `${back}, but healthy on only ${app.healthy} of ${plural(hosts.length, 'host')}`,
+    ...hosts.flatMap(host => (host.problem === null ? [] : [`  ${host.name}: ${host.problem}`])).slice(0, MAX_LISTED),
+  ]
+}

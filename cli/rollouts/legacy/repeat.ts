@@ -1,0 +1,15 @@
+import type { RolloutHistory } from '../../../protocol/index.ts'
+
+type Past = RolloutHistory['generations'][number]
+
+/** A daemon of 0.1 does not report that a generation repeats the image before it, but its history shows it. */
+export function repeatInHistory({
+  generations,
+}: RolloutHistory): { layer: string; earlier: Past['image'] | undefined } | undefined {
+  const [newest, ...before] = generations
+  if (newest === undefined) return undefined
+  const { layer, image } = newest
+  const completed = before.filter(past => past.layer === layer && past.phase === 'done').map(past => past.image)
+  if (completed[0]?.digest !== image.digest) return undefined
+  return { layer, earlier: completed.find(({ digest }) => digest !== image.digest) }
+}

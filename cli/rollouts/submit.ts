@@ -1,0 +1,71 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import { FleetError, type Millis, markCritical, PLAN, type Plan, type Statement, sign } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import type { Signer } from '../trust/signer.ts'
+import { saveStatement } from '../trust/statement-file.ts'
+import { countSigned, followPlan, submitPlan } from './approval.ts'
+import { readRollout } from './find.ts'
+import type { Report } from './follow.ts'
+import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
+
+/** Each lost attempt means that another app's plan has started, so this many deploys can start at the same moment. */
+const MAX_ATTEMPTS = 32
+const MAX_JITTER_MS = 200
+
+export interface Submission {
+  readonly plan: Plan
+  /** The same request, for the group's present state. */
+  redraft(): Promise<Plan>
+}
+
+function signPlan({ authority, key }: Signer, plan: Plan): Statement<Plan> {
+  // A daemon that ignored these would run the app on every host.
+  const critical = (['placement', 'assignment'] as const).filter(field => plan[field] !== undefined)
+  const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
+  return sign(PLAN, authority.fleet, Date.now() as Millis, body, [key])
+}
+
+/** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */
+export async function signAndSubmit(
+  context: Context,
+  signer: Signer,
+  submission: Submission,
+  options: SpareCopyOptions & { readonly sign?: string; readonly report?: Report | undefined },
+): Promise<number> {
+  const { authority } = signer
+  let signed = signPlan(signer, submission.plan)
+  const { signed: have, needed } = countSigned(authority, signed)
+  if (options.sign !== undefined) {
+    await saveStatement(options.sign, signed, { fresh: true })
+    context.show({ file: options.sign, signed: have, needed }, () =>
+      have < needed
+        ? `${options.sign} has ${have} of ${needed} signatures; next: fleetctl rollout approve ${options.sign}`
+        : `${options.sign} has all signatures; submit it on the web page, or with: fleetctl rollout approve ${options.sign}`,
+    )
+    return 0
+  }
+  if (have < needed)
+    throw new FleetError(
+      'refused',
+      `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
+    )
+  await ensureSpareCopy(context, submission.plan, options)
+  for (let attempt = 1; ; attempt++) {
+    const status = await submitPlan(context, signed).catch(async (error: unknown) => {
+      const isStale = error instanceof FleetError && error.detail?.refused === 'stale'
+      const plan = isStale && attempt < MAX_ATTEMPTS ? await redraftIfUnchanged(context, submission) : undefined
+      if (plan === undefined) throw error
+      signed = signPlan(signer, plan)
+      return undefined
+    })
+    if (status !== undefined) return followPlan(context, signed.body, status, options)
+  }
+}
+
+/** Undefined if the app itself has changed since the first draft: the plan must not overwrite that unseen. */
+async function redraftIfUnchanged(context: Context, { plan, redraft }: Submission): Promise<Plan | undefined> {
+  await wait(Math.random() * MAX_JITTER_MS, undefined, { signal: context.signal })
+  const next = await redraft()
+  const { generation } = await readRollout(context, { group: plan.group, app: plan.layer })
+  return generation < plan.generation && next.previous === plan.previous ? next : undefined
+}

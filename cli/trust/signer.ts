@@ -1,0 +1,15 @@
+import type { Authority, KeyPair } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { readAuthority } from './authority.ts'
+import { loadKey } from './keys/store.ts'
+
+/** The user's key, and the fleet that it signs for. */
+export interface Signer {
+  readonly key: KeyPair
+  readonly authority: Authority
+}
+
+export async function signerOf(context: Context): Promise<Signer> {
+  const key = await loadKey(context)
+  return { key, authority: await readAuthority(context) }
+}
