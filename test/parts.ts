@@ -6,7 +6,7 @@ const PARTS: Readonly<Record<string, RegExp>> = {
   docs: /^test\/docs\//,
   compat: /^test\/compat\//,
   packages: /^test\/(packaging\/|cli\/connection\/ssh\/|process\/(drivers\/agent|rebuild|upgrade))/,
-  deploy: /^test\/process\/(deploy|isolation)\//,
+  deploy: /^test\/process\/(apps|deploy|isolation|placement)\//,
   images: /^test\/process\/(image|bundles|corrupting-peer|oci|swarm)/,
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
   rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,

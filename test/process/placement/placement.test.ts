@@ -1,0 +1,148 @@
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { APP_DATA } from '../../../daemon/base/state/index.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit } from '../deploy/fleet.ts'
+import { appView, fleetWithDns, inDns, SOON, type TestApp, testApp } from './support.ts'
+
+// The tests share four hosts, and each continues where the one before it ended.
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+const FAILOVER_MS = 2_000
+
+let box: Sandbox
+let hosts: [Daemon, ...Daemon[]]
+let worker: TestApp
+let database: TestApp
+beforeAll(async () => {
+  box = await sandbox()
+  hosts = await fleetWithDns(box, 4)
+  worker = await testApp(box, hosts, 'worker')
+  database = await testApp(box, hosts, 'database')
+})
+afterAll(() => box.close())
+
+async function ctl(...args: string[]): Promise<string> {
+  const result = await hosts[0].ctl(...args)
+  expectExit(result, 0)
+  return result.stdout
+}
+const dataOn = (host: number): string => readFileSync(join(hosts[host]!.dir, APP_DATA, 'database/rows'), 'utf8')
+
+test('a worker runs on any two hosts, and starts on another when one of them dies', async () => {
+  expectExit(await worker.deploy({ placement: { replicas: 2, failover: `${FAILOVER_MS}ms` } }), 0)
+  const [survivor, victim] = (await worker.settlesOn(2)) as [number, number]
+  const pids = await Promise.all([survivor, victim].map(worker.pidOn))
+
+  hosts[victim]!.kill('SIGKILL')
+  await hosts[victim]!.exited()
+  process.kill(pids[1]!, 'SIGKILL')
+  const killedAt = performance.now()
+  await expect.poll(worker.answering, SOON).not.toContain(victim)
+  const after = await worker.settlesOn(2)
+  expect(performance.now() - killedAt).toBeLessThan(FAILOVER_MS + 10_000)
+
+  hosts[victim] = await hosts[victim]!.restart()
+  await expect.poll(hosts[victim].log, SOON).toContain('layer worker: the app is stopped')
+  expect(await worker.settlesOn(2)).toEqual(after)
+  expect(await worker.pidOn(survivor)).toBe(pids[0])
+  await expect
+    .poll(() => appView(hosts[0], 'worker'), SOON)
+    .toMatchObject({ healthy: 2, hosts: after.map(at => ({ name: `n${at}` })) })
+})
+
+test('a placement that cannot be met is refused before anything stops', async () => {
+  const pids = async (): Promise<number[]> => Promise.all((await worker.answering()).map(worker.pidOn))
+  const before = await pids()
+  for (const [placement, message] of [
+    [{ tags: { disk: 'ssd' } }, 'the placement (disk=ssd) matches no host'],
+    [{ replicas: 5 }, 'cannot place 5 replicas: only 4'],
+    [{ hosts: ['n1', 'n9'] }, 'has no host named n9'],
+  ] as const) {
+    const { code, stderr } = await worker.deploy({ placement })
+    expect(stderr).toContain(message)
+    expect(code).not.toBe(0)
+  }
+  expect(await pids()).toEqual(before)
+})
+
+test('scale adds and removes replicas, and restarts none', async () => {
+  const before = await Promise.all((await worker.answering()).map(worker.pidOn))
+  const failures = await worker.failuresDuring(async () => {
+    await ctl('scale', 'worker', '4')
+    const all = await Promise.all((await worker.settlesOn(4)).map(worker.pidOn))
+    expect(all).toEqual(expect.arrayContaining(before))
+    await ctl('scale', 'worker', '1')
+    expect(all).toContain(await worker.pidOn((await worker.settlesOn(1))[0]!))
+  })
+  expect(failures).toEqual([])
+})
+
+test('a drain of the only replica loses no request, and can be called off while it waits', async () => {
+  const [from] = (await worker.settlesOn(1)) as [number]
+  const pid = await worker.pidOn(from)
+  const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
+  const failures = await worker.failuresDuring(async () => {
+    writeFileSync(worker.hold, '')
+    await ctl('node', 'drain', `n${from}`, '--detach')
+    await expect.poll(assigned, SOON).toBe(2)
+    expect(await ctl('rollout', 'explain', `n${from}`)).toContain('moving worker to other hosts first')
+    await ctl('node', 'undrain', `n${from}`)
+    await expect.poll(assigned, SOON).toBe(1)
+    expect(await worker.pidOn(from)).toBe(pid)
+
+    rmSync(worker.hold)
+    await ctl('node', 'drain', `n${from}`)
+    expect(await worker.answering()).not.toContain(from)
+    await ctl('node', 'undrain', `n${from}`)
+  })
+  expect(failures).toEqual([])
+  expect(await worker.settlesOn(1)).not.toContain(from)
+})
+
+test('a database follows its tag to another host, and its name gives one database', async () => {
+  expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
+  await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
+  const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
+  expectExit(await database.deploy({ run, placement: { tags: { role: 'db' } } }), 0)
+  expect(await database.settlesOn(1)).toEqual([1])
+
+  expectExit(await hosts[1]!.ctl('tags', '--delete', 'role'), 0)
+  expectExit(await hosts[2]!.ctl('tags', '--set', 'role=db'), 0)
+  await expect.poll(database.answering, SOON).toEqual([2])
+  expect(await database.settlesOn(1)).toEqual([2])
+
+  await expect.poll(() => ctl('why', 'n1'), SOON).toMatch(/stopped database.*placed on other hosts/)
+  hosts[1] = await hosts[1]!.restart()
+  expect((await hosts[1].ctl('logs', 'database', '--node', 'n1')).stdout).toContain('database has started')
+  expect(dataOn(1)).toBe('row\n')
+})
+
+test("a host that changes its group stops the old group's app, keeps its data and frees its port", async () => {
+  hosts[2] = await hosts[2]!.restart({ group: 'edge' })
+  expect(await database.answering()).toEqual([])
+  await expect.poll(() => ctl('members', '--group', 'edge'), SOON).toContain('n2')
+  const proxy = await testApp(box, hosts, 'proxy', database.port)
+  expectExit(await proxy.deploy({ group: 'edge' }), 0)
+  expect(await proxy.settlesOn(1)).toEqual([2])
+  expect(await inDns(hosts[0], 'database')).toEqual([])
+  expect(dataOn(2)).toBe('row\n')
+})
+
+test('a host that leaves serves until its replica has moved, and one with nowhere to move it does not wait', async () => {
+  expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
+  const [from] = (await worker.settlesOn(1)) as [number]
+  const to = from === 1 ? 3 : 1
+  const failures = await worker.failuresDuring(async () => {
+    expectExit(await hosts[from]!.ctl('leave'), 0)
+    await hosts[from]!.exited()
+  })
+  expect(failures).toEqual([])
+  expect(await worker.settlesOn(1)).toEqual([to])
+
+  const logged = hosts[to]!.log().length
+  await ctl('node', 'drain', `n${to}`)
+  expect(hosts[to]!.log().slice(logged)).not.toContain('"event":"evacuating"')
+  await expect.poll(() => inDns(hosts[0], 'worker'), SOON).toEqual([])
+})
