@@ -2,7 +2,7 @@
 // It takes decoded frames and verified statements, and returns effects: what to send, publish, dial and report.
 // It may import only protocol/, and knows nothing of images or rollouts.
 //
-//   machine.ts     connects the parts below
+//   machine.ts     runs a step: components.ts connects the parts below, and inputs.ts routes inputs to them
 //   state/         the replicated table of signed statements, and the wire frames
 //   overlay/       hash rings: which members observe and connect to each other
 //   detector/      probes raise suspicions (detector.ts), which expire into `failed` (suspect-to-failed.ts)

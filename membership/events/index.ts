@@ -3,8 +3,8 @@
 // It may import only protocol/.
 export { BUFFER, type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
 export { decodeEventFrame, encodeEventFrame, isEventFrame } from './frames.ts'
+export { compareEvents } from './gaps.ts'
 export { createEvents, type EventsMachine } from './machine.ts'
-export { compareEvents } from './order.ts'
 export { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
 export { restore } from './restore.ts'
 export {

@@ -1,17 +1,7 @@
 import { type FleetEvent, LIMITS, type Millis, type NodeId, type Statement } from '../../protocol/index.ts'
-import type { Range } from './frames.ts'
+import { createGaps, type EventGaps } from './gaps.ts'
 import { createVector, type Vector } from './vector.ts'
-
-/** How long an event waits for its predecessors before it is delivered without them. */
-export const GAP_TIMEOUT_MS = 10_000
-/** The longest wait while a neighbour is still sending predecessors, and how often such a wait is rechecked. */
-const MAX_GAP_WAIT_MS = 60 * 60_000
-const RECHECK_MS = 1_000
-
-// Limits on waiting events. Events beyond them are dropped, and anti-entropy fetches them again.
-const MAX_WAITING = 4_096
-const MAX_WAITING_BYTES = 16 * 1024 * 1024
-const MAX_WAITING_PER_AUTHOR = 1_024
+import { createWaitingEvents, type Waiting } from './waiting.ts'
 
 type Event = Statement<FleetEvent>
 
@@ -29,14 +19,6 @@ export interface OrderHooks {
   lost(node: NodeId, from: number, to: number): void
   /** The event is delivered without a cause that it names, because nothing proves that the cause exists. */
   without(event: Event, cause: NodeId, seq: number): void
-}
-
-interface Waiting {
-  readonly event: Event
-  readonly since: Millis
-  /** The neighbour that sent the event. */
-  readonly peer: NodeId
-  asked: number
 }
 
 /** Accepts events and delivers those whose predecessors have been delivered. */
@@ -60,23 +42,6 @@ export interface EventDelivery {
   release(now: Millis): void
 }
 
-/** Tracks the gaps that hold up waiting events. */
-export interface EventGaps {
-  /** The missing ranges, each with the neighbour to ask first (undefined if it was already asked). */
-  missing(): { range: Range; peer: NodeId | undefined }[]
-  /** Notes that a requested event of this author arrived, so more are probably in flight. */
-  coming(now: Millis, node: NodeId): void
-  /**
-   * Delivers events that have waited too long, unless their predecessors are in flight. `isAsked` tells whether a
-   * request for an author's events up to `upTo` is outstanding.
-   */
-  giveUp(now: Millis, isAsked: (node: NodeId, upTo: number) => boolean): void
-  /** When the next wait times out; Infinity if no event is waiting. */
-  expiresAt(): number
-  /** The number of waiting events. */
-  waiting(): number
-}
-
 /**
  * Delivers each event once: in seq order per author, and after the events that its `after` names (causal order;
  * Birman, Schiper and Stephenson, TOCS 1991, with named causes in place of whole vectors). The only state per author
@@ -93,27 +58,13 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     initial.frontier.map(([node, seq, ltime]) => [node, { seq, ltime }]),
   )
   let clock = initial.clock
-  /** Waiting events in order of arrival. */
-  const arrivals = new Set<Waiting>()
-  const byAuthor = new Map<NodeId, Map<number, Waiting>>()
+  const pending = createWaitingEvents(vector)
+  const { byAuthor, remove } = pending
   /** For each author, the authors whose next event waits for one of its events. */
   const blocked = new Map<NodeId, Set<NodeId>>()
   const expelled = new Set<NodeId>()
-  /** When anti-entropy last brought an event of each author. */
-  const cameAt = new Map<NodeId, Millis>()
-  /** No wait times out before this time. */
-  let postponedTo = 0
-  let bytes = 0
   let held = false
 
-  const remove = (waiting: Waiting): void => {
-    const { node, seq } = waiting.event.body
-    if (!arrivals.delete(waiting)) return
-    bytes -= waiting.event.bytes.byteLength
-    const own = byAuthor.get(node)!
-    own.delete(seq)
-    if (own.size === 0) byAuthor.delete(node)
-  }
   /** Raises an author's floor and drops its waiting events at or below it. */
   const raise = (node: NodeId, seq: number): void => {
     if (!vector.raise(node, seq)) return
@@ -157,16 +108,6 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     }
   }
 
-  /** The event and all waiting events that must precede it, in delivery order. */
-  const past = (first: Waiting): Waiting[] => {
-    const found = new Set([first])
-    for (const { event } of found) {
-      const { node, seq } = event.body
-      for (const [cause, at] of [[node, seq - 1] as const, ...unmet(event)])
-        for (const waiting of byAuthor.get(cause)?.values() ?? []) if (waiting.event.body.seq <= at) found.add(waiting)
-    }
-    return [...found].sort((a, b) => compareEvents(a.event.body, b.event.body))
-  }
   const force = ({ event }: Waiting): void => {
     const { node, seq } = event.body
     const floor = vector.floor(node)
@@ -187,39 +128,15 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     deliver(event)
   }
 
-  /** True if a predecessor of any of these events is in flight. On a slow link that can take minutes. */
-  const isOnTheWay = (
-    now: Millis,
-    all: readonly Waiting[],
-    isAsked: (node: NodeId, upTo: number) => boolean,
-  ): boolean =>
-    all.some(({ event }) => {
-      const { node, seq } = event.body
-      const awaited: (readonly [NodeId, number])[] = unmet(event)
-      if (seq > vector.floor(node) + 1) awaited.push([node, seq - 1])
-      return awaited.some(
-        ([author, upTo]) =>
-          isAsked(author, upTo) || now - (cameAt.get(author) ?? Number.NEGATIVE_INFINITY) < GAP_TIMEOUT_MS,
-      )
-    })
+  const { postpone, ...gaps } = createGaps(pending, { vector, unmet, force, settle, isHeld: () => held })
 
   return {
+    ...gaps,
     vector,
     known: ({ node, seq }) => seq <= vector.floor(node) || byAuthor.get(node)?.has(seq) === true,
     take(now, event, peer) {
-      const { node, seq } = event.body
-      const own = byAuthor.get(node) ?? new Map<number, Waiting>()
-      const size = event.bytes.byteLength
-      if (arrivals.size >= MAX_WAITING || bytes + size > MAX_WAITING_BYTES || own.size >= MAX_WAITING_PER_AUTHOR) {
-        // Never refuse the event that unblocks the rest. Evict the author's newest instead; it will be fetched again.
-        if (seq !== vector.floor(node) + 1) return false
-        if (own.size > 0) remove(own.get(Math.max(...own.keys()))!)
-      }
-      const waiting = { event, since: now, peer, asked: 0 }
-      arrivals.add(waiting)
-      byAuthor.set(node, own.set(seq, waiting))
-      bytes += size
-      settle([node])
+      if (!pending.add(now, event, peer)) return false
+      settle([event.body.node])
       return true
     },
     next: () => ({
@@ -250,57 +167,15 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     },
     release(now) {
       held = false
-      postponedTo = now + GAP_TIMEOUT_MS
+      postpone(now)
       settle([...byAuthor.keys()])
     },
-    missing() {
-      const ranges: { range: Range; peer: NodeId | undefined }[] = []
-      if (held) return ranges
-      for (const [node, own] of byAuthor) {
-        const floor = vector.floor(node)
-        const first = own.get(floor + 1) ?? own.get(Math.min(...own.keys()))!
-        const peer = first.asked++ === 0 ? first.peer : undefined
-        const { seq } = first.event.body
-        if (seq > floor + 1) ranges.push({ range: [node, floor + 1, seq - 1], peer })
-        for (const [cause, at] of unmet(first.event)) ranges.push({ range: [cause, vector.floor(cause) + 1, at], peer })
-      }
-      return ranges
-    },
-    coming: (now, node) => void cameAt.set(node, now),
-    giveUp(now, isAsked) {
-      if (held || now < postponedTo) return
-      for (const [node, at] of cameAt) if (now - at >= GAP_TIMEOUT_MS) cameAt.delete(node)
-      for (;;) {
-        const [oldest] = arrivals
-        if (oldest === undefined || now < oldest.since + GAP_TIMEOUT_MS) return
-        const before = past(oldest)
-        if (now < oldest.since + MAX_GAP_WAIT_MS && isOnTheWay(now, before, isAsked)) {
-          postponedTo = now + RECHECK_MS
-          return
-        }
-        for (const waiting of before) force(waiting)
-        remove(oldest)
-        settle([...byAuthor.keys()])
-      }
-    },
-    expiresAt() {
-      const [oldest] = arrivals
-      return held || oldest === undefined
-        ? Number.POSITIVE_INFINITY
-        : Math.max(oldest.since + GAP_TIMEOUT_MS, postponedTo)
-    },
-    waiting: () => arrivals.size,
     state: () => ({
       floors: [...vector.entries()],
       frontier: [...frontier].map(([node, { seq, ltime }]) => [node, seq, ltime] as const),
       clock,
     }),
   }
-}
-
-/** A total order in which causes precede effects, provided that authors follow Lamport's rule. */
-export function compareEvents(a: FleetEvent, b: FleetEvent): number {
-  return a.ltime - b.ltime || (a.node < b.node ? -1 : a.node > b.node ? 1 : a.seq - b.seq)
 }
 
 function leastOf(frontier: ReadonlyMap<NodeId, { ltime: number }>): NodeId {

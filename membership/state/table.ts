@@ -137,14 +137,107 @@ type OtherStatements = Pick<MemberEntry, 'vitals' | 'suspicions' | 'dismissals'>
 const NOTHING: OtherStatements = { vitals: undefined, suspicions: new Map(), dismissals: [] }
 
 export function createTable(nodeIndex: NodeIndex): MembershipTable {
+  const sums = createBucketSums()
+  const { orphans, copy, ...members } = createMemberTable(nodeIndex, sums)
+  const { entries } = members
+  const documents = new Map<Digest, Uint8Array>()
+  const filed = createBucketIndex<Digest>()
+  const quota = createDocumentQuota()
+
+  return {
+    ...members,
+    documents,
+    addDocument(id, bytes) {
+      if (documents.has(id) || !quota.hasRoomFor(bytes)) return false
+      documents.set(id, bytes)
+      quota.add(bytes)
+      filed.add(leafOf(id), id)
+      sums.toggle(leafOf(id).bucket, sumOf(id))
+      return true
+    },
+    hasRoomFor: quota.hasRoomFor,
+    removeDocument(id) {
+      const bytes = documents.get(id)
+      if (bytes === undefined) return
+      documents.delete(id)
+      quota.remove(bytes)
+      filed.delete(leafOf(id), id)
+      sums.toggle(leafOf(id).bucket, sumOf(id))
+    },
+
+    digests: sums.digests,
+    parts(bucket) {
+      const digests = Buffer.allocUnsafe(PARTS_BYTES).fill(0)
+      const words = new DataView(digests.buffer, digests.byteOffset, PARTS_BYTES)
+      const add = (part: number, sum: Sum | undefined): void => {
+        if (sum === undefined) return
+        words.setInt32(8 * part, words.getInt32(8 * part) ^ sum.high)
+        words.setInt32(8 * part + 4, words.getInt32(8 * part + 4) ^ sum.low)
+      }
+      for (const { part, row } of nodeIndex.buckets.in(bucket)) add(part, entries.at(row))
+      for (const id of filed.in(bucket)) add(leafOf(id).part, sumOf(id))
+      return digests
+    },
+    exceeds(bucket, count) {
+      let size = filed.in(bucket).size
+      for (const { row } of nodeIndex.buckets.in(bucket)) {
+        if (size > count) break
+        if (entries.at(row) !== undefined) size += 1
+      }
+      return size > count
+    },
+    keys(bucket) {
+      const members: Key[] = []
+      for (const { row } of nodeIndex.buckets.in(bucket)) {
+        const entry = entries.at(row)
+        if (entry !== undefined) members.push(entry.key)
+      }
+      return { members, documents: [...filed.in(bucket)] }
+    },
+    key: node => entries.get(node)?.key,
+    stats: () => ({ documents: documents.size, documentBytes: quota.bytes(), orphans: orphans() }),
+    copy(other) {
+      copy(other.entries)
+      sums.copy(other.digests())
+    },
+  }
+}
+
+/** The digests of the top-level buckets, over both members and documents. */
+interface BucketSums {
+  /** Adds a sum to its bucket's digest or removes it: XOR is its own inverse. */
+  toggle(bucket: number, sum: Sum): void
+  digests(): readonly number[]
+  copy(digests: readonly number[]): void
+}
+
+function createBucketSums(): BucketSums {
+  let sums = new Array<number>(2 * BUCKETS).fill(0)
+  let digests: readonly number[] | undefined
+  return {
+    toggle(bucket, { high, low }) {
+      sums[2 * bucket]! ^= high
+      sums[2 * bucket + 1]! ^= low
+      digests = undefined
+    },
+    digests() {
+      digests ??= [...sums]
+      return digests
+    },
+    copy(other) {
+      sums = [...other]
+      digests = other
+    },
+  }
+}
+
+function createMemberTable(
+  nodeIndex: NodeIndex,
+  sums: BucketSums,
+): MemberTable & { orphans(): number; copy(other: Entries): void } {
   /** By row of the node index. */
   let held: (MemberEntry | undefined)[] = []
   const orphans = new Map<NodeId, OtherStatements>()
-  const documents = new Map<Digest, Uint8Array>()
-  let sums = new Array<number>(2 * BUCKETS).fill(0)
-  const filed = createBucketIndex<Digest>()
-  const quota = createDocumentQuota()
-  let digests: readonly number[] | undefined
 
   const at = (node: NodeId): MemberEntry | undefined => {
     const indexed = nodeIndex.lookup(node)
@@ -158,16 +251,10 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
       for (const entry of held) if (entry !== undefined) yield entry
     },
   }
-  /** Adds a sum to its bucket's digest or removes it: XOR is its own inverse. */
-  const toggle = (bucket: number, { high, low }: Sum): void => {
-    sums[2 * bucket]! ^= high
-    sums[2 * bucket + 1]! ^= low
-    digests = undefined
-  }
   const put = ({ row, bucket }: IndexedNode, entry: MemberEntry): void => {
     const before = held[row]
-    if (before !== undefined) toggle(bucket, before)
-    toggle(bucket, entry)
+    if (before !== undefined) sums.toggle(bucket, before)
+    sums.toggle(bucket, entry)
     while (held.length < row) held.push(undefined)
     held[row] = entry
   }
@@ -178,9 +265,8 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
     if (orphans.size > MAX_ORPHANS) orphans.delete(orphans.keys().next().value!)
   }
 
-  const table: MembershipTable = {
+  return {
     entries,
-    documents,
 
     mergeRecord(statement) {
       const { node } = statement.body
@@ -254,29 +340,12 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
       return true
     },
 
-    addDocument(id, bytes) {
-      if (documents.has(id) || !quota.hasRoomFor(bytes)) return false
-      documents.set(id, bytes)
-      quota.add(bytes)
-      filed.add(leafOf(id), id)
-      toggle(leafOf(id).bucket, sumOf(id))
-      return true
-    },
-    hasRoomFor: quota.hasRoomFor,
-    removeDocument(id) {
-      const bytes = documents.get(id)
-      if (bytes === undefined) return
-      documents.delete(id)
-      quota.remove(bytes)
-      filed.delete(leafOf(id), id)
-      toggle(leafOf(id).bucket, sumOf(id))
-    },
     remove(node) {
       orphans.delete(node)
       const indexed = nodeIndex.lookup(node)
       const entry = indexed === undefined ? undefined : held[indexed.row]
       if (indexed === undefined || entry === undefined) return
-      toggle(indexed.bucket, entry)
+      sums.toggle(indexed.bucket, entry)
       held[indexed.row] = undefined
       entries.size -= 1
       nodeIndex.release(indexed)
@@ -298,48 +367,12 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
       return subjects
     },
 
-    digests() {
-      digests ??= [...sums]
-      return digests
-    },
-    parts(bucket) {
-      const digests = Buffer.allocUnsafe(PARTS_BYTES).fill(0)
-      const words = new DataView(digests.buffer, digests.byteOffset, PARTS_BYTES)
-      const add = (part: number, sum: Sum | undefined): void => {
-        if (sum === undefined) return
-        words.setInt32(8 * part, words.getInt32(8 * part) ^ sum.high)
-        words.setInt32(8 * part + 4, words.getInt32(8 * part + 4) ^ sum.low)
-      }
-      for (const { part, row } of nodeIndex.buckets.in(bucket)) add(part, held[row])
-      for (const id of filed.in(bucket)) add(leafOf(id).part, sumOf(id))
-      return digests
-    },
-    exceeds(bucket, count) {
-      let size = filed.in(bucket).size
-      for (const { row } of nodeIndex.buckets.in(bucket)) {
-        if (size > count) break
-        if (held[row] !== undefined) size += 1
-      }
-      return size > count
-    },
-    keys(bucket) {
-      const members: Key[] = []
-      for (const { row } of nodeIndex.buckets.in(bucket)) {
-        const entry = held[row]
-        if (entry !== undefined) members.push(entry.key)
-      }
-      return { members, documents: [...filed.in(bucket)] }
-    },
-    key: node => at(node)?.key,
-    stats: () => ({ documents: documents.size, documentBytes: quota.bytes(), orphans: orphans.size }),
+    orphans: () => orphans.size,
     copy(other) {
-      held = nodeIndex.nodes.map((_, row) => other.entries.at(row))
-      entries.size = other.entries.size
-      sums = [...other.digests()]
-      digests = other.digests()
+      held = nodeIndex.nodes.map((_, row) => other.at(row))
+      entries.size = other.size
     },
   }
-  return table
 }
 
 /** Adds a suspicion. Returns the same map if nothing changes. */

@@ -1,0 +1,86 @@
+import type { Millis, NodeId } from '../../protocol/index.ts'
+import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts'
+import { createAccrual } from './accrual.ts'
+import type { DetectorInit } from './types.ts'
+
+/** A subject heard this recently is not probed. Above 1 because its heartbeat may be a little late. */
+export const FRESH_INTERVALS = 1.25
+/**
+ * A subject that keeps refuting but is never heard directly is reachable by others and not by this node. After this
+ * many suspicions in a row the wait doubles each time, up to 2^MAX_BACKOFF_EXPONENT intervals. Its other observers
+ * cover it meanwhile.
+ */
+const BACKOFF_AFTER_SUSPICIONS = 3
+const MAX_BACKOFF_EXPONENT = 6
+
+interface FailedProbe {
+  readonly subject: NodeId
+  readonly sentAt: Millis
+  readonly tcp: TcpProbeResult | undefined
+}
+
+/** Decides which failed probes raise a suspicion, and how long a suspect is then left unprobed. */
+export interface Silences {
+  /** Counts a failed probe. True if its subject is to be suspected. */
+  probeFailed(now: Millis, probe: FailedProbe, cause: SuspicionCause): boolean
+  /** A subject whose heartbeat was overdue has answered. */
+  falseAlarm(): void
+  beginRound(subjects: readonly NodeId[]): void
+  /** The subject is not probed before this time. */
+  backoffUntil(subject: NodeId): number
+  endBackoffIfHeard(now: Millis, subject: NodeId): void
+  pruneBackoffs(subjects: readonly NodeId[]): void
+  /** Discards the failed probes counted so far. */
+  clear(): void
+}
+
+export function createSilences({ profile, topology, traffic }: DetectorInit): Silences {
+  /** Subjects suspected and not heard directly since: how many times in a row, and when to probe them again. */
+  const backoffs = new Map<NodeId, { readonly times: number; readonly until: number }>()
+  /** Subjects that have been silent since a probe was sent. */
+  const silences = new Map<NodeId, { readonly since: Millis; probes: number; tcpProbes: number }>()
+  const accrual = createAccrual()
+
+  /**
+   * Counts a failed probe. True once the silence is too long to be explained by packet loss in a fleet of this size.
+   */
+  const isSignificant = (now: Millis, { subject, sentAt, tcp }: FailedProbe): boolean => {
+    let silence = silences.get(subject)
+    if (silence === undefined || (traffic.heardAt(subject) ?? 0) > silence.since)
+      silence = { since: sentAt, probes: 0, tcpProbes: 0 }
+    silences.set(subject, silence)
+    silence.probes += 1
+    silence.tcpProbes = tcp === 'none' ? silence.tcpProbes + 1 : 0
+    const intervals = 1 + (now - silence.since) / profile.probeInterval
+    return accrual.isSignificant({ intervals, probes: silence.probes, tcpProbes: silence.tcpProbes }, topology.size())
+  }
+
+  return {
+    probeFailed(now, probe, cause) {
+      const { subject } = probe
+      // Packet loss cannot cause a refused connection, so a refusal needs no accrual.
+      if (cause !== 'refused' && !isSignificant(now, probe)) return false
+      const times = (backoffs.get(subject)?.times ?? 0) + 1
+      const wait =
+        times < BACKOFF_AFTER_SUSPICIONS
+          ? 0
+          : profile.probeInterval * 2 ** Math.min(times - BACKOFF_AFTER_SUSPICIONS, MAX_BACKOFF_EXPONENT)
+      backoffs.set(subject, { times, until: now + wait })
+      return true
+    },
+    falseAlarm: accrual.falseAlarm,
+    beginRound(subjects) {
+      accrual.round(subjects.length)
+      for (const node of silences.keys()) if (!subjects.includes(node)) silences.delete(node)
+    },
+    backoffUntil: subject => backoffs.get(subject)?.until ?? 0,
+    endBackoffIfHeard(now, subject) {
+      if (backoffs.size > 0 && now - (traffic.directAt(subject) ?? 0) < FRESH_INTERVALS * profile.probeInterval)
+        backoffs.delete(subject)
+    },
+    pruneBackoffs(subjects) {
+      for (const node of backoffs.keys()) if (!subjects.includes(node)) backoffs.delete(node)
+    },
+    clear: () => silences.clear(),
+  }
+}

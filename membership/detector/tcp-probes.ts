@@ -1,0 +1,92 @@
+import type { Millis, NodeId } from '../../protocol/index.ts'
+import type { TcpProbeResult } from '../state/suspicion-cause.ts'
+import type { DetectorInit } from './types.ts'
+
+/**
+ * How often to repeat a TCP probe that a healthy subject's host ignored. A failed TCP probe only counts against a host
+ * that used to answer.
+ */
+const TCP_RETRY_INTERVALS = 60
+/** A link that is silent this long while the host answers TCP probes is half-open, and is replaced. */
+const DEAD_LINK_INTERVALS = 30
+
+/** How a subject's host responds to TCP probes. */
+interface TcpHistory {
+  probedAt: Millis
+  inFlight: boolean
+  /** The baseline: the last result that was `open`, or that came while the daemon was heard. */
+  usual: TcpProbeResult | undefined
+  /** When the last TCP probe succeeded; undefined if it failed. */
+  answeredAt: Millis | undefined
+}
+
+/** TCP probes of the subjects' hosts, which tell a stalled process from a dead host. */
+export interface TcpProbes {
+  /** Starts a probe, unless one is in flight. */
+  start(now: Millis, subject: NodeId): void
+  /** Probes a healthy subject's host, unless it is known to answer or was tried recently. */
+  learnBaseline(now: Millis, subject: NodeId): void
+  /** Records a result. Returns it if it counts against the subject, which requires an `unanswered` probe of its daemon. */
+  finished(
+    now: Millis,
+    subject: NodeId,
+    answer: TcpProbeResult,
+    unanswered: boolean,
+  ): Exclude<TcpProbeResult, 'open'> | undefined
+  forget(subject: NodeId): void
+  /** Forgets former subjects once there are many. True if it did. */
+  prune(subjects: readonly NodeId[]): boolean
+}
+
+/** `fresh` tells whether a subject was heard recently. */
+export function createTcpProbes(
+  { profile, traffic, actions }: DetectorInit,
+  fresh: (now: Millis, subject: NodeId) => boolean,
+): TcpProbes {
+  const histories = new Map<NodeId, TcpHistory>()
+  const start = (now: Millis, subject: NodeId): void => {
+    const tcp = histories.get(subject) ?? { probedAt: now, inFlight: false, usual: undefined, answeredAt: undefined }
+    histories.set(subject, tcp)
+    if (tcp.inFlight) return
+    tcp.probedAt = now
+    tcp.inFlight = true
+    actions.tcpProbe(subject)
+  }
+
+  return {
+    start,
+    learnBaseline(now, subject) {
+      const tcp = histories.get(subject)
+      const tried =
+        tcp !== undefined && (tcp.usual === 'open' || now - tcp.probedAt < TCP_RETRY_INTERVALS * profile.probeInterval)
+      if (!tried) start(now, subject)
+    },
+    finished(now, subject, answer, unanswered) {
+      const tcp = histories.get(subject)
+      if (tcp === undefined) return undefined
+      tcp.inFlight = false
+      const { answeredAt } = tcp
+      tcp.answeredAt = answer === 'open' ? now : undefined
+      const directAt = traffic.directAt(subject) ?? now
+      // Require two successful TCP probes: the kernel may answer before an idle daemon has had a reason to send.
+      const isDead = answer === 'open' && answeredAt !== undefined && answeredAt > directAt && traffic.linked(subject)
+      if (isDead && now - directAt > DEAD_LINK_INTERVALS * profile.probeInterval) actions.deadLink(subject)
+      if (answer === 'open' || !unanswered) {
+        if (fresh(now, subject) || answer === 'open') tcp.usual = answer
+        return undefined
+      }
+      if (tcp.usual !== 'open') return undefined
+      // The host answered the previous TCP probe while its daemon was stalled. One timeout may be packet loss, so wait
+      // for a second.
+      if (answer === 'none' && answeredAt !== undefined && answeredAt > (traffic.heardAt(subject) ?? 0))
+        return undefined
+      return answer
+    },
+    forget: subject => void histories.delete(subject),
+    prune(subjects) {
+      if (histories.size <= 4 * (subjects.length + 1)) return false
+      for (const node of histories.keys()) if (!subjects.includes(node)) histories.delete(node)
+      return true
+    },
+  }
+}

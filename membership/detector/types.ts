@@ -1,0 +1,53 @@
+import type { Coordinate, Millis, NodeId, Random } from '../../protocol/index.ts'
+import type { Profile } from '../profiles.ts'
+import type { SuspicionCause } from '../state/suspicion-cause.ts'
+import type { Awareness } from './awareness.ts'
+
+/** This node's position in the overlay. */
+export interface DetectorTopology {
+  /** The number of live members on the rings. */
+  size(): number
+  /** The members that this node observes. */
+  subjects(): readonly NodeId[]
+  /** The members that observe this node. */
+  observers(): readonly NodeId[]
+  /** Peers that are not observed but whose round-trip time is measured. */
+  attachments(): readonly NodeId[]
+  /** Linked neighbours that can probe the subject for this node. */
+  relays(subject: NodeId): readonly NodeId[]
+}
+
+/** Recent traffic between this node and its peers. */
+export interface DetectorTraffic {
+  linked(node: NodeId): boolean
+  /** When this node last sent the peer anything. */
+  sentAt(node: NodeId): Millis | undefined
+  /** When the peer was last heard from, directly or through gossip. */
+  heardAt(node: NodeId): Millis | undefined
+  /** When the peer was last heard on its own link. Gossip also arrives from members that this node cannot reach. */
+  directAt(node: NodeId): Millis | undefined
+  /** The number of round-trip times measured so far. */
+  measurements(): number
+}
+
+/** The detector's outputs. They are called synchronously: a suspicion can change the topology within one wake. */
+export interface DetectorActions {
+  sendHeartbeat(node: NodeId): void
+  sendProbe(node: NodeId, serial: number): void
+  askRelay(relay: NodeId, serial: number, subject: NodeId): void
+  /** Starts a TCP probe of the subject's host. The result goes to `Detector.tcpProbed`. */
+  tcpProbe(subject: NodeId): void
+  measured(now: Millis, node: NodeId, rtt: number, coordinate: Coordinate): void
+  suspect(node: NodeId, cause: SuspicionCause): void
+  /** The link is silent although the host accepts connections. */
+  deadLink(node: NodeId): void
+}
+
+export interface DetectorInit {
+  readonly profile: Profile
+  readonly awareness: Awareness
+  readonly random: Random
+  readonly topology: DetectorTopology
+  readonly traffic: DetectorTraffic
+  readonly actions: DetectorActions
+}

@@ -1,0 +1,31 @@
+import type { NodeId } from '../../protocol/index.ts'
+import { BUFFER, createBuffer, type Delivered, type EventBuffer, toBuffered } from './buffer.ts'
+import { type CausalOrder, createCausalOrder } from './order.ts'
+import type { EventsEffect, EventsMachineInit } from './types.ts'
+
+/** The events that this node has delivered or is holding back. */
+export interface EventLog {
+  readonly order: CausalOrder
+  readonly buffer: EventBuffer
+  /** Authors whose events are no longer accepted. */
+  readonly revoked: Set<NodeId>
+  /** The cursor of the newest event. */
+  cursor(): number
+}
+
+export function createEventLog(init: EventsMachineInit, emit: (effect: EventsEffect) => void): EventLog {
+  const buffer = createBuffer(init.bounds ?? BUFFER)
+  for (const kept of init.kept) buffer.add(kept)
+  let { cursor } = init.state
+  const order = createCausalOrder(init.self, init.state, {
+    deliver(statement, told) {
+      cursor += 1
+      const event: Delivered = { cursor, statement, told }
+      buffer.add(toBuffered(event))
+      emit({ type: 'deliver', event })
+    },
+    lost: (node, from, to) => emit({ type: 'lost', node, from, to }),
+    without: ({ body: { node, seq } }, cause, at) => emit({ type: 'without', node, seq, cause, at }),
+  })
+  return { order, buffer, revoked: new Set(), cursor: () => cursor }
+}

@@ -1,0 +1,119 @@
+import { documentId, type Millis, type NodeId } from '../protocol/index.ts'
+import type { Components } from './components.ts'
+import type { Item } from './state/frames.ts'
+import type { MembershipInput } from './state/types.ts'
+
+/** Returns the function that routes each input to the components that it concerns. */
+export function createInputHandler(components: Components): (now: Millis, input: MembershipInput) => void {
+  const { self, output, table, overlay, neighbourhood, localNode, author, merger, sync, responder } = components
+  const { detector, relays, tracker, awareness, absence, revoked, directAt } = components
+  const { book, redial, neighbours, attached, cutOff, isIntermittent } = neighbourhood
+
+  const wake = (now: Millis): void => {
+    if (!attached() || !cutOff()) absence.informed(now)
+    detector.wake(now)
+    redial.wake(now)
+    for (const { asker, serial } of relays.expired(now)) output.send(asker, { type: 'relayed', serial, alive: false })
+    sync.wake(now)
+    const peers = book.due(now)
+    if (peers !== undefined) output.emit({ type: 'peers', peers })
+  }
+  /**
+   * The peer is alive and not a neighbour. mDNS finds every node on a LAN; dialling them all would make a full mesh.
+   */
+  const isElsewhere = (peer: NodeId): boolean =>
+    !cutOff() && !neighbours().has(peer) && tracker.members.get(peer)?.status === 'alive'
+  const linksChanged = (wasCutOff: boolean): void => {
+    if (wasCutOff !== cutOff()) neighbourhood.invalidate()
+  }
+
+  return (now, input) => {
+    switch (input.type) {
+      case 'wake':
+        awareness.loopDelay(input.late)
+        return wake(now)
+      case 'linkUp': {
+        if (revoked.has(input.peer)) return output.emit({ type: 'disconnect', peer: input.peer })
+        if (!isIntermittent(input.peer)) absence.met(now)
+        const known = redial.linked(input.peer)
+        const wasCutOff = cutOff()
+        redial.linkUp(now, input.peer)
+        tracker.heard(now, input.peer)
+        linksChanged(wasCutOff)
+        if (!known) sync.compare(now, input.peer)
+        return responder.notifySuspect(now, input.peer)
+      }
+      case 'linkDown': {
+        const wasCutOff = cutOff()
+        output.sentAt.delete(input.peer)
+        directAt.delete(input.peer)
+        redial.linkDown(now, input.peer)
+        sync.drop(input.peer)
+        return linksChanged(wasCutOff)
+      }
+      case 'dialFailed':
+        redial.failed(now, input.peer, input.addresses)
+        if (
+          input.refused &&
+          input.peer !== undefined &&
+          redial.brokeRecently(now, input.peer) &&
+          overlay.mayObserve(self, input.peer)
+        )
+          author.suspect(input.peer, 'refused')
+        return
+      case 'tcpProbed':
+        return detector.tcpProbed(now, input.peer, input.answer)
+      case 'frame':
+        if (revoked.has(input.peer)) return
+        tracker.heard(now, input.peer)
+        responder.frame(now, input.peer, input.frame)
+        return responder.notifySuspect(now, input.peer)
+      case 'heard':
+        tracker.heard(now, input.peer)
+        return responder.notifySuspect(now, input.peer)
+      case 'gossip':
+        return sync.learned(now, merger.take(now, [input.heard]))
+      case 'join':
+        if (input.peer !== undefined && (input.peer === self || revoked.has(input.peer) || isElsewhere(input.peer)))
+          return
+        return redial.seek(now, input.peer, input.addresses)
+      case 'record':
+        neighbourhood.invalidate()
+        if (input.change.addresses !== undefined) redial.retryAll(now)
+        return localNode.change(now, input.change)
+      case 'vitals':
+        return localNode.setVitals(now, input.vitals)
+      case 'document':
+        if (table.addDocument(documentId(input.bytes), input.bytes)) output.publish('document', input.bytes)
+        return
+      case 'forget':
+        table.removeDocument(input.id)
+        return sync.forget(now, input.id)
+      case 'policy':
+        return sync.reconsider(now)
+      case 'revoked':
+        // This node's own revocation is enforced by the other members.
+        if (input.node === self) return
+        revoked.add(input.node)
+        tracker.expel(now, input.node)
+        // Members no longer accept a revoked node's suspicions, so drop the ones already held too.
+        for (const subject of table.dropSuspicionsBy(input.node))
+          tracker.reflect(now, subject, { record: false, vitals: false })
+        if (redial.linked(input.node)) output.emit({ type: 'disconnect', peer: input.node })
+        return
+      case 'dismiss':
+        return author.dismiss(input.node, input.prune)
+      case 'leave': {
+        neighbourhood.invalidate()
+        localNode.leave(now)
+        author.publishOwn(now)
+        // Gossip may wait for its next heartbeat, so also send the leave record directly to the neighbours.
+        const goodbye: Item = ['record', table.entries.get(self)!.record.bytes]
+        for (const peer of redial.links().keys()) output.send(peer, { type: 'items', items: [goodbye], last: false })
+        return
+      }
+      default:
+        return input satisfies never
+    }
+  }
+}

@@ -1,0 +1,117 @@
+import type { Address, NodeId } from '../../protocol/index.ts'
+import type { DetectorTopology } from '../detector/types.ts'
+import type { Output } from '../output.ts'
+import type { NodeIndex } from '../state/node-index.ts'
+import type { MembershipTable } from '../state/table.ts'
+import type { MembershipInit } from '../state/types.ts'
+import type { LocalNode } from '../sync/local-node.ts'
+import { type AddressBook, createAddressBook } from './address-book.ts'
+import type { Overlay } from './overlay.ts'
+import { createRedial, type Redial } from './redial.ts'
+
+/** The peers that this node wants links to, given its place in the overlay, its class and whether it is leaving. */
+export interface Neighbourhood {
+  readonly book: AddressBook
+  readonly redial: Redial
+  readonly topology: DetectorTopology
+  /** Changes whenever the wanted peers may have changed. */
+  version(): number
+  /** Reports a change outside the overlay that affects the wanted peers. */
+  invalidate(): void
+  neighbours(): ReadonlySet<NodeId>
+  /** This node is intermittent: it attaches to members of the rings, and is not on them. */
+  attached(): boolean
+  /** No link leads to the fleet. */
+  cutOff(): boolean
+  isIntermittent(node: NodeId): boolean
+  addressesOf(node: NodeId): readonly Address[]
+}
+
+interface NeighbourhoodParts {
+  readonly nodeIndex: NodeIndex
+  readonly table: MembershipTable
+  readonly overlay: Overlay
+  readonly localNode: LocalNode
+  readonly output: Output
+  /** Peers remembered from an earlier run that are not in the table. */
+  readonly strays: MembershipInit['peers']
+}
+
+export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodParts): Neighbourhood {
+  const { self, profile, random } = init
+  const { nodeIndex, table, overlay, localNode, output, strays } = parts
+  const book = createAddressBook(
+    strays,
+    init.peers.some(([node]) => node !== self),
+    {
+      count: () => table.entries.size,
+      peers: () =>
+        [...table.entries.values()]
+          .filter(({ node, record }) => node !== self && record.body.presence === 'here')
+          .map(({ node, record }) => nodeIndex.derived(record, record, () => [node, record.body.addresses] as const)),
+    },
+  )
+  let localVersion = 0
+
+  const version = (): number => overlay.version + localVersion
+  const whenChanged = <T>(compute: () => T): (() => T) => {
+    let known: { version: number; value: T } | undefined
+    return () => {
+      if (known?.version !== version()) known = { version: version(), value: compute() }
+      return known.value
+    }
+  }
+  const attached = (): boolean => localNode.record.class === 'intermittent'
+  const isIntermittent = (node: NodeId): boolean => table.entries.get(node)?.record.body.class === 'intermittent'
+  const neighbours = whenChanged(
+    (): ReadonlySet<NodeId> =>
+      new Set(localNode.leaving ? [] : attached() ? overlay.attachments() : overlay.neighbours()),
+  )
+  const subjects = whenChanged((): readonly NodeId[] => (localNode.leaving || attached() ? [] : overlay.successors()))
+  const observers = whenChanged((): readonly NodeId[] =>
+    localNode.leaving || attached() ? [] : overlay.predecessors(),
+  )
+  const lost = (): readonly NodeId[] => {
+    if (localNode.leaving) return []
+    if (!attached()) return overlay.lostNearby()
+    // An intermittent node has no ring neighbours to redial it, so when cut off it dials every known address.
+    return cutOff() ? book.nodes() : []
+  }
+  const cutOff = (): boolean => {
+    if (!attached()) return redial.links().size === 0
+    for (const peer of redial.links().keys()) if (overlay.has(peer)) return false
+    return true
+  }
+
+  const addressesOf = (node: NodeId): readonly Address[] =>
+    table.entries.get(node)?.record.body.addresses ?? book.of(node)
+
+  const redial = createRedial(
+    {
+      self,
+      profile,
+      random,
+      wanted: neighbours,
+      lost,
+      version,
+      addressesOf,
+      keep: node => !attached() && isIntermittent(node),
+      cutOff,
+      connect: (peer, addresses) => output.emit({ type: 'connect', peer, addresses }),
+      release: peer => output.emit({ type: 'release', peer }),
+    },
+    init.now,
+  )
+  const topology: DetectorTopology = {
+    size: () => overlay.size,
+    subjects,
+    observers,
+    attachments: () => (attached() && !localNode.leaving ? [...neighbours()] : []),
+    relays: subject => [...redial.links().keys()].filter(peer => peer !== subject && overlay.has(peer)),
+  }
+
+  const invalidate = (): void => {
+    localVersion += 1
+  }
+  return { book, redial, topology, version, invalidate, neighbours, attached, cutOff, isIntermittent, addressesOf }
+}
