@@ -1,0 +1,172 @@
+import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import type { Availability } from './availability.ts'
+import type { ChunkPicker } from './chunk-picker.ts'
+import type { Missing } from './missing.ts'
+import type { SwarmPeer } from './peer.ts'
+import { MAX_WINDOW_BYTES, type Requests } from './requests.ts'
+import type { SwarmInit } from './types.ts'
+
+/**
+ * A seed's window is doubled while more than this many windows per peer are missing, so that its unique chunks spread
+ * sooner. Near the end, a long queue at the seed would delay the other downloaders.
+ */
+const SEED_BOOST_WINDOWS = 8
+/** The seed's window is not doubled at the very start, when it would delay other downloaders' handshakes. */
+const SEED_BOOST_DELAY_MS = 2_000
+/**
+ * Total outstanding requests are limited to twice the recently received bytes plus this allowance. On a saturated link,
+ * more would only make chunks wait for each other.
+ */
+const ALLOWANCE_BYTES = 32 * 1024
+/** Replaces ALLOWANCE_BYTES once the link has proved fast. */
+const FAST_ALLOWANCE_BYTES = 1024 * 1024
+/** This many peers get a request regardless of the total limit, to tell a slow sender from a slow link. */
+const MIN_SOURCES = 3
+/** The half-life of the count of recently received bytes. */
+const HALF_LIFE_MS = 1_000
+/**
+ * Once this many bytes are recent, at about 12 Mbit/s, requests are made in bulk. That saves CPU, but on a slower
+ * link a segment takes seconds for each hop, and a downloader never makes up for the time that it waited.
+ */
+const BULK_BYTES = 2 * 1024 * 1024
+/** A download has this long to reach that rate before it turns to smaller requests. */
+const BULK_TRIAL_MS = 3_000
+/** Requests to a peer that has been silent this long no longer count against the total limit. */
+const SILENT_MS = 2_000
+/**
+ * Requests this old no longer count against the total limit. The largest chunk takes this long at LIMITS.lowestRate.
+ */
+const OVERDUE_MS = 30_000
+/** The longest run, and the smallest request in a large window. A request costs about as much CPU as a chunk. */
+const BATCH_BYTES = 1024 * 1024
+/** How long an idle node waits for another downloader to fetch a chunk from the seed before it asks itself. */
+const DEFER_MS = 300
+/** After DEFER_MS has expired, the node stops deferring to other downloaders for this long. */
+const EAGER_MS = 1_000
+/** Cross-zone chunks are left to the zone's gateway until nothing has arrived for this long. */
+const GATEWAY_TIMEOUT_MS = 5_000
+/** In the endgame, a chunk is requested from at most this many peers at once. */
+const ENDGAME_COPIES = 2
+
+/** Decides how much to request from each peer. */
+export interface RequestScheduler {
+  /** Fills the peers' windows. Some chunk must be missing. */
+  fill(now: Millis): void
+  /** Notes a valid chunk, before its request is ended. `peer` is undefined if no connected peer sent it. */
+  received(now: Millis, peer: SwarmPeer | undefined, index: number): void
+  /** When to fill again although nothing has happened. */
+  nextAt(now: Millis): number
+}
+
+/** What one download knows of its chunks and peers. */
+export interface SwarmState {
+  readonly peers: Map<NodeId, SwarmPeer>
+  readonly availability: Availability
+  readonly missing: Missing
+  readonly requests: Requests
+  readonly picker: ChunkPicker
+}
+
+export function createRequestScheduler(init: SwarmInit, state: SwarmState): RequestScheduler {
+  const { chunks, random, isFast = () => false, isTaken = () => false } = init
+  const { peers, missing, picker } = state
+  const { holds, complete } = state.availability
+  const { asked, request } = state.requests
+  let beganAt: Millis | undefined
+  let hasBulkRate = false
+  let idleSince: Millis | null = null
+  let eagerUntil: Millis = millis(0)
+  /**
+   * When a chunk last arrived, or the download began. The zone's gateways are trusted until GATEWAY_TIMEOUT_MS later.
+   */
+  let lastChunkAt: Millis | null = null
+  let recent = { bytes: 0, at: millis(0) }
+
+  const fill = (now: Millis): void => {
+    picker.regroup(now)
+    beganAt ??= now
+    lastChunkAt ??= now
+    const trusting = now - lastChunkAt < GATEWAY_TIMEOUT_MS
+    if (idleSince !== null && now - idleSince >= DEFER_MS) eagerUntil = millis(now + EAGER_MS)
+    const fast = isFast()
+    hasBulkRate = fast && (hasBulkRate || recentBytesAt(now) >= BULK_BYTES)
+    const inBulk = hasBulkRate || (fast && now - beganAt < BULK_TRIAL_MS)
+    const mode = { patient: now >= eagerUntil, trusting, inBulk }
+    let busy = false
+    let reach = 2 * recentBytesAt(now) + (fast ? FAST_ALLOWANCE_BYTES : ALLOWANCE_BYTES) - bytesInFlight(now)
+    let sources = 0
+    for (const peer of peers.values()) if (peer.asked.size > 0) sources += 1
+    for (const [id, peer] of random.shuffle([...peers])) {
+      const early =
+        complete(peer) &&
+        now - beganAt > SEED_BOOST_DELAY_MS &&
+        missing.total - missing.done > SEED_BOOST_WINDOWS * peers.size * peer.window
+      const window = early ? Math.min(MAX_WINDOW_BYTES, 2 * peer.window) : peer.window
+      const before = peer.askedBytes
+      // Wait until the window has room for a whole batch, to keep requests few.
+      const hasRoom =
+        window <= BATCH_BYTES || window - before >= Math.max(Math.min(BATCH_BYTES, window / 2), window / 4)
+      while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < MIN_SOURCES))) {
+        const run = picker.next(peer, mode, Math.min(window / 2, BATCH_BYTES, reach))
+        if (run === undefined) break
+        if (peer.askedBytes === 0) sources += 1
+        reach -= request(now, id, peer, run)
+        if (!mode.patient && peer.askedBytes - before >= BATCH_BYTES / 4) break
+      }
+      if (peer.asked.size > 0) busy = true
+    }
+    if (!busy && asked.size === 0) idleSince ??= now
+    else idleSince = null
+    if (asked.size > 0 && missing.indexes.every(index => asked.has(index) || isTaken(index)))
+      endgame(now, trusting, fast)
+  }
+
+  const recentBytesAt = (now: Millis): number => recent.bytes * 2 ** ((recent.at - now) / HALF_LIFE_MS)
+  /** The requested bytes that are still expected to arrive. */
+  const bytesInFlight = (now: Millis): number => {
+    let bytes = 0
+    for (const peer of peers.values()) {
+      const [oldest] = peer.asked.values()
+      if (oldest !== undefined && now - peer.heardAt < SILENT_MS && now - oldest.at < OVERDUE_MS)
+        bytes += peer.askedBytes
+    }
+    return bytes
+  }
+
+  /** Endgame: once every missing chunk is requested, duplicates the requests of slow peers to idle ones. */
+  const endgame = (now: Millis, trusting: boolean, fast: boolean): void => {
+    // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate would compete for it.
+    const [silence, longest] = fast ? [DEFER_MS, OVERDUE_MS] : [SILENT_MS, MIN_SOURCES * OVERDUE_MS]
+    for (const [id, peer] of peers) {
+      if (peer.asked.size > 0) continue
+      let bytes = 0
+      for (const index of missing.indexes) {
+        const by = asked.get(index)
+        if (by === undefined || by.length >= ENDGAME_COPIES || by.includes(id) || !holds(peer, index)) continue
+        if (trusting && !peer.near && picker.isOfZone(index)) continue
+        const slow = by.some(other => {
+          const { heardAt, asked } = peers.get(other)!
+          const { at, queue } = asked.get(index)!
+          // A peer also counts as slow if it is sending, but far more slowly than this idle peer would.
+          const late = Math.min(longest, 4 * Math.max(DEFER_MS, queue / peer.rate))
+          return now - heardAt > silence || now - at > late
+        })
+        if (!slow) continue
+        bytes += request(now, id, peer, { indexes: [index], firstCopy: false })
+        if (bytes >= BATCH_BYTES / 4) break
+      }
+    }
+  }
+
+  return {
+    fill,
+    received(now, peer, index) {
+      lastChunkAt = now
+      if (peer === undefined) return
+      // A chunk that took longer than the half-life counts only in part as recent.
+      const share = Math.min(1, HALF_LIFE_MS / Math.max(1, now - (peer.asked.get(index)?.at ?? now)))
+      recent = { bytes: recentBytesAt(now) + chunks[index]!.length * share, at: now }
+    },
+    nextAt: now => (idleSince === null ? Number.POSITIVE_INFINITY : now + DEFER_MS),
+  }
+}

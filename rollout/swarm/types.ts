@@ -1,0 +1,47 @@
+import type { ChunkRef, Millis, NodeId, Random } from '../../protocol/index.ts'
+
+export interface SwarmInit {
+  readonly self: NodeId
+  readonly chunks: readonly ChunkRef[]
+  readonly have: (index: number) => boolean
+  readonly random: Random
+  /** Whether a peer is in this node's zone. Default: true. */
+  readonly isNear?: (peer: NodeId) => boolean
+  /** Whether this node's link has proved fast. */
+  readonly isFast?: () => boolean
+  /** Whether the same content is already requested, at another position or by another download of this node. */
+  readonly isTaken?: (index: number) => boolean
+}
+
+export type SwarmInput =
+  | { readonly type: 'wake' }
+  /** A channel to a peer has opened; `has` is its bitfield. */
+  | { readonly type: 'peer'; readonly peer: NodeId; readonly has: Uint8Array }
+  | { readonly type: 'has'; readonly peer: NodeId; readonly indexes: readonly number[] }
+  /** The peer has given these to other downloaders. */
+  | { readonly type: 'given'; readonly peer: NodeId; readonly indexes: readonly number[] }
+  | { readonly type: 'gone'; readonly peer: NodeId }
+  /** A chunk was verified and stored (`good`), or failed verification. */
+  | { readonly type: 'chunk'; readonly peer: NodeId; readonly index: number; readonly good: boolean }
+  /** The peer is not stalled: part of a chunk arrived, or it is waiting for credit. */
+  | { readonly type: 'heard'; readonly peer: NodeId }
+  /** The peer does not have a chunk that it announced. */
+  | { readonly type: 'refused'; readonly peer: NodeId; readonly index: number }
+
+export type SwarmEffect =
+  /**
+   * `firstCopy`: request only chunks that the peer has sent to no other downloader. It answers `given` for the rest.
+   */
+  | {
+      readonly type: 'request'
+      readonly firstCopy: boolean
+      readonly peer: NodeId
+      readonly indexes: readonly number[]
+    }
+  | { readonly type: 'cancel'; readonly peer: NodeId; readonly indexes: readonly number[] }
+  /** The peer sent invalid data. It is reported, and not used again for this download. */
+  | { readonly type: 'ban'; readonly peer: NodeId; readonly reason: string }
+  /** The peer has stalled. It may be reconnected later. */
+  | { readonly type: 'drop'; readonly peer: NodeId; readonly reason: string }
+  | { readonly type: 'wakeAt'; readonly at: Millis }
+  | { readonly type: 'done' }
