@@ -13,6 +13,7 @@ import { CHUNK, type Digest } from '../../../protocol/index.ts'
  *            the end of a block.
  */
 export const HEAD = 52
+export const recordSize = (length: number): number => HEAD + length
 const RECORD = Buffer.from('FLC1')
 const MARK = RECORD.readUInt32BE()
 const ENTRY = 40
