@@ -81,16 +81,17 @@ interface Options {
 /** A restarted peer may have left several connections that are not yet known to be dead. */
 const MAX_CONNECTIONS_PER_PEER = 8
 
-export async function createSessions({ libp2p, self, boot, admission, log, heard }: Options): Promise<Sessions> {
+export async function createSessions(options: Options): Promise<Sessions> {
+  const { libp2p, log } = options
   const entries = new Map<string, Entry>()
-  const byPeer = new Map<NodeId, readonly Session[]>()
-  const waiting = new Set<Entry>()
+  const admitted = createSessionTable(log)
+  const gate = createAdmissionGate(options, admitted)
 
   libp2p.addEventListener('connection:open', ({ detail: connection }) => onOpen(connection))
   libp2p.addEventListener('connection:close', ({ detail: connection }) => onClose(connection))
   // Keep libp2p's peer store empty, or it would remember every peer that ever connected.
   libp2p.addEventListener('peer:disconnect', ({ detail: peer }) => void libp2p.peerStore.delete(peer).catch(() => {}))
-  await libp2p.handle(ADMISSION_PROTOCOL, ({ connection, stream }) => onAdmissionStream(connection, stream), {
+  await libp2p.handle(ADMISSION_PROTOCOL, ({ connection, stream }) => gate.accept(entries.get(connection.id), stream), {
     maxInboundStreams: 1,
     maxOutboundStreams: 1,
     runOnLimitedConnection: true,
@@ -99,6 +100,117 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
   function onOpen(connection: Connection): void {
     const entry = newEntry(connection)
     entries.set(connection.id, entry)
+    gate.begin(entry)
+  }
+
+  function onClose(connection: Connection): void {
+    const entry = entries.get(connection.id)
+    if (entry === undefined) return
+    entries.delete(connection.id)
+    entry.reject(new FleetError('unauthorized', 'the connection closed before admission'))
+    if (entry.session !== undefined) admitted.forget(entry.session)
+    entry.ended.abort()
+  }
+
+  return {
+    of: admitted.of,
+    all: admitted.all,
+    async admitted(connection) {
+      const entry = entries.get(connection.id)
+      if (entry === undefined) throw new FleetError('unauthorized', 'the connection closed before admission')
+      return entry.settled
+    },
+    handle: (protocol, handler, limits) =>
+      libp2p.handle(
+        protocol,
+        async ({ connection, stream }) => {
+          try {
+            const entry = entries.get(connection.id)
+            if (entry === undefined) throw new Error('the connection is closed')
+            // The peer may finish admission one message before we do. The muxer limits how many streams wait here.
+            await handler(entry.session ?? (await entry.settled), stream)
+          } catch (error) {
+            stream.abort(error instanceof Error ? error : new Error(String(error)))
+          }
+        },
+        // libp2p marks relayed connections as limited, but we use them like any other.
+        { ...limits, runOnLimitedConnection: true },
+      ),
+    reconsider() {
+      for (const entry of [...entries.values()]) gate.reconsider(entry)
+    },
+  }
+}
+
+/** The admitted connections by peer. */
+interface SessionTable extends Pick<Sessions, 'of' | 'all'> {
+  admit(entry: Entry, peer: NodeId, shown: PeerCredentials, guard: MuxerGuard | undefined, heardAt: () => number): void
+  forget(session: Session): void
+}
+
+function createSessionTable(log: Logger): SessionTable {
+  const byPeer = new Map<NodeId, readonly Session[]>()
+
+  function forget(session: Session): void {
+    const rest = (byPeer.get(session.peer) ?? []).filter(other => other !== session)
+    if (rest.length > 0) byPeer.set(session.peer, rest)
+    else byPeer.delete(session.peer)
+  }
+
+  return {
+    of: peer => byPeer.get(peer) ?? [],
+    *all() {
+      for (const sessions of byPeer.values()) yield* sessions
+    },
+    admit(entry, peer, shown, guard, heardAt) {
+      const { connection } = entry
+      let endedByUs = false
+      const session: Session = {
+        ...shown,
+        peer,
+        connection,
+        closed: entry.ended.signal,
+        get endedByUs() {
+          return endedByUs
+        },
+        heardAt,
+        beat: () => guard?.beat(),
+        retire() {
+          endedByUs = true
+          forget(session)
+        },
+        close() {
+          session.retire()
+          void connection.close().catch(error => connection.abort(error))
+        },
+        abort(reason) {
+          session.retire()
+          connection.abort(reason)
+        },
+      }
+      entry.session = session
+      byPeer.set(peer, [...(byPeer.get(peer) ?? []), session])
+      // Cap connections per peer, so that one member cannot use up the host's limit.
+      if (byPeer.get(peer)!.length > MAX_CONNECTIONS_PER_PEER) byPeer.get(peer)![0]!.close()
+      log.debug({ peer, direction: connection.direction }, 'peer admitted')
+      entry.resolve(session)
+    },
+    forget,
+  }
+}
+
+/** Runs the handshake on new connections, and admits or refuses each. */
+interface AdmissionGate {
+  begin(entry: Entry): void
+  /** Answers the handshake of a peer that dialled this node. `entry` is undefined if the connection has closed. */
+  accept(entry: Entry | undefined, stream: Stream): Promise<void>
+  reconsider(entry: Entry): void
+}
+
+function createAdmissionGate({ self, boot, admission, log, heard }: Options, admitted: SessionTable): AdmissionGate {
+  const waiting = new Set<Entry>()
+
+  function begin(entry: Entry): void {
     const timer = setTimeout(() => refuse(entry, new Error('the peer sent no certificate in time')), LIMITS.admission)
     entry.settled
       .catch(() => {})
@@ -110,7 +222,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
       refuse(entry, new Error("the peer's key is not Ed25519"))
       return
     }
-    if (connection.direction === 'outbound') {
+    if (entry.connection.direction === 'outbound') {
       void introduce(entry)
       return
     }
@@ -119,21 +231,6 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     // round trips.
     if (waiting.size > LIMITS.arriving)
       refuse(waiting.values().next().value!, new Error('too many connections are waiting for admission'))
-  }
-
-  function onClose(connection: Connection): void {
-    const entry = entries.get(connection.id)
-    if (entry === undefined) return
-    entries.delete(connection.id)
-    entry.reject(new FleetError('unauthorized', 'the connection closed before admission'))
-    if (entry.session !== undefined) forget(entry.session)
-    entry.ended.abort()
-  }
-
-  function forget(session: Session): void {
-    const rest = (byPeer.get(session.peer) ?? []).filter(other => other !== session)
-    if (rest.length > 0) byPeer.set(session.peer, rest)
-    else byPeer.delete(session.peer)
   }
 
   function introduction(): LocalCredentials | undefined {
@@ -164,8 +261,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     }
   }
 
-  async function onAdmissionStream(connection: Connection, stream: Stream): Promise<void> {
-    const entry = entries.get(connection.id)
+  async function accept(entry: Entry | undefined, stream: Stream): Promise<void> {
     const us = introduction()
     if (entry === undefined || us === undefined || entry.begun) {
       stream.abort(new Error('admission is not possible on this connection'))
@@ -200,47 +296,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
       heardAt = performance.now()
       heard(peer)
     })
-    admit(entry, peer, shown, guard, () => heardAt)
-  }
-
-  function admit(
-    entry: Entry,
-    peer: NodeId,
-    shown: PeerCredentials,
-    guard: MuxerGuard | undefined,
-    heardAt: () => number,
-  ): void {
-    const { connection } = entry
-    let endedByUs = false
-    const session: Session = {
-      ...shown,
-      peer,
-      connection,
-      closed: entry.ended.signal,
-      get endedByUs() {
-        return endedByUs
-      },
-      heardAt,
-      beat: () => guard?.beat(),
-      retire() {
-        endedByUs = true
-        forget(session)
-      },
-      close() {
-        session.retire()
-        void connection.close().catch(error => connection.abort(error))
-      },
-      abort(reason) {
-        session.retire()
-        connection.abort(reason)
-      },
-    }
-    entry.session = session
-    byPeer.set(peer, [...(byPeer.get(peer) ?? []), session])
-    // Cap connections per peer, so that one member cannot use up the host's limit.
-    if (byPeer.get(peer)!.length > MAX_CONNECTIONS_PER_PEER) byPeer.get(peer)![0]!.close()
-    log.debug({ peer, direction: connection.direction }, 'peer admitted')
-    entry.resolve(session)
+    admitted.admit(entry, peer, shown, guard, () => heardAt)
   }
 
   function assertAdmitted({ peer, connection }: Entry, certificate: Uint8Array): void {
@@ -259,46 +315,19 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     entry.connection.abort(new Error('not admitted'))
   }
 
-  return {
-    of: peer => byPeer.get(peer) ?? [],
-    *all() {
-      for (const sessions of byPeer.values()) yield* sessions
-    },
-    async admitted(connection) {
-      const entry = entries.get(connection.id)
-      if (entry === undefined) throw new FleetError('unauthorized', 'the connection closed before admission')
-      return entry.settled
-    },
-    handle: (protocol, handler, limits) =>
-      libp2p.handle(
-        protocol,
-        async ({ connection, stream }) => {
-          try {
-            const entry = entries.get(connection.id)
-            if (entry === undefined) throw new Error('the connection is closed')
-            // The peer may finish admission one message before we do. The muxer limits how many streams wait here.
-            await handler(entry.session ?? (await entry.settled), stream)
-          } catch (error) {
-            stream.abort(error instanceof Error ? error : new Error(String(error)))
-          }
-        },
-        // libp2p marks relayed connections as limited, but we use them like any other.
-        { ...limits, runOnLimitedConnection: true },
-      ),
-    reconsider() {
-      for (const entry of [...entries.values()]) {
-        if (entry.session === undefined) {
-          if (entry.connection.direction === 'outbound') void introduce(entry)
-          continue
-        }
-        const { peer, certificate } = entry.session
-        const verdict = introduction() && admission.judge(peer, certificate, entry.connection.direction === 'outbound')
-        if (verdict?.admitted === true) continue
-        log.info({ peer, reason: verdict?.reason ?? 'we left the fleet' }, 'peer no longer admitted')
-        entry.session.abort(new Error('no longer admitted'))
-      }
-    },
+  function reconsider(entry: Entry): void {
+    if (entry.session === undefined) {
+      if (entry.connection.direction === 'outbound') void introduce(entry)
+      return
+    }
+    const { peer, certificate } = entry.session
+    const verdict = introduction() && admission.judge(peer, certificate, entry.connection.direction === 'outbound')
+    if (verdict?.admitted === true) return
+    log.info({ peer, reason: verdict?.reason ?? 'we left the fleet' }, 'peer no longer admitted')
+    entry.session.abort(new Error('no longer admitted'))
   }
+
+  return { begin, accept, reconsider }
 }
 
 function newEntry(connection: Connection): Entry {

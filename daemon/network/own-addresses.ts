@@ -1,0 +1,56 @@
+import type { Logger } from 'pino'
+import { type Address, LIMITS } from '../../protocol/index.ts'
+import type { Endpoint } from './address.ts'
+import { type AdvertiseSettings, advertisedAddresses } from './advertised.ts'
+
+/** Where this node listens, and the addresses that it advertises as the host's interfaces change. */
+export interface OwnAddresses {
+  bound(): readonly Endpoint[]
+  /** The direct addresses that were last advertised. */
+  direct(): readonly Address[]
+  /** The direct addresses and these relayed ones, within the limit of a record. */
+  withRelayed(relayed: readonly Address[]): readonly Address[]
+  listening(bound: readonly Endpoint[]): void
+  /** True if the addresses must be advertised again. A host that has lost its network keeps them until it is back. */
+  refresh(): boolean
+}
+
+export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): OwnAddresses {
+  let bound: readonly Endpoint[] = []
+  let direct: readonly Address[] = []
+  /** How far the host's interfaces reached when `direct` was chosen. */
+  let reach = 0
+  /** The host has lost the interfaces that lead to its peers. */
+  let cutOff = false
+
+  return {
+    bound: () => bound,
+    direct: () => direct,
+    withRelayed(relayed) {
+      // Relayed addresses exist only while the direct ones do not work, so those must not crowd them out.
+      const room = Math.max(LIMITS.addresses / 2, LIMITS.addresses - relayed.length)
+      return [...direct.slice(0, room), ...relayed].slice(0, LIMITS.addresses)
+    },
+    listening(endpoints) {
+      bound = endpoints
+      const advertised = advertisedAddresses(bound, settings)
+      direct = advertised.addresses
+      reach = advertised.reach
+      if (direct.length === 0)
+        log.warn('this host has no address to advertise yet, so peers cannot dial it; check --interface and --lan-only')
+    },
+    refresh() {
+      if (bound.length === 0) return false
+      const now = advertisedAddresses(bound, settings)
+      // A container bridge stays up when the cable is pulled.
+      const lost = now.reach === 0 || now.reach < reach
+      const back = cutOff && !lost
+      cutOff = lost
+      if (!lost) reach = now.reach
+      if (lost || (now.addresses.join() === direct.join() && !back)) return false
+      direct = now.addresses
+      log.info({ addresses: direct }, "this host's addresses changed, or its network came back")
+      return true
+    },
+  }
+}
