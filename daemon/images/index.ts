@@ -3,16 +3,7 @@
 // before it is stored. This folder knows nothing of membership or rollouts: callers name the providers and the images.
 
 export { createHolders, type Holders } from './holders.ts'
-export {
-  createImages,
-  type ImageContent,
-  type ImageFetcher,
-  type ImageFetchProgress,
-  type ImageIntake,
-  type ImageLookup,
-  type Images,
-  type TransferStats,
-} from './images.ts'
+export { createImages } from './images.ts'
 export { lastOfRepacked } from './legacy/repacked.ts'
 export { openPins, type Pins } from './pins.ts'
 export { createRetention, type Retention, type RetentionReason } from './retention.ts'
@@ -20,3 +11,12 @@ export { createScrub, type Scrub } from './scrub.ts'
 export { createSpareCopies, type SpareCopies } from './spare-copies.ts'
 export { createThrottles, type Throttles } from './transfer/limits.ts'
 export type { PeerTraffic } from './transfer/traffic.ts'
+export type {
+  ImageContent,
+  ImageFetcher,
+  ImageFetchProgress,
+  ImageIntake,
+  ImageLookup,
+  Images,
+  TransferStats,
+} from './types.ts'

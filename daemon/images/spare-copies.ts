@@ -17,7 +17,7 @@ import {
 import { timeLimit, unlessAborted } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 import { type Holders, isLive } from './holders.ts'
-import type { ImageFetcher } from './images.ts'
+import type { ImageFetcher } from './types.ts'
 
 const SERVICE = 'spare-copy'
 /** A request is answered when the copy is complete, or after this long with its progress. */

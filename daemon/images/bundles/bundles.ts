@@ -1,6 +1,6 @@
 import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import { type BundleFormat, openBundleFile, type StoredImage } from '../../../rollout/index.ts'
-import type { ImageIntake } from '../images.ts'
+import type { ImageIntake } from '../types.ts'
 import type { BundleContext } from './context.ts'
 import { type BundleExport, type ExportOptions, exportBundle } from './export.ts'
 import { importBundle } from './import.ts'

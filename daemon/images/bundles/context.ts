@@ -1,8 +1,8 @@
 import type { Digest, Plan, Statement } from '../../../protocol/index.ts'
 import type { ChunkReader, ChunkWriter, ImageCatalog, StoredImage } from '../../../rollout/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
-import type { ImageIntake, ImageLookup } from '../images.ts'
 import type { Pushes } from '../tags/index.ts'
+import type { ImageIntake, ImageLookup } from '../types.ts'
 
 /** What `exportBundle` and `importBundle` need from the daemon. */
 export interface BundleContext {

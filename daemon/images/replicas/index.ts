@@ -2,4 +2,5 @@
 // Each node computes by itself whether it is a holder (rollout/swarm/replicas) and downloads through the swarm.
 
 export { createReplicaOrders, type ReplicaOrders } from './orders.ts'
-export { createReplicator, type ReplicaStatus, type Replicator } from './replicator.ts'
+export type { ReplicaStatus } from './placement.ts'
+export { createReplicator, type Replicator } from './replicator.ts'

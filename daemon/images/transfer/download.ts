@@ -1,38 +1,15 @@
-import { type Digest, FleetError, type Millis, millis, type NodeId, type Random } from '../../../protocol/index.ts'
+import { type ChunkRef, type Digest, FleetError, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
-import type { Network } from '../../network/index.ts'
+import type { WakeTimer } from '../../base/wake-timer.ts'
 import { ConcurrentDownloads, type RunningDownload } from './concurrent-downloads.ts'
-import { createPeerBackoff, isSlowFailure } from './peer-backoff.ts'
-import { createPeerSelector, MAX_PEERS, PICK_INTERVAL_MS } from './peer-selection.ts'
-import { createSources, type PeerSource, type SourcesInit } from './source.ts'
-import { SERVICE } from './wire.ts'
-
-/** Interval of the poll that finds new providers and retries lost ones. */
-const POLL_INTERVAL_MS = 500
-/** Extra polls at the start, when nodes that download at the same time are discovered one by one. */
-const STARTUP_POLLS = 8
-/** Idle polls (one minute) after which the oldest channel is reopened. */
-const REOPEN_AFTER_POLLS = 120
-/** Idle polls after which, with all peer slots taken and no request pending, one peer is swapped for another. */
-const ROTATE_AFTER_POLLS = 12
-/** Every this many idle polls, the store is checked for chunks that arrived by another route. */
-const RESCAN_EVERY_POLLS = 8
+import { createSources, type SourcesInit } from './source.ts'
+import { createSourcePool, type SourcePoolInit } from './source-pool.ts'
 
 export interface DownloadInit
-  extends Pick<SourcesInit, 'image' | 'store' | 'traffic' | 'throttle' | 'pacer' | 'writeWindow' | 'log' | 'partCame'> {
-  readonly network: Network
+  extends SourcePoolInit,
+    Pick<SourcesInit, 'store' | 'throttle' | 'writeWindow' | 'partCame'> {
   /** The node's other downloads. Default: none. */
   readonly concurrent?: ConcurrentDownloads
-  readonly providers: (image: Digest) => readonly NodeId[]
-  /** Peers that are downloading this image from this node. */
-  readonly downloaders?: () => readonly NodeId[]
-  /** Whether a peer is in this node's zone. */
-  readonly isNear: (peer: NodeId) => boolean
-  /** Whether a peer claims to have the complete image. */
-  readonly isSeed?: (peer: NodeId) => boolean
-  readonly now: () => Millis
-  readonly random: Random
   /** Selects the chunks to download. Default: all. */
   readonly wanted?: (index: number) => boolean
   /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
@@ -45,65 +22,36 @@ export interface DownloadInit
  * with `no-space`, or when cancelled.
  */
 export function download(init: DownloadInit, signal: AbortSignal): Promise<void> {
-  const {
-    image,
-    store,
-    network,
-    traffic,
-    log,
-    wanted = () => true,
-    downloaders = () => [],
-    isSeed = () => false,
-    concurrent = new ConcurrentDownloads(),
-  } = init
-  const { digest, index } = image
+  const { image, store, network, wanted = () => true, downloaders = () => [] } = init
+  const { concurrent = new ConcurrentDownloads() } = init
+  const { index } = image
+  const have = (at: number): boolean => !wanted(at) || store.has(index[at]!.digest)
   const swarm = createSwarm({
     self: network.self,
     chunks: index,
-    have: at => !wanted(at) || store.has(index[at]!.digest),
+    have,
     random: init.random,
     isNear: init.isNear,
     isFast: () => init.pacer.free,
     // This runs for every candidate of every pick, and usually there is nothing to look up.
     isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
   })
-  /** The missing chunks and their positions. A chunk may occur several times in an image. */
-  const lacking = new Map<Digest, number[]>()
-  for (const [at, { digest: chunk }] of index.entries()) {
-    if (!wanted(at) || store.has(chunk)) continue
-    const others = lacking.get(chunk)
-    if (others === undefined) lacking.set(chunk, [at])
-    else others.push(at)
-  }
+  const lacking = lackingChunks(index, have)
   const hasRepeats = [...lacking.values()].some(positions => positions.length > 1)
-  const sources = new Map<NodeId, PeerSource>()
-  const connecting = new Set<NodeId>()
-  const backoff = createPeerBackoff()
-  const selectPeers = createPeerSelector({ ...init, backoff, isSeed })
-  const banned = new Set<NodeId>()
   const over = new AbortController()
   const either = AbortSignal.any([signal, over.signal])
 
   return new Promise((resolve, reject) => {
-    let wakeTimer: NodeJS.Timeout | undefined
-    /** When the timer fires, and when the swarm wants to be woken, which may be later. */
-    let wakesAt: Millis | undefined
-    let wakeDue: Millis = millis(0)
-    let pollTimer: NodeJS.Timeout | undefined
-    let startupPolls: NodeJS.Timeout[] = []
-    /** Bytes done at the last poll, and the number of polls since then without progress. */
-    let found = { done: 0, idle: 0 }
+    const wakeTimer = createLazyTimer(init.now, () => input({ type: 'wake' }))
     let inputs: SwarmInput[] = []
     const end = (error?: FleetError): void => {
       if (over.signal.aborted) return
       over.abort()
       leave()
-      clearTimeout(wakeTimer)
-      clearInterval(pollTimer)
-      startupPolls.forEach(clearTimeout)
+      wakeTimer.cancel()
       inputs = []
       signal.removeEventListener('abort', cancelled)
-      for (const source of sources.values()) source.close()
+      pool.close()
       init.pacer.heard(sources, 0, false)
       if (error === undefined) resolve()
       else reject(error)
@@ -153,18 +101,6 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       for (const peer of answered) sources.get(peer)?.granter.consider()
       if (progressed) init.progressed(swarm.progress())
     }
-    const armWakeTimer = (at: Millis): void => {
-      clearTimeout(wakeTimer)
-      wakesAt = at
-      wakeTimer = setTimeout(
-        () => {
-          wakesAt = undefined
-          if (wakeDue > init.now()) armWakeTimer(wakeDue)
-          else input({ type: 'wake' })
-        },
-        Math.max(0, at - init.now()),
-      )
-    }
     const perform = (effect: SwarmEffect): void => {
       switch (effect.type) {
         case 'request':
@@ -173,39 +109,16 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
           sources.get(effect.peer)?.granter.consider()
           return
         case 'ban':
-          banned.add(effect.peer)
-          traffic.at(digest, effect.peer).banned = effect.reason
-          log.error(
-            { peer: effect.peer, image: digest, reason: effect.reason },
-            `peer ${effect.peer} is banned for image ${image.manifest.name}:${image.manifest.version}: ${effect.reason}`,
-          )
-          lose(effect.peer)
-          return
+          return pool.ban(effect.peer, effect.reason)
         case 'drop':
-          log.warn(
-            { peer: effect.peer, image: digest },
-            `stopped downloading from peer ${effect.peer}: ${effect.reason}`,
-          )
-          backoff.stalled(effect.peer, init.now())
-          lose(effect.peer)
-          return
+          return pool.drop(effect.peer, effect.reason)
         case 'wakeAt':
-          // Nearly every step postpones the wake-up, so let the timer fire early and re-arm it then.
-          if (wakesAt === undefined || effect.at < wakesAt) armWakeTimer(effect.at)
-          wakeDue = effect.at
-          return
+          return wakeTimer.set(effect.at)
         case 'done':
           return end()
         default:
           return effect satisfies never
       }
-    }
-    const lose = (peer: NodeId): void => {
-      const source = sources.get(peer)
-      if (source === undefined) return
-      sources.delete(peer)
-      source.close()
-      input({ type: 'gone', peer })
     }
 
     /**
@@ -230,7 +143,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       isCold: () => init.wanted === undefined && downloaders().length === 0,
       input,
       delivered(peer, first, count) {
-        backoff.delivered(peer)
+        pool.delivered(peer)
         for (let at = first; at < first + count; at++) {
           input({ type: 'chunk', peer, index: at, good: true })
           arrived(index[at]!.digest, at)
@@ -239,77 +152,54 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       },
       failed: end,
     })
-    const follow = async (peer: NodeId, source: PeerSource): Promise<void> => {
-      sources.set(peer, source)
-      if ((await source.ended) === 'unknown') backoff.unavailable(peer, init.now())
-      if (sources.get(peer) !== source) return
-      // The peer closed with requests pending. Back off, or it could do so in a tight loop.
-      if (swarm.asked(peer).chunks > 0 && !over.signal.aborted) backoff.stalled(peer, init.now())
-      lose(peer)
-    }
-
     /** Picks up chunks that a build, a push or a bundle import has stored. */
-    const findArrived = (): void => {
+    const rescan = (): void => {
       for (const chunk of lacking.keys()) if (store.has(chunk)) arrived(chunk)
     }
-    /** Disconnects an idle peer to free a slot, since an unconnected provider may have the missing chunks. */
-    const rotatePeer = (now: Millis): void => {
-      const idle = [...sources.keys()].find(peer => swarm.asked(peer).chunks === 0)
-      if (idle === undefined) return
-      backoff.rotatedOut(idle, now)
-      lose(idle)
-    }
-    const poll = (): void => {
-      const { done, total } = swarm.progress()
-      const state = {
-        providers: init.providers(digest).filter(peer => peer !== network.self && !banned.has(peer)),
-        downloaders: downloaders().filter(peer => !banned.has(peer)),
-        open: sources,
-        connecting,
-        missing: total - done,
-        idle: found.idle,
-        paced: !init.pacer.free,
-      }
-      for (const peer of selectPeers(init.now(), state)) void connect(peer)
-    }
-    const connect = async (peer: NodeId): Promise<void> => {
-      const timeoutMs = backoff.connectTimeout(peer)
-      const limit = timeLimit(timeoutMs, either)
-      const startedAt = init.now()
-      connecting.add(peer)
-      try {
-        const channel = await network.openChannel(peer, SERVICE.chunks, { signal: limit })
-        backoff.reached(peer)
-        if (over.signal.aborted) return channel.close()
-        void follow(peer, sourceOf(channel))
-        connecting.delete(peer)
-        poll()
-      } catch (error) {
-        if ((limit.aborted || isSlowFailure(init.now() - startedAt)) && !either.aborted) backoff.late(peer, init.now())
-        else backoff.unavailable(peer, init.now())
-        log.debug({ peer, reason: (error as Error).message }, 'failed to connect to image provider')
-      } finally {
-        connecting.delete(peer)
-      }
-    }
+    const pool = createSourcePool(init, { swarm, signal: either, sourceOf, input, rescan })
+    const { sources } = pool
 
     if (signal.aborted) return cancelled()
     signal.addEventListener('abort', cancelled, { once: true })
     inputs.push({ type: 'wake' })
     step()
     if (over.signal.aborted) return
-    poll()
-    startupPolls = Array.from({ length: STARTUP_POLLS }, (_, at) => setTimeout(poll, (at + 1) * PICK_INTERVAL_MS + 1))
-    pollTimer = setInterval(() => {
-      const { done } = swarm.progress()
-      found = { done, idle: done > found.done ? 0 : found.idle + 1 }
-      if (found.idle % RESCAN_EVERY_POLLS === 1) findArrived()
-      const isStuck = [...sources.keys()].every(peer => swarm.asked(peer).chunks === 0)
-      if (sources.size >= MAX_PEERS && found.idle > ROTATE_AFTER_POLLS && isStuck) rotatePeer(init.now())
-      // A peer does not announce that it has regained a chunk it refused, but a new channel starts with its bitmap.
-      else if (isStuck && found.idle % REOPEN_AFTER_POLLS === REOPEN_AFTER_POLLS - 1)
-        for (const oldest of [...sources.keys()].slice(0, 1)) lose(oldest)
-      poll()
-    }, POLL_INTERVAL_MS)
+    pool.start()
   })
+}
+
+/** The missing chunks and their positions. A chunk may occur several times in an image. */
+function lackingChunks(index: readonly ChunkRef[], have: (at: number) => boolean): Map<Digest, number[]> {
+  const lacking = new Map<Digest, number[]>()
+  for (const [at, { digest: chunk }] of index.entries()) {
+    if (have(at)) continue
+    const others = lacking.get(chunk)
+    if (others === undefined) lacking.set(chunk, [at])
+    else others.push(at)
+  }
+  return lacking
+}
+
+/** Nearly every step postpones the wake-up, so this timer is left to fire early and is re-armed then. */
+function createLazyTimer(now: () => Millis, wake: () => void): WakeTimer {
+  let timer: NodeJS.Timeout | undefined
+  let firesAt: number | undefined
+  let dueAt = 0
+  const fire = (): void => {
+    firesAt = undefined
+    if (dueAt > now()) arm()
+    else wake()
+  }
+  const arm = (): void => {
+    clearTimeout(timer)
+    firesAt = dueAt
+    timer = setTimeout(fire, Math.max(0, dueAt - now()))
+  }
+  return {
+    set(at) {
+      dueAt = at
+      if (firesAt === undefined || at < firesAt) arm()
+    },
+    cancel: () => clearTimeout(timer),
+  }
 }

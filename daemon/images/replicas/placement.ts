@@ -1,0 +1,182 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { type Digest, type Inventory, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import {
+  createAssignment,
+  inventoryOf,
+  type ReplicaCandidate,
+  vouchedFor,
+  type WantedCopies,
+} from '../../../rollout/index.ts'
+
+/** Extra candidates to ask for an image, in case a recent membership change has moved its replicas. */
+const EXTRA_HOLDERS = 2
+/** A failed holder may only be restarting, so it is not replaced for this long. */
+const FAILURE_GRACE_MS = 10_000
+/** How long a computed assignment is cached, unless it is invalidated. */
+const ASSIGNMENT_TTL_MS = 500
+
+/** The replication status of one image. */
+export interface ReplicaStatus {
+  /** The desired number of replicas. */
+  readonly wanted: number
+  /** The assigned holders, and whether each has the complete image. Fewer than `wanted` in a small fleet. */
+  readonly keepers: readonly { readonly node: NodeId; readonly whole: boolean }[]
+}
+
+/** Which members should hold which replicas, and which of them do. */
+export interface ReplicaLookup {
+  /** Members likely to have this image: its replica holders and the node that received the push. */
+  holders(image: Digest): readonly NodeId[]
+  /**
+   * Images that this node must keep: those assigned or pushed to it, and those that it has while more than one assigned
+   * holder does not.
+   */
+  kept(): readonly Digest[]
+  /** Undefined if no replicas of the image are wanted. */
+  standing(image: Digest): ReplicaStatus | undefined
+  /** The summary for the health report, if this node keeps more images than the report can list. */
+  inventory(): Inventory | undefined
+}
+
+export interface ReplicaPlacement extends ReplicaLookup {
+  /** The wanted replicas and their holders, cached for a moment. */
+  current(): Survey
+  invalidate(): void
+  /** Assigns holders as if this node were full, or had space. */
+  assignment(isFull: boolean): Survey['keepersOf']
+  /** Whether an image is assigned or was pushed to this node. */
+  isMine(wanted: readonly WantedCopies[], keepersOf: Survey['keepersOf']): boolean
+}
+
+export interface PlacementInit {
+  readonly self: NodeId
+  /** All images that need replicas. An image may be listed more than once. */
+  readonly wanted: () => readonly WantedCopies[]
+  readonly members: () => readonly MemberSnapshot[]
+  readonly now: () => number
+}
+
+/** This node's store, which it knows better than its own health report does. */
+export interface LocalReplicas {
+  /** Whether all chunks of an image are stored here. */
+  isWhole(image: Digest): boolean
+  /** Whether this node lacks space for its replicas, so that others must take them. */
+  isFull(): boolean
+}
+
+const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean => status === 'alive' || status === 'suspect'
+
+interface Survey {
+  readonly at: number
+  readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
+  readonly keepersOf: ReturnType<typeof createAssignment>
+  readonly members: ReadonlyMap<NodeId, MemberSnapshot>
+  /** Per holder: the images assigned to it, and those that its inventory confirms. */
+  readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
+  readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
+  /** Computed on first use. */
+  kept: readonly Digest[] | undefined
+}
+
+export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas): ReplicaPlacement {
+  const { self, now } = init
+  const { isWhole } = local
+
+  const candidateOf = (member: MemberSnapshot, isFull: boolean): ReplicaCandidate =>
+    member.id === self
+      ? { id: self, zone: member.zone, full: isFull, holds: isWhole }
+      : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
+  const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
+    kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
+  const assignment = (isFull: boolean): Survey['keepersOf'] =>
+    createAssignment(
+      init
+        .members()
+        .filter(stays)
+        .map(member => candidateOf(member, isFull)),
+    )
+
+  /** Computes the wanted replicas and their current assignment. */
+  const survey = (): Survey => {
+    const byImage = new Map<Digest, WantedCopies[]>()
+    for (const wanted of init.wanted()) {
+      const others = byImage.get(wanted.image)
+      if (others === undefined) byImage.set(wanted.image, [wanted])
+      else others.push(wanted)
+    }
+    const keepersOf = assignment(local.isFull())
+    const members = new Map(init.members().map(each => [each.id, each]))
+    const assigned = new Map<NodeId, Digest[]>()
+    for (const [image, wanted] of byImage)
+      for (const node of new Set(wanted.flatMap(each => keepersOf(each)))) {
+        if (!assigned.has(node)) assigned.set(node, [])
+        assigned.get(node)!.push(image)
+      }
+    const vouched = new Map(
+      [...assigned].map(([node, its]) => [node, new Set(vouchedFor(its, members.get(node)?.inventory ?? null))]),
+    )
+    return { at: now(), byImage, keepersOf, members, assigned, vouched, kept: undefined }
+  }
+  let last: Survey | undefined
+  const current = (): Survey => {
+    if (last === undefined || Math.abs(now() - last.at) > ASSIGNMENT_TTL_MS) last = survey()
+    return last
+  }
+
+  const statusOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): ReplicaStatus => {
+    const most = wanted.reduce((a, b) => (b.copies > a.copies ? b : a))
+    const holds = (node: NodeId): boolean => {
+      const member = members.get(node)
+      if (node === self) return isWhole(most.image)
+      if (member === undefined || !isReachable(member)) return false
+      return member.whole.includes(most.image) || vouched.get(node)?.has(most.image) === true
+    }
+    return { wanted: most.copies, keepers: keepersOf(most).map(node => ({ node, whole: holds(node) })) }
+  }
+  const isMine = (wanted: readonly WantedCopies[], keepersOf: Survey['keepersOf']): boolean =>
+    wanted.some(each => each.origin === self || keepersOf(each).includes(self))
+  /** Keeps a former replica while the new holders catch up. One stuck holder does not make every node keep it. */
+  const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
+    if (!isWhole(image)) return false
+    const { keepers } = statusOf(wanted, now)
+    return keepers.length > 0 && keepers.filter(({ whole }) => whole).length < Math.max(1, keepers.length - 1)
+  }
+  const kept = (): readonly Digest[] => {
+    const now = current()
+    now.kept ??= [...now.byImage]
+      .filter(([image, wanted]) => isMine(wanted, now.keepersOf) || isNeeded(image, wanted, now))
+      .map(([image]) => image)
+    return now.kept
+  }
+  const inventory = (): Inventory | undefined => {
+    const mine = current().assigned.get(self)
+    return mine !== undefined && kept().length > LIMITS.namedCopies ? inventoryOf(mine, isWhole) : undefined
+  }
+
+  return {
+    holders(image) {
+      const { byImage, keepersOf } = current()
+      return [
+        ...new Set(
+          (byImage.get(image) ?? []).flatMap(wanted => [
+            ...(wanted.origin === undefined ? [] : [wanted.origin]),
+            ...keepersOf(wanted, EXTRA_HOLDERS),
+          ]),
+        ),
+      ]
+    },
+    kept,
+    standing(image) {
+      const now = current()
+      const wanted = now.byImage.get(image)
+      return wanted && statusOf(wanted, now)
+    },
+    inventory,
+    current,
+    invalidate() {
+      last = undefined
+    },
+    assignment,
+    isMine,
+  }
+}
