@@ -148,7 +148,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
       if (book.learn(now, node, addresses, before)) detector.moved(node)
       redial.retry(now, node)
     },
-    twin: addresses => emit({ type: 'duplicateIdentity', addresses }),
+    duplicateIdentity: addresses => emit({ type: 'duplicateIdentity', addresses }),
     document: bytes => emit({ type: 'document', bytes }),
   })
   const absence = createAbsence(tracker, init.now)

@@ -74,7 +74,7 @@ export interface ImageDeps {
   readonly store: ImageStore
   readonly images: Images
   readonly pushes: Pushes
-  readonly keeper: Replicator
+  readonly replicator: Replicator
   readonly copyOrders: ReplicaOrders
   readonly spareCopies: SpareCopies
   readonly retention: Retention

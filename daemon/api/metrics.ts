@@ -9,7 +9,7 @@ const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left',
 interface Deps {
   readonly node: Pick<NodeDeps, 'config' | 'version' | 'startedAt' | 'labels'>
   readonly cluster: Pick<ClusterDeps, 'network' | 'members'>
-  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'keeper' | 'copyOrders' | 'scrub'>
+  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'replicator' | 'copyOrders' | 'scrub'>
   readonly host: Pick<HostDeps, 'handlers' | 'promises'>
   readonly rollouts: Pick<RolloutDeps, 'rollouts'>
 }
@@ -17,7 +17,7 @@ interface Deps {
 /** The Prometheus metrics at `/metrics`. Values are collected on each scrape. */
 export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | 'heapAfter'>): Registry {
   const { node, cluster, host } = deps
-  const { images, retention, keeper, copyOrders, scrub } = deps.images
+  const { images, retention, replicator, copyOrders, scrub } = deps.images
   const { rollouts } = deps.rollouts
   const registry = new Registry()
   const gauge = <L extends string = never>(
@@ -111,14 +111,14 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     },
     ['group', 'state'],
   )
-  gauge('fleet_images_held', 'Images that this node can serve.', set => set.set(images.holdings().length))
+  gauge('fleet_images_held', 'Images that this node can serve.', set => set.set(images.servable().length))
   gauge('fleet_images_pinned', 'Images pinned on this node.', set =>
     set.set(images.list().filter(image => retention.isPinned(image.digest)).length),
   )
   gauge('fleet_copies_lacking', 'Requested image replicas that are missing or incomplete, over all images.', set => {
-    const standings = copyOrders.all().flatMap(({ body }) => keeper.standing(body.image) ?? [])
-    const whole = (keepers: (typeof standings)[number]['keepers']): number => keepers.filter(each => each.whole).length
-    set.set(standings.reduce((sum, { wanted, keepers }) => sum + wanted - whole(keepers), 0))
+    const statuses = copyOrders.all().flatMap(({ body }) => replicator.status(body.image) ?? [])
+    const whole = (holders: (typeof statuses)[number]['holders']): number => holders.filter(each => each.whole).length
+    set.set(statuses.reduce((sum, { wanted, holders }) => sum + wanted - whole(holders), 0))
   })
   gauge('fleet_store_bytes', 'Disk space used by image chunks, in bytes.', set => set.set(retention.bytes()))
   gauge('fleet_store_quota_bytes', 'Limit on the disk space for image chunks (--quota), in bytes.', async set =>
@@ -144,7 +144,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   )
   counter('fleet_scrub_chunks_total', 'Stored chunks verified against their digests.', () => scrub.stats().read)
   counter('fleet_chunks_damaged_total', 'Stored chunks that did not match their digests.', () => scrub.stats().damaged)
-  counter('fleet_chunks_mended_total', 'Damaged chunks repaired from a peer.', () => scrub.stats().mended)
+  counter('fleet_chunks_mended_total', 'Damaged chunks repaired from a peer.', () => scrub.stats().repaired)
   gauge('fleet_chunks_lacking', 'Damaged chunks that have not been repaired yet.', set =>
     set.set(scrub.stats().lacking),
   )

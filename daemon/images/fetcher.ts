@@ -59,7 +59,7 @@ export function createImageFetcher(
     const image = await learn(digest, signal)
     const reused = storedBytes(store, image.index)
     const rate = rateMeter(init.now)
-    const tell = (done: number, peers: number): void => {
+    const reportProgress = (done: number, peers: number): void => {
       const speed = rate(done)
       onProgress({
         done,
@@ -70,10 +70,10 @@ export function createImageFetcher(
         peers,
       })
     }
-    tell(reused, 0)
-    await patches.fetch({ image, signal, onStored: () => tell(storedBytes(store, image.index), 1) })
-    await download({ ...swarmOf(image), progressed: ({ done, peers }) => tell(done, peers) }, signal)
-    tell(image.manifest.size, 0)
+    reportProgress(reused, 0)
+    await patches.fetch({ image, signal, onStored: () => reportProgress(storedBytes(store, image.index), 1) })
+    await download({ ...swarmOf(image), progressed: ({ done, peers }) => reportProgress(done, peers) }, signal)
+    reportProgress(image.manifest.size, 0)
     if (reused < image.manifest.size) init.onComplete?.(image, 'fetched')
     return image
   }
@@ -111,7 +111,7 @@ export function createImageFetcher(
     })
   }
   const isOffered = (image: Digest): boolean => init.providers(image).some(peer => peer !== network.self)
-  const mend: ImageFetcher['mend'] = async (image, indexes, signal) => {
+  const repair: ImageFetcher['repair'] = async (image, indexes, signal) => {
     const { name, version } = image.manifest
     if (!isOffered(image.digest))
       throw new FleetError('unavailable', `no other reachable member has image ${name}:${version}`)
@@ -129,7 +129,7 @@ export function createImageFetcher(
     learn: (digest, signal, onPart) => learn(digest, AbortSignal.any([signal, stopping.signal]), onPart),
     fetchPart: (image, { from, to }, signal) =>
       fetchSome(image, `${from}-${to}`, index => index >= from && index < to, signal),
-    mend,
+    repair,
     isOffered,
     async stop() {
       stopping.abort()

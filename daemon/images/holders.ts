@@ -25,9 +25,9 @@ export const isLive = ({ status }: Pick<Holder, 'status'>): boolean => status ==
 
 export function createHolders({ self, members, isWhole, replicas }: HoldersInit): Holders {
   const all = (image: Digest): Holder[] => {
-    const keepers = replicas(image)
+    const holders = replicas(image)
     return members().filter(({ id, whole }) =>
-      id === self ? isWhole(image) : whole.includes(image) || keepers.includes(id),
+      id === self ? isWhole(image) : whole.includes(image) || holders.includes(id),
     )
   }
   return {

@@ -36,7 +36,7 @@ function createIntake(init: ImagesInit, server: ImageServer): ImageIntake {
     assertTrusted(digest, endorsement, `${name}:${version}`)
     await store.addImage(digest, manifest, index)
     if (init.endorsed(digest, endorsement)) await store.endorse(digest, endorsement)
-    init.onHoldings()
+    init.onServableChange()
     return store.image(digest)!
   }
 
@@ -46,7 +46,7 @@ function createIntake(init: ImagesInit, server: ImageServer): ImageIntake {
       const built = await buildImage(store, request, options)
       if (store.images().length > known) init.onComplete?.(built, 'built')
       server.offerAll(built.digest)
-      init.onHoldings()
+      init.onServableChange()
       return built
     },
     async add(manifest, index) {
@@ -56,7 +56,7 @@ function createIntake(init: ImagesInit, server: ImageServer): ImageIntake {
       store.use(digest)
       if (isNew) init.onComplete?.(image, 'built')
       server.offerAll(digest)
-      init.onHoldings()
+      init.onServableChange()
       return image
     },
     async endorse(digest, endorsement) {
@@ -66,7 +66,7 @@ function createIntake(init: ImagesInit, server: ImageServer): ImageIntake {
           `this signature of image ${digest.slice(0, 12)} is not by a publisher of this fleet`,
         )
       await store.endorse(digest, endorsement)
-      init.onHoldings()
+      init.onServableChange()
     },
     assertTrusted,
     admit,
@@ -106,7 +106,7 @@ function createLookup(init: ImagesInit): ImageLookup {
     },
     tagged: init.tagged,
     heldChunks: image => image.index.reduce((sum, ref) => sum + Number(store.has(ref.digest)), 0),
-    holdings: () => {
+    servable: () => {
       const all = store.images()
       const pushed = all.filter(image => image.endorsement === undefined && init.vouched(image.digest))
       // Endorsed images go last, because the health report lists the end of this list.
@@ -139,7 +139,7 @@ function createContent(init: ImagesInit, fetcher: ImageFetcher): ImageContent {
         lacking.push(at)
       }
       if (repair && lacking.length > 0)
-        await fetcher.mend(image, lacking, signal).catch(error => {
+        await fetcher.repair(image, lacking, signal).catch(error => {
           if (toFleetError(error).code !== 'unavailable') throw error
         })
       const repaired = lacking.filter(at => store.has(image.index[at]!.digest)).length

@@ -19,7 +19,7 @@ export interface Scrub {
     /** Chunks verified since the daemon started. */
     readonly read: number
     readonly damaged: number
-    readonly mended: number
+    readonly repaired: number
     /** Damaged chunks of stored images that have not been repaired yet. */
     readonly lacking: number
   }
@@ -31,7 +31,7 @@ export interface Scrub {
 export interface ScrubInit {
   readonly store: ChunkReader & Pick<ImageCatalog, 'images'> & Pick<StoreMaintenance, 'state'>
   /** Fetches these chunks of an image. Rejects if no peer supplies them. */
-  readonly mend: (image: StoredImage, indexes: readonly number[], signal: AbortSignal) => Promise<void>
+  readonly repair: (image: StoredImage, indexes: readonly number[], signal: AbortSignal) => Promise<void>
   /** Persists the list of unrepaired chunks across restarts. */
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
   readonly log: Logger
@@ -53,7 +53,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   let rest: Digest[] = []
   let read = 0
   let damaged = 0
-  let mended = 0
+  let repaired = 0
   let running: Promise<void> | undefined
 
   /** Queues the chunks whose digests start with the next byte value. */
@@ -114,12 +114,12 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
         if (asked.has(image.digest)) continue
         asked.add(image.digest)
         const indexes = image.index.flatMap(({ digest }, at) => (lacking.has(digest) ? [at] : []))
-        await init.mend(image, indexes, stopping.signal).catch(error => {
+        await init.repair(image, indexes, stopping.signal).catch(error => {
           log.debug({ chunk, reason: toFleetError(error).message }, 'failed to repair corrupt chunk; will retry')
         })
       }
       if (store.has(chunk)) {
-        mended += 1
+        repaired += 1
         log.info({ event: 'chunk-mended', chunk }, `repaired chunk ${chunk.slice(0, 12)} from a peer`)
       }
       // Stop tracking a chunk once it is repaired or no image uses it.
@@ -141,7 +141,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
 
   return {
     found,
-    stats: () => ({ read, damaged, mended, lacking: lacking.size }),
+    stats: () => ({ read, damaged, repaired, lacking: lacking.size }),
     next,
     async stop() {
       clearInterval(timer)

@@ -41,7 +41,8 @@ export function serveImages(init: ImagesInit, traffic: Traffic): ImageServer {
   })
 
   const offer = (image: StoredImage, index: number, holds?: (peer: NodeId) => boolean): void => {
-    for (const upload of uploads) if (upload.image === image.digest) upload.tell(index, holds?.(upload.peer) === true)
+    for (const upload of uploads)
+      if (upload.image === image.digest) upload.announce(index, holds?.(upload.peer) === true)
   }
 
   const offerAll = (digest: Digest): void => {

@@ -59,11 +59,11 @@ export interface SpareCopiesInit {
 
 export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
   const { network } = init
-  const keeper = createKeeper(init)
-  network.serve(SERVICE, async (from, body) => encode(await keeper.answer(from, parse(fields.digest, body))))
+  const holder = createHolder(init)
+  network.serve(SERVICE, async (from, body) => encode(await holder.answer(from, parse(fields.digest, body))))
 
   async function ask(node: NodeId, image: Digest, signal: AbortSignal): Promise<Answer> {
-    if (node === network.self) return keeper.answer(node, image)
+    if (node === network.self) return holder.answer(node, image)
     const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
     return parse(answerSchema, await network.request(node, SERVICE, encode(image), { signal: limit }))
   }
@@ -82,7 +82,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
   }
 
   return {
-    requesters: keeper.requesters,
+    requesters: holder.requesters,
     async ensure(image, prefer, options) {
       const live = init.holders.live(image)
       const holders = live.map(({ name }) => name)
@@ -128,7 +128,7 @@ interface Copy {
 }
 
 /** The side that makes the copy. It accepts only images that the fleet trusts, as every fetch does. */
-function createKeeper({ images, has, hasRoom }: SpareCopiesInit) {
+function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
   const copies = new Map<Digest, Copy>()
 
   async function fetch(image: Digest, progress: Copy['progress'], signal: AbortSignal): Promise<true> {

@@ -60,7 +60,7 @@ export interface ImageLookup {
   /** How many of an image's chunks are stored here. */
   heldChunks(image: StoredImage): number
   /** The images that this node can serve chunks of. */
-  holdings(): readonly Digest[]
+  servable(): readonly Digest[]
 }
 
 /** Downloads images from peers. Concurrent calls for the same content share one transfer. */
@@ -75,7 +75,7 @@ export interface ImageFetcher {
   /** Fetches chunks `from` (inclusive) to `to` (exclusive). Throws `unavailable` after 30 s without progress. */
   fetchPart(image: StoredImage, part: { from: number; to: number }, signal: AbortSignal): Promise<void>
   /** Fetches lost chunks again. Throws `unavailable` if there is no provider, or after 30 s without progress. */
-  mend(image: StoredImage, indexes: readonly number[], signal: AbortSignal): Promise<void>
+  repair(image: StoredImage, indexes: readonly number[], signal: AbortSignal): Promise<void>
   /** Whether another reachable member has the image or is fetching it. */
   isOffered(image: Digest): boolean
 }
@@ -128,8 +128,8 @@ export interface ImageTrust {
 
 /** Notifications from the image service. */
 export interface ImageListeners {
-  /** Called when the result of `holdings` may have changed. */
-  readonly onHoldings: () => void
+  /** Called when the result of `servable` may have changed. */
+  readonly onServableChange: () => void
   /** Called when an image becomes complete on this host. */
   readonly onComplete?: (image: Pick<StoredImage, 'digest' | 'manifest'>, how: 'built' | 'fetched' | 'imported') => void
 }

@@ -134,7 +134,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       up(session: Session) {
         linked.set(session.peer, session)
         running?.presence.gossip()?.join(session)
-        running?.relaying?.look(session.peer)
+        running?.relaying?.scheduleCheck(session.peer)
         events.linkUp(session.peer)
       },
       down(session: Session, cause: 'closed' | 'reset') {
@@ -180,7 +180,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   /** Advertises changed addresses. */
   function move(): void {
     if (running === undefined || !running.own.refresh()) return
-    running.relaying?.look()
+    running.relaying?.scheduleCheck()
     running.events.moved?.(addresses())
   }
 

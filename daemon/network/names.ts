@@ -58,16 +58,16 @@ export async function resolveOnLan(name: string, files: NameFiles): Promise<read
 /** The name servers that may be asked. Rejects with the reasons if there is none. */
 async function lanServers(name: string, settings: readonly string[][]): Promise<readonly string[]> {
   const servers = settings.flatMap(([key, host = '']) => (key === 'nameserver' && isIP(host) !== 0 ? [host] : []))
-  const objections = await Promise.all(servers.map(objectionTo))
-  const allowed = servers.filter((_, index) => objections[index] === undefined)
+  const refusals = await Promise.all(servers.map(reasonToRefuse))
+  const allowed = servers.filter((_, index) => refusals[index] === undefined)
   if (allowed.length > 0) return allowed
   throw new FleetError(
     'unavailable',
-    `cannot resolve ${name} with --lan-only: ${objections.join(', and ') || 'no name server is configured'}; use an IP address, add the name to /etc/hosts, or list a name server of the LAN in /etc/resolv.conf`,
+    `cannot resolve ${name} with --lan-only: ${refusals.join(', and ') || 'no name server is configured'}; use an IP address, add the name to /etc/hosts, or list a name server of the LAN in /etc/resolv.conf`,
   )
 }
 
-async function objectionTo(server: string): Promise<string | undefined> {
+async function reasonToRefuse(server: string): Promise<string | undefined> {
   const host = server.replace(/%.*$/, '')
   // A private address is not enough: it may be behind a router.
   if (!isLocalHost(host) || !(isOnLink(host) || (await leadsToThisHost(host))))

@@ -93,10 +93,10 @@ export function bridgesLast(
   addresses: readonly Address[],
   own: ReadonlySet<string> = cachedOwnAddresses(),
 ): readonly Address[] {
-  const doubtOf = (address: Address): number => {
+  const penaltyOf = (address: Address): number => {
     const host = primaryEndpoint([address])?.host
     // Relayed addresses stay behind all direct ones.
     return host === undefined ? 3 : Number(own.has(host)) + Number(USUAL_BRIDGE.test(host))
   }
-  return [...addresses].sort((a, b) => doubtOf(a) - doubtOf(b))
+  return [...addresses].sort((a, b) => penaltyOf(a) - penaltyOf(b))
 }

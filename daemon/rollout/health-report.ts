@@ -14,7 +14,7 @@ import type { Evacuation } from './placement/evacuation.ts'
 /** The sources of this node's health report. */
 export interface HealthSources {
   readonly layers: readonly LayerView[]
-  readonly images: Pick<Images, 'get' | 'holdings'>
+  readonly images: Pick<Images, 'get' | 'servable'>
   readonly replicator: Pick<Replicator, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
   readonly services: Pick<Services, 'states' | 'offered'>
   readonly promises: Pick<HostPromises, 'states'>
@@ -98,7 +98,7 @@ function vitalsOf(sources: HealthSources): SelfVitals {
     .kept()
     .filter(image => images.get(image) !== undefined)
     .slice(0, LIMITS.namedCopies)
-  const reported = [...new Set<Digest>([...wanted, ...copies, ...images.holdings().toReversed()])].slice(
+  const reported = [...new Set<Digest>([...wanted, ...copies, ...images.servable().toReversed()])].slice(
     0,
     LIMITS.images,
   )

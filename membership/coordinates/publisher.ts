@@ -28,7 +28,7 @@ export interface CoordinatePublisher {
   moved(now: Millis, coordinate: Coordinate): void
   due(now: Millis): boolean
   /** The coordinate to put in a health report that is being sent; undefined if there is none yet. */
-  say(now: Millis): Coordinate | undefined
+  publish(now: Millis): Coordinate | undefined
 }
 
 export function createCoordinatePublisher(members: () => number = () => 1): CoordinatePublisher {
@@ -53,7 +53,7 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
       if (current === undefined) since = now
       current = coordinate
     },
-    say(now) {
+    publish(now) {
       if (current === undefined) return undefined
       // The coordinate rides along for free and restarts the wait. The wait only grows if it was due.
       if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)

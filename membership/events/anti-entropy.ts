@@ -21,7 +21,7 @@ export interface AntiEntropy {
   soonWithAny(now: Millis): void
   answerDigest(now: Millis, peer: NodeId, digests: readonly number[]): void
   /** Tells a peer of the authors in these buckets for which this node has newer events. */
-  tellAhead(peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void
+  sendAhead(peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void
   /** Treats all events delivered so far as older than the current links. */
   markAsHistory(): void
   wake(now: Millis): void
@@ -81,7 +81,7 @@ export function createAntiEntropy(
     }
     send(peer, { type: 'vector', ...frame, last: true })
   }
-  const tellAhead = (peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void => {
+  const sendAhead = (peer: NodeId, buckets: readonly number[], theirs: readonly Have[]): void => {
     const known = new Map(theirs.map(([node, upTo]) => [node, upTo]))
     const entries: Have[] = []
     for (const [node, floor] of vector.entries())
@@ -104,7 +104,7 @@ export function createAntiEntropy(
     soon,
     soonWithAny: now => soon(now, random.shuffle([...links]).slice(0, 1)),
     answerDigest,
-    tellAhead,
+    sendAhead,
     markAsHistory() {
       for (const peer of metAt.keys()) metAt.set(peer, log.cursor())
     },

@@ -83,7 +83,7 @@ export function createReceiver(
       case 'vector':
         if (history.isFresh()) history.takeVector(now, peer, frame.entries, frame.last)
         else sync.send(peer, pulls.ask(now, peer, lacking(frame.entries)))
-        return sync.tellAhead(peer, frame.buckets, frame.entries)
+        return sync.sendAhead(peer, frame.buckets, frame.entries)
       case 'ahead':
         if (!history.isFresh()) sync.send(peer, pulls.ask(now, peer, lacking(frame.entries)))
         return

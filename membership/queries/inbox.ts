@@ -44,7 +44,7 @@ export interface Inbox {
   /** Undefined if the query is unknown or has expired. */
   origin(now: Millis, query: Digest): QueryOrigin | undefined
   /** Claims the right to answer: one ack and one response per query, before its deadline. */
-  say(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
+  claimAnswer(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
   /** True if another node's gossiped answer should be forwarded. */
   relay(now: Millis, answer: Statement<Answer>): boolean
   /** The Lamport clock of queries. */
@@ -61,7 +61,7 @@ interface Author {
 
 interface Open extends QueryOrigin {
   readonly author: Author
-  readonly said: Set<Answer['type']>
+  readonly answered: Set<Answer['type']>
   readonly relayed: Set<string>
   relayedBytes: number
 }
@@ -135,15 +135,23 @@ export function createInbox(start: Millis, leadMs: () => number = () => 0): Inbo
       ltime = Math.max(ltime, Math.min(body.ltime, ltime + MAX_LEAP))
       makeRoom(now)
       const deadline = (now + body.timeoutMs) as Millis
-      open.set(id, { author, asker: body.node, via, deadline, said: new Set(), relayed: new Set(), relayedBytes: 0 })
+      open.set(id, {
+        author,
+        asker: body.node,
+        via,
+        deadline,
+        answered: new Set(),
+        relayed: new Set(),
+        relayedBytes: 0,
+      })
       return 'take'
     },
     origin: current,
-    say(now, query, type) {
+    claimAnswer(now, query, type) {
       const known = current(now, query)
       if (known === undefined) return 'late'
-      if (known.said.has(type)) return 'twice'
-      known.said.add(type)
+      if (known.answered.has(type)) return 'twice'
+      known.answered.add(type)
       return 'go'
     },
     relay(now, { body, bytes }) {

@@ -27,8 +27,8 @@ export const numberOf = ({ bucket, part }: Leaf): number => BUCKETS * (bucket + 
 
 /** Items grouped by bucket, on both levels. */
 export interface BucketIndex<T> {
-  add(leaf: Leaf, thing: T): void
-  delete(leaf: Leaf, thing: T): void
+  add(leaf: Leaf, item: T): void
+  delete(leaf: Leaf, item: T): void
   in(bucket: number): ReadonlySet<T>
 }
 
@@ -37,14 +37,14 @@ const EMPTY: ReadonlySet<never> = new Set()
 export function createBucketIndex<T>(): BucketIndex<T> {
   const buckets = new Map<number, Set<T>>()
   return {
-    add(leaf, thing) {
+    add(leaf, item) {
       for (const bucket of [leaf.bucket, numberOf(leaf)])
-        buckets.set(bucket, (buckets.get(bucket) ?? new Set<T>()).add(thing))
+        buckets.set(bucket, (buckets.get(bucket) ?? new Set<T>()).add(item))
     },
-    delete(leaf, thing) {
+    delete(leaf, item) {
       for (const bucket of [leaf.bucket, numberOf(leaf)]) {
-        const things = buckets.get(bucket)
-        if (things?.delete(thing) && things.size === 0) buckets.delete(bucket)
+        const items = buckets.get(bucket)
+        if (items?.delete(item) && items.size === 0) buckets.delete(bucket)
       }
     },
     in: bucket => buckets.get(bucket) ?? EMPTY,

@@ -156,8 +156,8 @@ class Handle implements Member {
     else this.#of.marks[this.row]! &= ~MISSING
   }
   get coordinate(): Coordinate | undefined {
-    const said = this.entry.vitals?.body.coordinate
-    return this.#of.rare.get(this.row)?.coordinate ?? (said === undefined ? undefined : unpackedOf(said))
+    const reported = this.entry.vitals?.body.coordinate
+    return this.#of.rare.get(this.row)?.coordinate ?? (reported === undefined ? undefined : unpackedOf(reported))
   }
   set coordinate(coordinate) {
     if (coordinate !== undefined || this.#of.rare.has(this.row)) rarely(this.#of, this.row).coordinate = coordinate

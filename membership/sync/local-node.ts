@@ -132,7 +132,7 @@ export function createLocalNode(
         vitalsSeq += 1
         vitalsAt = now
         vitalsDue = record.class === 'intermittent' ? now + profile.announceInterval : never
-        const place = publisher.say(now)
+        const place = publisher.publish(now)
         signed.vitals = init.sign(VITALS, {
           ...vitals,
           node: self,

@@ -32,7 +32,7 @@ export interface MergerInit {
   /** Reports the addresses in a new record, and those known `before` it. */
   place(now: Millis, node: NodeId, addresses: readonly Address[], before: readonly Address[]): void
   /** Reports that another running process uses this node's key. */
-  twin(addresses: readonly Address[] | undefined): void
+  duplicateIdentity(addresses: readonly Address[] | undefined): void
   /** Reports a new document. */
   document(bytes: Uint8Array): void
 }
@@ -125,7 +125,7 @@ export function createMerger(init: MergerInit): Merger {
     localNode.bumpEpoch(now, epoch)
     if (outbids < DUPLICATE_AFTER_OUTBIDS) return
     localNode.reportDuplicate(now)
-    init.twin(addresses)
+    init.duplicateIdentity(addresses)
   }
   const handleOwn = (now: Millis, item: VerifiedStatement): void => {
     if (localNode.leaving) return

@@ -41,7 +41,7 @@ export function createResponder(init: ResponderInit): Responder {
    * A node with a stale table shares only these entries. Another intermittent member would carry the rest back to the
    * fleet.
    */
-  const isAtHand = (node: NodeId): boolean => node === self || linked(node)
+  const isSelfOrLinked = (node: NodeId): boolean => node === self || linked(node)
 
   return {
     frame(now, peer, frame) {
@@ -70,7 +70,7 @@ export function createResponder(init: ResponderInit): Responder {
           return sync.frame(
             now,
             peer,
-            absence.isStale(now) ? { ...frame, members: frame.members.filter(isAtHand) } : frame,
+            absence.isStale(now) ? { ...frame, members: frame.members.filter(isSelfOrLinked) } : frame,
           )
         default:
           return frame satisfies never

@@ -20,7 +20,7 @@ import { auditRefusal } from './refusals.ts'
 interface Deps {
   readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'spread'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders' | 'spareCopies'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'replicator' | 'copyOrders' | 'spareCopies'>
 }
 
 /** Routes for the images on this host. An image reference is `name:version`, a digest or a digest prefix. */
@@ -193,13 +193,13 @@ export function replicaHandlers(deps: Deps) {
 function copiesOf(deps: Deps, image: StoredImage['digest']): Copies | null {
   const { cluster } = deps
   const { nameOf } = memberFinder(cluster)
-  const standing = deps.images.keeper.standing(image)
-  if (standing === undefined) return null
-  const keepers = standing.keepers.map(({ node, whole }) => ({
+  const status = deps.images.replicator.status(image)
+  if (status === undefined) return null
+  const keepers = status.holders.map(({ node, whole }) => ({
     node,
     name: nameOf(node),
     zone: cluster.members()?.find(node)?.zone ?? deps.node.labels().zone,
     whole,
   }))
-  return { wanted: standing.wanted, keepers }
+  return { wanted: status.wanted, keepers }
 }

@@ -151,7 +151,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
 
   const maintenance = await createMaintenance(context, { ledger, layers, hostLock, downtime, shared, onChange })
   drains = maintenance.drains
-  const replicator = imageServices.keeper
+  const { replicator } = imageServices
   health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
   return {

@@ -75,7 +75,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     vouched: image => pushes.naming(image).length > 0,
     tagged: reference => imageTagged(pushes, reference),
     endorsed: endorsements.counts,
-    onHoldings: health.changed,
+    onServableChange: health.changed,
     onComplete(image, how) {
       health.changed()
       auditImageAdded(audit.note, image, how)
@@ -83,7 +83,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     during: retention.during,
     makeRoomBeside: retention.makeRoomBeside,
   })
-  const scrub = await createScrub({ store, mend: images.mend, db: dataDir.db, log, start: random.int(256) })
+  const scrub = await createScrub({ store, repair: images.repair, db: dataDir.db, log, start: random.int(256) })
   damage.subscribe(scrub.found)
   const onChange = (): void => {
     health.changed()
@@ -115,7 +115,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     self: network.self,
     members: directory.all,
     isWhole: replicator.isWhole,
-    replicas: image => replicator.standing(image)?.keepers.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? [],
+    replicas: image => replicator.status(image)?.holders.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? [],
   })
   const spareCopies: SpareCopies = createSpareCopies({
     ...{ network: context.memberNetwork, members: directory.all, holders, images },
@@ -131,7 +131,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     retention,
     scrub,
     pushes,
-    keeper: replicator,
+    replicator,
     copyOrders: orders,
     holders,
     spareCopies,

@@ -43,8 +43,8 @@ async function openOrReplace(folder: string, damage: DamageLog): Promise<Store |
   try {
     const level = await openLevel(folder)
     // LevelDB reports the records that it skipped only in its text log.
-    const said = level === undefined ? '' : await readFile(join(folder, 'LOG'), 'latin1').catch(() => '')
-    if (/dropping \d+ bytes/.test(said)) await damage.note(folder, 'damaged')
+    const logText = level === undefined ? '' : await readFile(join(folder, 'LOG'), 'latin1').catch(() => '')
+    if (/dropping \d+ bytes/.test(logText)) await damage.note(folder, 'damaged')
     return level
   } catch (error) {
     if ((error as FleetError).code !== 'corrupt') throw error

@@ -104,7 +104,7 @@ export function createReplies(init: RepliesInit): Replies {
   /** Throws synchronously if the answer is late or a duplicate. Resolves once it is sent or abandoned. */
   const sendAnswer = (query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void> => {
     const deadline = inbox.origin(now(), query.id)?.deadline
-    const may = inbox.say(now(), query.id, type)
+    const may = inbox.claimAnswer(now(), query.id, type)
     if (deadline === undefined || may === 'late')
       throw new FleetError('timeout', `cannot answer query ${query.body.name}: its deadline has passed`)
     if (may === 'twice')

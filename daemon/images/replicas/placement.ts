@@ -20,7 +20,7 @@ export interface ReplicaStatus {
   /** The desired number of replicas. */
   readonly wanted: number
   /** The assigned holders, and whether each has the complete image. Fewer than `wanted` in a small fleet. */
-  readonly keepers: readonly { readonly node: NodeId; readonly whole: boolean }[]
+  readonly holders: readonly { readonly node: NodeId; readonly whole: boolean }[]
 }
 
 /** Which members should hold which replicas, and which of them do. */
@@ -33,7 +33,7 @@ export interface ReplicaLookup {
    */
   kept(): readonly Digest[]
   /** Undefined if no replicas of the image are wanted. */
-  standing(image: Digest): ReplicaStatus | undefined
+  status(image: Digest): ReplicaStatus | undefined
   /** The summary for the health report, if this node keeps more images than the report can list. */
   inventory(): Inventory | undefined
 }
@@ -43,9 +43,9 @@ export interface ReplicaPlacement extends ReplicaLookup {
   current(): Survey
   invalidate(): void
   /** Assigns holders as if this node were full, or had space. */
-  assignment(isFull: boolean): Survey['keepersOf']
+  assignment(isFull: boolean): Survey['holdersOf']
   /** Whether an image is assigned or was pushed to this node. */
-  isMine(wanted: readonly WantedCopies[], keepersOf: Survey['keepersOf']): boolean
+  isMine(wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean
 }
 
 export interface PlacementInit {
@@ -69,7 +69,7 @@ const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean => sta
 interface Survey {
   readonly at: number
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
-  readonly keepersOf: ReturnType<typeof createAssignment>
+  readonly holdersOf: ReturnType<typeof createAssignment>
   readonly members: ReadonlyMap<NodeId, MemberSnapshot>
   /** Per holder: the images assigned to it, and those that its inventory confirms. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
@@ -88,7 +88,7 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
   const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
     kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
-  const assignment = (isFull: boolean): Survey['keepersOf'] =>
+  const assignment = (isFull: boolean): Survey['holdersOf'] =>
     createAssignment(
       init
         .members()
@@ -104,18 +104,18 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       if (others === undefined) byImage.set(wanted.image, [wanted])
       else others.push(wanted)
     }
-    const keepersOf = assignment(local.isFull())
+    const holdersOf = assignment(local.isFull())
     const members = new Map(init.members().map(each => [each.id, each]))
     const assigned = new Map<NodeId, Digest[]>()
     for (const [image, wanted] of byImage)
-      for (const node of new Set(wanted.flatMap(each => keepersOf(each)))) {
+      for (const node of new Set(wanted.flatMap(each => holdersOf(each)))) {
         if (!assigned.has(node)) assigned.set(node, [])
         assigned.get(node)!.push(image)
       }
     const vouched = new Map(
       [...assigned].map(([node, its]) => [node, new Set(vouchedFor(its, members.get(node)?.inventory ?? null))]),
     )
-    return { at: now(), byImage, keepersOf, members, assigned, vouched, kept: undefined }
+    return { at: now(), byImage, holdersOf, members, assigned, vouched, kept: undefined }
   }
   let last: Survey | undefined
   const current = (): Survey => {
@@ -123,7 +123,7 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
     return last
   }
 
-  const statusOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): ReplicaStatus => {
+  const statusOf = (wanted: readonly WantedCopies[], { holdersOf, members, vouched }: Survey): ReplicaStatus => {
     const most = wanted.reduce((a, b) => (b.copies > a.copies ? b : a))
     const holds = (node: NodeId): boolean => {
       const member = members.get(node)
@@ -131,20 +131,20 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       if (member === undefined || !isReachable(member)) return false
       return member.whole.includes(most.image) || vouched.get(node)?.has(most.image) === true
     }
-    return { wanted: most.copies, keepers: keepersOf(most).map(node => ({ node, whole: holds(node) })) }
+    return { wanted: most.copies, holders: holdersOf(most).map(node => ({ node, whole: holds(node) })) }
   }
-  const isMine = (wanted: readonly WantedCopies[], keepersOf: Survey['keepersOf']): boolean =>
-    wanted.some(each => each.origin === self || keepersOf(each).includes(self))
+  const isMine = (wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean =>
+    wanted.some(each => each.origin === self || holdersOf(each).includes(self))
   /** Keeps a former replica while the new holders catch up. One stuck holder does not make every node keep it. */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false
-    const { keepers } = statusOf(wanted, now)
-    return keepers.length > 0 && keepers.filter(({ whole }) => whole).length < Math.max(1, keepers.length - 1)
+    const { holders } = statusOf(wanted, now)
+    return holders.length > 0 && holders.filter(({ whole }) => whole).length < Math.max(1, holders.length - 1)
   }
   const kept = (): readonly Digest[] => {
     const now = current()
     now.kept ??= [...now.byImage]
-      .filter(([image, wanted]) => isMine(wanted, now.keepersOf) || isNeeded(image, wanted, now))
+      .filter(([image, wanted]) => isMine(wanted, now.holdersOf) || isNeeded(image, wanted, now))
       .map(([image]) => image)
     return now.kept
   }
@@ -155,18 +155,18 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
 
   return {
     holders(image) {
-      const { byImage, keepersOf } = current()
+      const { byImage, holdersOf } = current()
       return [
         ...new Set(
           (byImage.get(image) ?? []).flatMap(wanted => [
             ...(wanted.origin === undefined ? [] : [wanted.origin]),
-            ...keepersOf(wanted, EXTRA_HOLDERS),
+            ...holdersOf(wanted, EXTRA_HOLDERS),
           ]),
         ),
       ]
     },
     kept,
-    standing(image) {
+    status(image) {
       const now = current()
       const wanted = now.byImage.get(image)
       return wanted && statusOf(wanted, now)

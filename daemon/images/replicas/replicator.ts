@@ -129,14 +129,14 @@ export function createReplicator(init: ReplicatorInit): Replicator {
       changed()
     }
     placement.invalidate()
-    const { byImage, keepersOf } = placement.current()
+    const { byImage, holdersOf } = placement.current()
     // The inventory also changes without a download, when membership or the orders change.
     if (!isDeepStrictEqual(reported, placement.inventory())) init.onChange()
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
     // After FULL_RETRY_MS, a full node tries again as if it had space.
-    const tried = fullUntil !== undefined && now() >= fullUntil ? placement.assignment(false) : keepersOf
+    const tried = fullUntil !== undefined && now() >= fullUntil ? placement.assignment(false) : holdersOf
     // Running out of space for one image does not cancel the downloads already admitted.
-    const withRoom = fullUntil === undefined ? keepersOf : placement.assignment(false)
+    const withRoom = fullUntil === undefined ? holdersOf : placement.assignment(false)
     for (const [image, { drop }] of fetching) {
       const wanted = byImage.get(image)
       if (wanted === undefined || !placement.isMine(wanted, withRoom)) drop()
@@ -159,7 +159,7 @@ export function createReplicator(init: ReplicatorInit): Replicator {
       reported = placement.inventory()
       return reported
     },
-    standing: placement.standing,
+    status: placement.status,
     isWhole,
     isFull,
     recheck() {

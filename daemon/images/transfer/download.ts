@@ -105,7 +105,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       switch (effect.type) {
         case 'request':
         case 'cancel':
-          sources.get(effect.peer)?.say(effect)
+          sources.get(effect.peer)?.send(effect)
           sources.get(effect.peer)?.granter.consider()
           return
         case 'ban':

@@ -15,7 +15,7 @@ const KEEPALIVE_INTERVAL_MS = 1_000
 /** Batches HAVE messages (`has` on the wire) for one peer that downloads from this node. */
 export interface HaveSender {
   /** Announces a new chunk. `isHeld`: the peer has it too. Closes the channel if sending fails. */
-  tell(index: number, isHeld: boolean): void
+  announce(index: number, isHeld: boolean): void
   close(): void
 }
 
@@ -33,7 +33,7 @@ export function createHaveSender(channel: Pick<Channel, 'send' | 'close'>): Have
     within = Number.POSITIVE_INFINITY
   }
   return {
-    tell(index, isHeld) {
+    announce(index, isHeld) {
       pending.push(index)
       const every = isHeld ? KEEPALIVE_INTERVAL_MS : HAVE_INTERVAL_MS
       if (within <= every) return

@@ -29,7 +29,7 @@ const MAX_BAD_PATCHES = 3
  */
 export interface PeerSource {
   /** Sends a request or cancel, in call order even if hints must be read first. Closes the channel on failure. */
-  say(message: RequestMessage): void
+  send(message: RequestMessage): void
   /** Bytes received since the last call. */
   came(): number
   readonly granter: Pick<CreditGranter, 'consider' | 'starves'>
@@ -192,7 +192,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
     }
 
     return {
-      say(message) {
+      send(message) {
         if (hinted === undefined) channel.send(encodeMessage(message)).catch(close)
         else lastSend = sendWithHints(hinted, message).catch(close)
       },

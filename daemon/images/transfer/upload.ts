@@ -18,7 +18,7 @@ export interface PeerUpload {
   readonly image: Digest
   readonly peer: NodeId
   readonly superSeeder: SuperSeeder
-  readonly tell: HaveSender['tell']
+  readonly announce: HaveSender['announce']
   close(): void
 }
 
@@ -68,7 +68,7 @@ export async function serve(
             superSeeder,
             peer: channel.peer,
             image,
-            tell: haves.tell,
+            announce: haves.announce,
             close: () => channel.close(),
           })
           await channel.send(encodeMessage({ type: 'bitmap', has: bitmapOf(store, index), patches: true }))

@@ -136,14 +136,14 @@ export function createBulk(init: BulkInit): Bulk {
   const connectTo = async (session: Session, signal: AbortSignal): Promise<TlsEndpoint> => {
     const askedAt = performance.now()
     const offer = decodeOffer(await init.ask(session, BULK_SERVICE, signal))
-    const patience = Math.min(
+    const budgetMs = Math.min(
       HANDSHAKE_TIMEOUT,
       Math.max(CONNECT_TIMEOUT_MS, ROUND_TRIPS_ALLOWED * (performance.now() - askedAt)),
     )
     const failures: unknown[] = []
     const endpoints = await candidates(session, offer)
     for (const endpoint of endpoints) {
-      const turn = timeLimit(patience / endpoints.length, signal)
+      const turn = timeLimit(budgetMs / endpoints.length, signal)
       try {
         return await bulkConnect(endpoint, offer, turn)
       } catch (error) {

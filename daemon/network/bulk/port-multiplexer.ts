@@ -51,13 +51,13 @@ function byFirstByte(socket: Socket, then: (byte: number | undefined) => void): 
   const timer = setTimeout(() => conclude(undefined), FIRST_BYTE_TIMEOUT_MS)
   const conclude = (byte: number | undefined): void => {
     clearTimeout(timer)
-    socket.off('readable', look)
+    socket.off('readable', onReadable)
     socket.off('close', gone)
     socket.off('error', gone)
     then(byte)
   }
   const gone = (): void => conclude(undefined)
-  const look = (): void => {
+  const onReadable = (): void => {
     const first: Buffer | null = socket.read(1)
     if (first === null) {
       // `readable` also fires when a connection ends without data.
@@ -67,7 +67,7 @@ function byFirstByte(socket: Socket, then: (byte: number | undefined) => void): 
     socket.unshift(first)
     conclude(first[0])
   }
-  socket.on('readable', look)
+  socket.on('readable', onReadable)
   socket.on('close', gone)
   socket.on('error', gone)
 }

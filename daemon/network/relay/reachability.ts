@@ -21,7 +21,7 @@ const MIN_INTERVAL_MS = 1_000
 
 export interface Reachability {
   /** Schedules a check, after a new link to `peer`, or else after an address change. */
-  look(peer?: NodeId): void
+  scheduleCheck(peer?: NodeId): void
   stop(): void
 }
 
@@ -41,7 +41,7 @@ export interface ReachabilityInit {
 export function createReachability({ peers, ask, changed }: ReachabilityInit): Reachability {
   const stopping = new AbortController()
   let dialled = true
-  let doubts: readonly NodeId[] = []
+  let failedBefore: readonly NodeId[] = []
   let timer: NodeJS.Timeout | undefined
   let dueAt = Number.POSITIVE_INFINITY
   let asking = false
@@ -59,10 +59,10 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   }
   const round = async (): Promise<void> => {
     dueAt = Number.POSITIVE_INFINITY
-    const isRoutine = !dialled || doubts.length > 0 || performance.now() >= routineAt
+    const isRoutine = !dialled || failedBefore.length > 0 || performance.now() >= routineAt
     const there = new Set(peers().filter(peer => isRoutine || newPeers.has(peer)))
     newPeers.clear()
-    const asked = [...new Set([...doubts.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(
+    const asked = [...new Set([...failedBefore.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(
       0,
       PEERS_PER_ROUND,
     )
@@ -74,17 +74,17 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
     asking = false
     if (stopping.signal.aborted) return
     const failed = asked.filter((_, index) => answers[index] === false)
-    const confirmed = failed.some(peer => doubts.includes(peer))
-    const doubted = failed.length > 0 && !confirmed && dialled
-    doubts = failed
+    const confirmed = failed.some(peer => failedBefore.includes(peer))
+    const needsConfirming = failed.length > 0 && !confirmed && dialled
+    failedBefore = failed
     const next = confirmed ? false : failed.length === 0 && answers.includes(true) ? true : dialled
     if (next !== dialled) changed(next)
     dialled = next
-    within(doubted ? CONFIRM_MS : newPeers.size > 0 ? FIRST_CHECK_MS : routineAt - performance.now())
+    within(needsConfirming ? CONFIRM_MS : newPeers.size > 0 ? FIRST_CHECK_MS : routineAt - performance.now())
   }
 
   return {
-    look(peer) {
+    scheduleCheck(peer) {
       if (peer === undefined) routineAt = 0
       else newPeers.add(peer)
       within(FIRST_CHECK_MS)
@@ -100,15 +100,15 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
 export function serveReach(
   dial: (peer: NodeId, addresses: readonly Address[], signal: AbortSignal) => Promise<boolean>,
 ): RequestHandler {
-  const lately = new Map<NodeId, number>()
+  const answeredAt = new Map<NodeId, number>()
   let answering = 0
   return async (from, body, gone) => {
     const addresses = decodeAddresses(body)
     const now = performance.now()
-    if (answering >= MAX_CONCURRENT || now - (lately.get(from) ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
+    if (answering >= MAX_CONCURRENT || now - (answeredAt.get(from) ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
       throw new FleetError('unavailable', 'too many reachability checks; try again in a second')
-    if (lately.size > 1_000) lately.clear()
-    lately.set(from, now)
+    if (answeredAt.size > 1_000) answeredAt.clear()
+    answeredAt.set(from, now)
     answering += 1
     try {
       return encode([await dial(from, addresses, timeLimit(DIAL_TIMEOUT_MS, gone))])

@@ -29,7 +29,7 @@ export interface Relaying {
   /** A connection through a relay that is connected already. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
   /** Call after a link to `peer` has come up, or else after an address has changed. */
-  look(peer?: NodeId): void
+  scheduleCheck(peer?: NodeId): void
   stop(): Promise<void>
 }
 
@@ -57,8 +57,8 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   return {
     addresses: reservations.addresses,
     dial: circuits.dial,
-    look(peer) {
-      reachability.look(peer)
+    scheduleCheck(peer) {
+      reachability.scheduleCheck(peer)
       if (!dialled) reservations.tend()
     },
     async stop() {

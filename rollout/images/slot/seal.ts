@@ -35,11 +35,13 @@ export async function erase(root: string): Promise<void> {
 function remove(root: string, ...flags: string[]): Promise<string | undefined> {
   return new Promise(resolve => {
     const child = spawn('/bin/rm', ['-rf', ...flags, '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })
-    let said = ''
+    let firstError = ''
     child.stderr.on('data', text => {
-      said ||= String(text).split('\n', 1)[0]!
+      firstError ||= String(text).split('\n', 1)[0]!
     })
-    child.on('error', ({ message }) => resolve(message)).on('close', code => resolve(code === 0 ? undefined : said))
+    child
+      .on('error', ({ message }) => resolve(message))
+      .on('close', code => resolve(code === 0 ? undefined : firstError))
   })
 }
 

@@ -19,7 +19,7 @@ let db: ReturnType<typeof memoryMetadata>
 const createdScrub = (): Promise<Scrub> =>
   createScrub({
     store,
-    async mend(of, indexes) {
+    async repair(of, indexes) {
       asked.push([...indexes])
       for (const at of indexes) {
         const chunk = peer.get(of.index[at]!.digest)
@@ -68,7 +68,7 @@ test('a pass reads every chunk, a bounded part at a time, and finds nothing wher
   expect(read).toBeGreaterThan(0)
   expect(read).toBeLessThan(image.index.length)
   await pass()
-  expect(scrub.stats()).toMatchObject({ damaged: 0, mended: 0, lacking: 0 })
+  expect(scrub.stats()).toMatchObject({ damaged: 0, repaired: 0, lacking: 0 })
   expect(asked).toEqual([])
 })
 
@@ -76,29 +76,29 @@ test('a bit that flipped is found, and exactly that chunk comes from a peer', as
   rot(3)
   await pass()
   expect(asked).toEqual([[3]])
-  expect(scrub.stats()).toMatchObject({ damaged: 1, mended: 1, lacking: 0 })
+  expect(scrub.stats()).toMatchObject({ damaged: 1, repaired: 1, lacking: 0 })
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('where no peer has it, it is told and not offered, and mended once one has', async () => {
+test('where no peer has it, it is told and not offered, and repaired once one has', async () => {
   const chunk = rot(5)
   const kept = peer.get(chunk)!
   peer.delete(chunk)
   await pass()
   expect(store.has(chunk)).toBe(false)
-  expect(scrub.stats()).toMatchObject({ damaged: 1, mended: 0, lacking: 1 })
+  expect(scrub.stats()).toMatchObject({ damaged: 1, repaired: 0, lacking: 1 })
   peer.set(chunk, kept)
   await scrub.next()
-  expect(scrub.stats()).toMatchObject({ damaged: 1, mended: 1, lacking: 0 })
+  expect(scrub.stats()).toMatchObject({ damaged: 1, repaired: 1, lacking: 0 })
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('damage that somebody else stumbled on is mended too, and of an image that went nothing is asked', async () => {
+test('damage that somebody else stumbled on is repaired too, and of an image that went nothing is asked', async () => {
   const chunk = rot(2)
   await expect(store.get(chunk)).rejects.toMatchObject({ code: 'corrupt' })
   expect(scrub.stats()).toMatchObject({ damaged: 1, lacking: 1 })
   await scrub.next()
-  expect(scrub.stats()).toMatchObject({ mended: 1, lacking: 0 })
+  expect(scrub.stats()).toMatchObject({ repaired: 1, lacking: 0 })
   await store.reclaim() // the pack with the damaged one has been written anew
   const other = rot(4)
   await expect(store.get(other)).rejects.toMatchObject({ code: 'corrupt' })
@@ -106,7 +106,7 @@ test('damage that somebody else stumbled on is mended too, and of an image that 
   asked.length = 0
   await scrub.next()
   expect(asked).toEqual([])
-  expect(scrub.stats()).toMatchObject({ damaged: 2, mended: 1, lacking: 0 })
+  expect(scrub.stats()).toMatchObject({ damaged: 2, repaired: 1, lacking: 0 })
 })
 
 test('a damaged chunk that nobody has given back is asked for after a restart too', async () => {

@@ -30,7 +30,7 @@ describe('whether others can dial this node', () => {
 
   test('is not asked of anybody before somebody was dialled', async () => {
     const { asked, reachability } = world(new Map())
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(3_600_000)
     expect(asked).toEqual([])
   })
@@ -38,22 +38,22 @@ describe('whether others can dial this node', () => {
   test('is asked only of a new peer between routine checks, which still take place', async () => {
     const answers = new Map([peer(), peer()].map(id => [id, () => true] as const))
     const { asked, reachability } = world(answers)
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(2_500)
     const added = peer()
     answers.set(added, () => true)
-    reachability.look(added)
+    reachability.scheduleCheck(added)
     await vi.advanceTimersByTimeAsync(2_500)
-    reachability.look(peer())
+    reachability.scheduleCheck(peer())
     await vi.advanceTimersByTimeAsync(2_500)
     expect(asked.splice(0).slice(2)).toEqual([added])
     await vi.advanceTimersByTimeAsync(6 * 60_000)
     expect(asked).toHaveLength(3)
   })
 
-  test('is doubted once, and denied when the same peer fails again', async () => {
+  test('is needsConfirming once, and denied when the same peer fails again', async () => {
     const { told, asked, reachability } = world(new Map([[peer(), () => false]]))
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(2_500)
     expect([asked.length, told]).toEqual([1, []])
     await vi.advanceTimersByTimeAsync(3_000)
@@ -65,7 +65,7 @@ describe('whether others can dial this node', () => {
     const { told, reachability } = world(
       new Map([...[peer(), peer()].map(id => [id, yes] as const), [peer(), () => false]]),
     )
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(6_000)
     expect(told).toEqual([false])
   })
@@ -83,7 +83,7 @@ describe('whether others can dial this node', () => {
         ],
       ]),
     )
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(6_000)
     lost = false
     await vi.advanceTimersByTimeAsync(400_000)
@@ -94,17 +94,17 @@ describe('whether others can dial this node', () => {
   test('is believed again as soon as all who are asked can', async () => {
     let open = false
     const { told, reachability } = world(new Map([[peer(), () => open]]))
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(6_000)
     open = true
-    reachability.look()
+    reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(3_000)
     expect(told).toEqual([false, true])
   })
 
   test('asks no more once it is stopped', async () => {
     const { asked, reachability } = world(new Map([[peer(), () => true]]))
-    reachability.look()
+    reachability.scheduleCheck()
     reachability.stop()
     await vi.advanceTimersByTimeAsync(3_600_000)
     expect(asked).toEqual([])

@@ -26,7 +26,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
         isGone: () => false,
       },
     ],
-    images: { get: () => undefined, holdings: none },
+    images: { get: () => undefined, servable: none },
     replicator: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
     services: { states: () => undefined, offered: () => undefined },
     promises: { states: () => undefined },

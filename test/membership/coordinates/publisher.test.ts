@@ -11,7 +11,7 @@ test('nothing is said before something is known', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), ORIGIN)
   expect(where.due(time(3_600))).toBe(false)
-  expect(where.say(time(3_600))).toBeUndefined()
+  expect(where.publish(time(3_600))).toBeUndefined()
 })
 
 test('the first place is said ten seconds after it is known', () => {
@@ -19,14 +19,14 @@ test('the first place is said ten seconds after it is known', () => {
   where.moved(time(0), at(0.001))
   expect(where.due(time(9))).toBe(false)
   expect(where.due(time(10))).toBe(true)
-  expect(where.say(time(10))).toEqual(at(0.001))
+  expect(where.publish(time(10))).toEqual(at(0.001))
   expect(where.due(time(10))).toBe(false)
 })
 
 test('a node that stays where it said it is says nothing more', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), at(0.001))
-  where.say(time(5))
+  where.publish(time(5))
   for (let hour = 1; hour < 48; hour += 1) {
     where.moved(time(3_600 * hour), at(0.0019))
     expect(where.due(time(3_600 * hour))).toBe(false)
@@ -39,7 +39,7 @@ test('one that never comes to rest speaks more and more seldom, down to once an 
   for (let second = 0; second < 24 * 3_600; second += 10) {
     where.moved(time(second), at(second % 20 === 0 ? 0.001 : 0.003))
     if (!where.due(time(second))) continue
-    where.say(time(second))
+    where.publish(time(second))
     said.push(second)
   }
   const gaps = said.slice(1).map((second, index) => second - said[index]!)
@@ -53,9 +53,9 @@ test('a jump is told after a minute, however long nothing was', () => {
   const where = createCoordinatePublisher()
   for (let second = 0; second < 40_000; second += 10) {
     where.moved(time(second), at(second % 20 === 0 ? 0.001 : 0.003))
-    if (where.due(time(second))) where.say(time(second))
+    if (where.due(time(second))) where.publish(time(second))
   }
-  where.say(time(40_000))
+  where.publish(time(40_000))
   where.moved(time(40_010), at(0.2))
   expect(where.due(time(40_059))).toBe(false)
   expect(where.due(time(40_060))).toBe(true)
@@ -65,7 +65,7 @@ test('a fleet whose coordinates all keep jumping publishes at most one in ten se
   const members = 100
   const publisher = createCoordinatePublisher(() => members)
   publisher.moved(time(0), at(0.001))
-  publisher.say(time(0))
+  publisher.publish(time(0))
   publisher.moved(time(1), at(0.5))
   expect(publisher.due(time(10 * members - 1))).toBe(false)
   expect(publisher.due(time(10 * members))).toBe(true)

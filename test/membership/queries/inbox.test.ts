@@ -69,12 +69,12 @@ test('one ack and one response, until the deadline, and nothing of a query that 
       said => {
         const inbox = createInbox(now)
         const asked = query()
-        expect(inbox.say(now, asked.id, 'ack')).toBe('late')
+        expect(inbox.claimAnswer(now, asked.id, 'ack')).toBe('late')
         inbox.hear(now, asked)
         const done = new Set<string>()
         for (const [after, type] of said.sort(([a], [b]) => a - b)) {
           const expected = after > 5_000 ? 'late' : done.has(type) ? 'twice' : 'go'
-          expect(inbox.say(millis(T0 + after), asked.id, type)).toBe(expected)
+          expect(inbox.claimAnswer(millis(T0 + after), asked.id, type)).toBe(expected)
           if (expected === 'go') done.add(type)
         }
       },

@@ -59,7 +59,7 @@ test('overlapping parts and a repair share their chunks', async () => {
   await Promise.all([
     node.images.fetchPart(image, { from: 0, to: length - 3 }, signal),
     node.images.fetchPart(image, { from: 3, to: length }, signal),
-    node.images.mend(image, [4, 5, 6], signal),
+    node.images.repair(image, [4, 5, 6], signal),
   ])
   expect(node.images.heldChunks(image)).toBe(length)
   expectSentOnce()

@@ -50,7 +50,7 @@ export interface RegistryNode {
   readonly store: ImageStore
   readonly images: Images
   readonly pushes: Pushes
-  readonly keeper: Replicator
+  readonly replicator: Replicator
   readonly directory: string
   readonly registry: Registry
 }
@@ -113,11 +113,11 @@ export async function registryWorld(
       random,
       log: quiet,
       groupSize: () => 2,
-      providers: image => keeper.holders(image).filter(holder => holder !== id && alive.has(holder)),
+      providers: image => replicator.holders(image).filter(holder => holder !== id && alive.has(holder)),
       endorsed: () => false,
       vouched: image => pushes.naming(image).length > 0,
       tagged: () => undefined,
-      onHoldings: () => undefined,
+      onServableChange: () => undefined,
       during: (_image, work) => work(),
       makeRoomBeside: async () => undefined,
     })
@@ -134,9 +134,9 @@ export async function registryWorld(
       latest: now,
       random,
       log: quiet,
-      onChange: () => keeper.consider(),
+      onChange: () => replicator.consider(),
     })
-    const keeper: Replicator = createReplicator({
+    const replicator: Replicator = createReplicator({
       self: id,
       wanted: () =>
         pushes.live().map(({ body: { pushed, repository, node } }) => ({
@@ -163,7 +163,7 @@ export async function registryWorld(
       gossip: (_topic, message) => dispatchEvents(message, { push: pushes.gossip }),
     })
     alive.add(id)
-    nodes.push({ id, key, certificate, network, store, images, pushes, keeper, directory, registry })
+    nodes.push({ id, key, certificate, network, store, images, pushes, replicator, directory, registry })
   }
   for (const [index, { network }] of nodes.entries())
     for (const other of nodes.slice(0, index))
@@ -174,7 +174,7 @@ export async function registryWorld(
     of,
     nodes,
     settle() {
-      for (const node of nodes) if (alive.has(node.id)) node.keeper.consider()
+      for (const node of nodes) if (alive.has(node.id)) node.replicator.consider()
     },
     kill(node) {
       alive.delete(node.id)
@@ -191,7 +191,7 @@ export async function registryWorld(
     async close() {
       for (const node of nodes) {
         await node.registry.close()
-        await node.keeper.stop()
+        await node.replicator.stop()
         await node.pushes.stop()
         await node.images.stop()
         await node.store.close()

@@ -24,7 +24,7 @@ function start(
   lacking: readonly WantedCopies[] = [],
 ): Replicator {
   const unavailable = () => Promise.reject(new FleetError('unavailable', 'nobody answers'))
-  const keeper = createReplicator({
+  const replicator = createReplicator({
     self: memberView(name).id,
     wanted: () => wanted,
     images: {
@@ -38,39 +38,39 @@ function start(
     now: () => Date.now(),
     log: quiet,
     onChange() {
-      if (name === 'server') server = { ...server, inventory: keeper.inventory() ?? null }
+      if (name === 'server') server = { ...server, inventory: replicator.inventory() ?? null }
     },
   })
-  return keeper
+  return replicator
 }
-async function keptBy(keeper: Replicator): Promise<readonly Digest[]> {
+async function keptBy(replicator: Replicator): Promise<readonly Digest[]> {
   await vi.advanceTimersByTimeAsync(6_000)
-  return keeper.kept()
+  return replicator.kept()
 }
 
-test('who has built them keeps only those that their keeper lacks', async () => {
+test('who has built them keeps only those that their holder lacks', async () => {
   start('server', ALL.toReversed(), [version(150)])
   const laptop = start('laptop', ALL)
   expect(await keptBy(laptop)).toEqual([version(150).image])
-  expect(laptop.standing(version(151).image)?.keepers).toEqual([{ node: server.id, whole: true }])
+  expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('an image that its keeper has not heard of is not taken to be there', async () => {
+test('an image that its holder has not heard of is not taken to be there', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('a keeper that lacks more than it can name vouches for nothing', async () => {
+test('a holder that lacks more than it can name vouches for nothing', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })
 
-test('a keeper that has lost a chunk vouches for that image no more', async () => {
+test('a holder that has lost a chunk vouches for that image no more', async () => {
   const lacking: WantedCopies[] = []
-  const keeper = start('server', ALL, lacking)
+  const replicator = start('server', ALL, lacking)
   const laptop = start('laptop', ALL)
   expect(await keptBy(laptop)).toEqual([])
   lacking.push(version(7))
-  keeper.recheck()
+  replicator.recheck()
   expect(await keptBy(laptop)).toEqual([version(7).image])
 })

@@ -18,7 +18,7 @@ const STORED = {
 
 interface Node {
   readonly id: NodeId
-  readonly keeper: Replicator
+  readonly replicator: Replicator
   has: boolean
   room: number
   view: MemberSnapshot
@@ -32,7 +32,7 @@ beforeEach(() => {
   wanted = []
 })
 afterEach(async () => {
-  const stopped = Promise.all(nodes.map(({ keeper }) => keeper.stop()))
+  const stopped = Promise.all(nodes.map(({ replicator }) => replicator.stop()))
   await vi.advanceTimersByTimeAsync(1_000)
   await stopped
   vi.useRealTimers()
@@ -46,7 +46,7 @@ function add(name: string, change: Partial<MemberSnapshot> = {}): Node {
     has: false,
     room: 1_000,
     view,
-    keeper: createReplicator({
+    replicator: createReplicator({
       self: view.id,
       wanted: () => wanted,
       images: {
@@ -69,7 +69,7 @@ function add(name: string, change: Partial<MemberSnapshot> = {}): Node {
       hasRoom: async bytes => bytes <= node.room,
       // What each says of itself is known to all at once.
       members: () =>
-        nodes.map(({ view, has, keeper }) => ({ ...view, whole: has ? [IMAGE] : [], full: keeper.isFull() })),
+        nodes.map(({ view, has, replicator }) => ({ ...view, whole: has ? [IMAGE] : [], full: replicator.isFull() })),
       now: () => Date.now(),
       log: quiet,
       onChange: () => undefined,
@@ -80,11 +80,12 @@ function add(name: string, change: Partial<MemberSnapshot> = {}): Node {
 }
 const want = (copies: number): void => {
   wanted = copies === 0 ? [] : [{ image: IMAGE, name: 'shop', copies }]
-  for (const { keeper } of nodes) keeper.consider()
+  for (const { replicator } of nodes) replicator.consider()
 }
 const holders = (): NodeId[] => nodes.filter(({ has }) => has).map(({ id }) => id)
-const keepers = (): NodeId[] => nodes.filter(({ keeper }) => keeper.kept().includes(IMAGE)).map(({ id }) => id)
-const lineUp = (): readonly NodeId[] => nodes[0]!.keeper.standing(IMAGE)!.keepers.map(({ node }) => node)
+const retaining = (): NodeId[] =>
+  nodes.filter(({ replicator }) => replicator.kept().includes(IMAGE)).map(({ id }) => id)
+const lineUp = (): readonly NodeId[] => nodes[0]!.replicator.status(IMAGE)!.holders.map(({ node }) => node)
 const seconds = (count: number) => vi.advanceTimersByTimeAsync(count * 1_000)
 
 test('the image is with as many as were asked for, and whoever else has it keeps it until then', async () => {
@@ -92,14 +93,14 @@ test('the image is with as many as were asked for, and whoever else has it keeps
   want(2)
   const builder = nodes.find(({ id }) => !lineUp().includes(id))!
   builder.has = true
-  expect(keepers()).toContain(builder.id)
+  expect(retaining()).toContain(builder.id)
   await seconds(1)
   expect(holders().sort()).toEqual([builder.id, ...lineUp()].sort())
   await seconds(1)
-  expect(keepers().sort()).toEqual([...lineUp()].sort())
+  expect(retaining().sort()).toEqual([...lineUp()].sort())
   want(0)
-  expect(keepers()).toEqual([])
-  expect(nodes[0]!.keeper.standing(IMAGE)).toBeUndefined()
+  expect(retaining()).toEqual([])
+  expect(nodes[0]!.replicator.status(IMAGE)).toBeUndefined()
 })
 
 test('who dies is replaced by the next in line, but not who is only starting again', async () => {
@@ -114,7 +115,7 @@ test('who dies is replaced by the next in line, but not who is only starting aga
   gone.view = { ...gone.view, status: 'failed', since: millis(Date.now()) }
   await seconds(6)
   expect(others.some(({ has }) => has)).toBe(false)
-  expect(others[0]!.keeper.standing(IMAGE)!.keepers.filter(({ whole }) => whole)).toHaveLength(1)
+  expect(others[0]!.replicator.status(IMAGE)!.holders.filter(({ whole }) => whole)).toHaveLength(1)
   gone.view = { ...gone.view, status: 'alive', since: millis(Date.now()) }
   await seconds(20)
   expect(others.some(({ has }) => has)).toBe(false)
@@ -133,14 +134,14 @@ test('who has no room says so, and the next in line keeps it; with room again it
   full.room = 10
   nodes.find(({ id }) => !lineUp().includes(id))!.has = true
   await seconds(12)
-  expect(full.keeper.isFull()).toBe(true)
+  expect(full.replicator.isFull()).toBe(true)
   expect(full.has).toBe(false)
   expect(lineUp()).not.toContain(full.id)
-  expect(nodes[0]!.keeper.standing(IMAGE)!.keepers.map(({ whole }) => whole)).toEqual([true, true])
+  expect(nodes[0]!.replicator.status(IMAGE)!.holders.map(({ whole }) => whole)).toEqual([true, true])
 
   full.room = 1_000
   await seconds(620)
-  expect(full.keeper.isFull()).toBe(false)
+  expect(full.replicator.isFull()).toBe(false)
   expect(full.has).toBe(true)
   expect(lineUp()).toContain(full.id)
 })

@@ -147,9 +147,9 @@ test('a peer that does not read is told of new chunks in one message, when it re
   reading = new Promise(resolve => {
     reads = resolve
   })
-  upload!.tell(0, false)
+  upload!.announce(0, false)
   await eventually('the first news', () => deaf.sent.length === 2)
-  for (let at = 1; at < MAX_INDEXES + 10; at++) upload!.tell(at, false)
+  for (let at = 1; at < MAX_INDEXES + 10; at++) upload!.announce(at, false)
   for (let turn = 0; turn < 100; turn++) await nextTurn()
   expect(deaf.sent).toHaveLength(2)
   reading = Promise.resolve()

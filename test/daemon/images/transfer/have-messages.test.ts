@@ -13,9 +13,9 @@ function listener() {
 
 test('what a peer lacks it hears of within a tenth of a second, in one message with what it has', async () => {
   const { heard, news } = listener()
-  news.tell(1, true)
-  news.tell(2, false)
-  news.tell(3, true)
+  news.announce(1, true)
+  news.announce(2, false)
+  news.announce(3, true)
   await vi.advanceTimersByTimeAsync(100)
   expect(heard).toEqual([{ type: 'has', indexes: [1, 2, 3] }])
 })
@@ -23,7 +23,7 @@ test('what a peer lacks it hears of within a tenth of a second, in one message w
 test('what it has itself it hears of once a second, and all of it', async () => {
   const { heard, news } = listener()
   for (let at = 0; at < 30; at++) {
-    news.tell(at, true)
+    news.announce(at, true)
     await vi.advanceTimersByTimeAsync(100)
   }
   await vi.advanceTimersByTimeAsync(1_000)
@@ -33,7 +33,7 @@ test('what it has itself it hears of once a second, and all of it', async () => 
 
 test('nothing is told once it is closed', async () => {
   const { heard, news } = listener()
-  news.tell(1, false)
+  news.announce(1, false)
   news.close()
   await vi.advanceTimersByTimeAsync(1_000)
   expect(heard).toEqual([])

@@ -20,9 +20,9 @@ const image = sha256(Buffer.from('image'))
 test('as many keep an image as are to, the same ones in whatever order members are known', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = pickReplicaHolders(name, all, copies)
-      expect(new Set(keepers).size).toBe(Math.min(copies, all.length))
-      expect(pickReplicaHolders(name, [...all].reverse(), copies)).toEqual(keepers)
+      const holders = pickReplicaHolders(name, all, copies)
+      expect(new Set(holders).size).toBe(Math.min(copies, all.length))
+      expect(pickReplicaHolders(name, [...all].reverse(), copies)).toEqual(holders)
     }),
   )
 })
@@ -30,16 +30,16 @@ test('as many keep an image as are to, the same ones in whatever order members a
 test('who comes or goes moves one copy at most', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = pickReplicaHolders(name, all, copies)
+      const holders = pickReplicaHolders(name, all, copies)
       for (const gone of all) {
         const rest = pickReplicaHolders(
           name,
           all.filter(each => each !== gone),
           copies,
         )
-        const fresh = rest.filter(each => !keepers.includes(each))
-        expect(fresh.length).toBeLessThanOrEqual(keepers.includes(gone.id) ? 1 : 0)
-        expect(keepers.filter(each => each !== gone.id && !rest.includes(each))).toEqual([])
+        const fresh = rest.filter(each => !holders.includes(each))
+        expect(fresh.length).toBeLessThanOrEqual(holders.includes(gone.id) ? 1 : 0)
+        expect(holders.filter(each => each !== gone.id && !rest.includes(each))).toEqual([])
       }
     }),
     { numRuns: 500 },
@@ -49,11 +49,11 @@ test('who comes or goes moves one copy at most', () => {
 test('copies are in as many zones as there can be, and no zone has two more than another that could have more', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = pickReplicaHolders(name, all, copies)
+      const holders = pickReplicaHolders(name, all, copies)
       const perZone = new Map(
         [...new Set(all.map(({ zone }) => zone))].map(zone => {
           const there = all.filter(each => each.zone === zone)
-          return [zone, { room: there.length, kept: there.filter(({ id }) => keepers.includes(id)).length }]
+          return [zone, { room: there.length, kept: there.filter(({ id }) => holders.includes(id)).length }]
         }),
       )
       const most = Math.max(...[...perZone.values()].map(({ kept }) => kept))
@@ -66,7 +66,7 @@ test('names are spread over the members', () => {
   const nodes = Array.from({ length: 20 }, (_, at) => ({ id: `node-${at}` as NodeId, zone: 'z' }))
   const load = new Map<NodeId, number>()
   for (let at = 0; at < 2_000; at++)
-    for (const keeper of pickReplicaHolders(`team/app-${at}`, nodes, 3)) load.set(keeper, (load.get(keeper) ?? 0) + 1)
+    for (const holder of pickReplicaHolders(`team/app-${at}`, nodes, 3)) load.set(holder, (load.get(holder) ?? 0) + 1)
   // 300 each on average, with a standard deviation of 16.
   expect(Math.min(...nodes.map(({ id }) => load.get(id) ?? 0))).toBeGreaterThan(200)
   expect(Math.max(...load.values())).toBeLessThan(400)
@@ -82,9 +82,9 @@ test('who has no room is passed over for the next in line, but keeps what it has
         holds: () => states[at]!.has,
       }))
       const able = members.filter(member => !member.full || member.holds(image))
-      const keepers = createAssignment(members)({ image, name: 'shop', copies })
-      expect(keepers).toEqual(pickReplicaHolders('shop', able, copies))
-      expect(createAssignment(members)({ image, name: 'shop', copies }, 2).slice(0, copies)).toEqual(keepers)
+      const holders = createAssignment(members)({ image, name: 'shop', copies })
+      expect(holders).toEqual(pickReplicaHolders('shop', able, copies))
+      expect(createAssignment(members)({ image, name: 'shop', copies }, 2).slice(0, copies)).toEqual(holders)
     }),
   )
 })
