@@ -12,7 +12,7 @@
 
 export { COALESCE, type CoalescePeriods, type Coalescer, createCoalescer, lastOfMember } from './coalesce.ts'
 export { rttBetween } from './coordinates/vivaldi.ts'
-export { suspicionTimeout } from './detector/suspicion-timeout.ts'
+export { suspicionTimeout } from './detector/suspect-to-failed.ts'
 export * from './events/index.ts'
 export { createMembership } from './machine.ts'
 export { lan, local, PROFILES, type Profile, wan } from './profiles.ts'

@@ -1,4 +1,4 @@
-import { grownTo } from '../state/typed-arrays.ts'
+import { grownTo } from '../state/node-index.ts'
 import type { SuspicionSet } from './suspicion-set.ts'
 
 /**

@@ -4,9 +4,9 @@
 export { BUFFER, type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
 export { decodeEventFrame, encodeEventFrame, isEventFrame } from './frames.ts'
 export { compareEvents } from './gaps.ts'
+export { restore } from './log.ts'
 export { createEvents, type EventsMachine } from './machine.ts'
 export { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
-export { restore } from './restore.ts'
 export {
   type EventsEffect,
   type EventsInput,

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { BUFFER, createBuffer, type Delivered, type EventBuffer, toBuffered } from './buffer.ts'
 import { type CausalOrder, createCausalOrder } from './order.ts'
-import type { EventsEffect, EventsMachineInit } from './types.ts'
+import type { EventsEffect, EventsMachineInit, EventsState, JournaledEffect } from './types.ts'
 
 /** The events that this node has delivered or is holding back. */
 export interface EventLog {
@@ -28,4 +28,29 @@ export function createEventLog(init: EventsMachineInit, emit: (effect: EventsEff
     without: ({ body: { node, seq } }, cause, at) => emit({ type: 'without', node, seq, cause, at }),
   })
   return { order, buffer, revoked: new Set(), cursor: () => cursor }
+}
+
+/** Rebuilds the machine's state from a snapshot and the journal records written after it. */
+export function restore(self: NodeId, state: EventsState, since: readonly JournaledEffect[]): EventsState {
+  const nothing = (): void => undefined
+  const order = createCausalOrder(self, state, { deliver: nothing, lost: nothing, without: nothing })
+  let { cursor, fresh } = state
+  for (const item of since) {
+    switch (item.type) {
+      case 'deliver':
+        cursor = item.event.cursor
+        order.recall(item.event.statement)
+        break
+      case 'lost':
+        order.skip(item.node, item.to)
+        break
+      case 'settled':
+        fresh = false
+        for (const [node, floor] of item.floors) order.skip(node, floor)
+        break
+      default:
+        item satisfies never
+    }
+  }
+  return { ...order.state(), cursor, fresh }
 }

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 import type { IndexedNode, NodeIndex } from '../state/node-index.ts'
+import { grownTo } from '../state/node-index.ts'
 import { type Placement, RINGS } from '../state/placement.ts'
-import { grownTo } from '../state/typed-arrays.ts'
 
 /** A `lost` node would be on the rings if it had not failed. */
 export type Role = 'none' | 'live' | 'lost'

@@ -16,8 +16,8 @@ import {
   unpackCoordinate,
 } from '../../protocol/index.ts'
 import type { IndexedNode, NodeIndex } from './node-index.ts'
+import { grownTo } from './node-index.ts'
 import type { MemberEntry, MemberTable } from './table.ts'
-import { grownTo } from './typed-arrays.ts'
 
 /** Only intermittent members are `away` or `overdue`, and they are never `failed`. */
 export type Status = 'alive' | 'suspect' | 'failed' | 'left' | 'away' | 'overdue'

@@ -1,8 +1,6 @@
-import type { NodeId } from '../../protocol/index.ts'
-import { sha256 } from '../../protocol/index.ts'
+import { type NodeId, sha256 } from '../../protocol/index.ts'
 import { type BucketIndex, createBucketIndex, type Leaf, leafOf } from './digest-tree.ts'
 import { type Placement, placementOf, RINGS } from './placement.ts'
-import { grownTo } from './typed-arrays.ts'
 
 /** A node's entry in the index: its row number, its ring positions and its digest bucket. */
 export interface IndexedNode extends Placement, Leaf {
@@ -129,4 +127,12 @@ export function createNodeIndex({ shared = false } = {}): NodeIndex {
       return entry
     },
   }
+}
+
+/** Returns the array, or a longer copy if it has no element at `row`. */
+export function grownTo<T extends Uint8Array | Uint16Array | Int32Array | Float64Array>(array: T, row: number): T {
+  if (row < array.length) return array
+  const longer = new (array.constructor as new (length: number) => T)(Math.max(64, Math.ceil((row + 1) * 1.25)))
+  longer.set(array as never)
+  return longer
 }

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { type ChunkRef, type Digest, FleetError } from '../../protocol/index.ts'
-import { legacyChunkFiles } from './legacy-chunk-files.ts'
+import { legacyChunkFiles } from './legacy/chunk-files.ts'
 import { type Disk, folder } from './packs/disk.ts'
 import { createChunkLocations } from './packs/locations.ts'
 import { openPacks, type Packs } from './packs/packs.ts'

@@ -2,8 +2,8 @@ import type { ChunkRef, Millis, NodeId, Random } from '../../protocol/index.ts'
 import type { Availability } from './availability.ts'
 import type { Missing } from './missing.ts'
 import { createOwners } from './owners.ts'
-import type { SwarmPeer } from './peer.ts'
 import { segmentsOf } from './segments.ts'
+import type { SwarmPeer } from './types.ts'
 
 /** Candidates examined per pick. A random sample of the missing chunks is as good as all of them. */
 const SAMPLE_SIZE = 512

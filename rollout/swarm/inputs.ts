@@ -1,8 +1,7 @@
 import { LIMITS, type Millis, type NodeId } from '../../protocol/index.ts'
-import type { SwarmPeer } from './peer.ts'
 import { MIN_WINDOW_BYTES } from './requests.ts'
 import type { RequestScheduler, SwarmState } from './scheduler.ts'
-import type { SwarmEffect, SwarmInit, SwarmInput } from './types.ts'
+import type { SwarmEffect, SwarmInit, SwarmInput, SwarmPeer } from './types.ts'
 
 /** A peer that sends nothing for this long while it has requests is dropped (compare spegel#551). */
 const STALL_TIMEOUT_MS = 10_000

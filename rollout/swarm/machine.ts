@@ -3,10 +3,9 @@ import { createAvailability } from './availability.ts'
 import { createChunkPicker } from './chunk-picker.ts'
 import { createInputHandler } from './inputs.ts'
 import { createMissing } from './missing.ts'
-import type { SwarmPeer } from './peer.ts'
 import { createRequests } from './requests.ts'
 import { createRequestScheduler } from './scheduler.ts'
-import type { SwarmEffect, SwarmInit, SwarmInput } from './types.ts'
+import type { SwarmEffect, SwarmInit, SwarmInput, SwarmPeer } from './types.ts'
 
 /** Interval of the check for stalled peers. */
 const STALL_CHECK_MS = 1_000

@@ -1,7 +1,6 @@
 import type { ChunkRef, Millis, NodeId } from '../../protocol/index.ts'
 import type { ChunkRun } from './chunk-picker.ts'
-import type { SwarmPeer } from './peer.ts'
-import type { SwarmEffect } from './types.ts'
+import type { SwarmEffect, SwarmPeer } from './types.ts'
 
 /** The largest request window per peer. It includes chunks waiting for the disk, so it exceeds the write window. */
 export const MAX_WINDOW_BYTES = 16 * 1024 * 1024

@@ -2,9 +2,8 @@ import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import type { Availability } from './availability.ts'
 import type { ChunkPicker } from './chunk-picker.ts'
 import type { Missing } from './missing.ts'
-import type { SwarmPeer } from './peer.ts'
 import { MAX_WINDOW_BYTES, type Requests } from './requests.ts'
-import type { SwarmInit } from './types.ts'
+import type { SwarmInit, SwarmPeer } from './types.ts'
 
 /**
  * A seed's window is doubled while more than this many windows per peer are missing, so that its unique chunks spread

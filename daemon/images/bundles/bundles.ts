@@ -1,5 +1,5 @@
 import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
-import { type BundleFormat, openBundleFile, type StoredImage } from '../../../rollout/index.ts'
+import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
 import type { ImageIntake } from '../types.ts'
 import type { BundleContext } from './context.ts'
 import { type BundleExport, type ExportOptions, exportBundle } from './export.ts'
@@ -48,19 +48,6 @@ const contextOf = ({
   },
   during: retention.during,
 })
-
-/**
- * Format 2, unless a host that runs 0.1 might import the bundle. Offline hosts need not be listed as members, so a node
- * that has run 0.1 itself assumes that there are some. Such a host cannot use a release in any format.
- */
-export function formatFor(
-  { manifest }: Pick<StoredImage, 'manifest'>,
-  members: readonly { readonly status: string; readonly features: readonly string[] }[],
-  wasUpgraded: boolean,
-): BundleFormat {
-  const hasOldMember = members.some(({ status, features }) => status !== 'left' && !features.includes('releases'))
-  return (hasOldMember || wasUpgraded) && manifest.release === undefined ? 1 : 2
-}
 
 /** Prepares an image for download as a bundle. Throws `refused` if it is incomplete or unsigned. */
 export async function exportImage(

@@ -2,11 +2,9 @@
 // jobs, which run in threads of their own and may not import the store.
 
 export type { ImageChange, ImageDifference } from './difference.job.ts'
-export { differenceOf } from './difference.ts'
 export type { Donor } from './donor.ts'
 export type { Difference, Drift } from './drift.job.ts'
-export { driftOf } from './drift.ts'
+export { differenceOf, driftOf, unpackImage } from './operations.ts'
 export { O_PATH, openBeneath, PathHandle, walkExclusive } from './path-handle.ts'
 export { erase, handOverPrivateFiles, isEditedSince, makeWritable, seal, unseal, unshare } from './seal.ts'
 export { bytesOnDisk } from './source.ts'
-export { unpackImage } from './unpack.ts'

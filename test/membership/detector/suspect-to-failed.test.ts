@@ -1,7 +1,11 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
-import { createSuspicionTimers, type SuspicionTimers } from '../../../membership/detector/suspect-to-failed.ts'
-import { suspicionTimeout, unassignedTimeout } from '../../../membership/detector/suspicion-timeout.ts'
+import {
+  createSuspicionTimers,
+  type SuspicionTimers,
+  suspicionTimeout,
+  unassignedTimeout,
+} from '../../../membership/detector/suspect-to-failed.ts'
 import type { Overlay } from '../../../membership/overlay/overlay.ts'
 import { lan } from '../../../membership/profiles.ts'
 import type { Member } from '../../../membership/state/members.ts'

@@ -1,7 +1,7 @@
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import pLimit from 'p-limit'
-import { type Digest, toFleetError } from '../../protocol/index.ts'
+import { type Digest, toFleetError } from '../../../protocol/index.ts'
 
 /** Concurrent file deletions. */
 const MAX_CONCURRENT_REMOVALS = 16

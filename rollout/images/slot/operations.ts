@@ -1,0 +1,60 @@
+import type { Digest } from '../../../protocol/index.ts'
+import { type ImageDifference, run as runDifference } from './difference.job.ts'
+import type { Donor } from './donor.ts'
+import { type Drift, run as runDrift } from './drift.job.ts'
+import { chunkCalls, type ImageSource, layoutOf } from './source.ts'
+import { run as runUnpack } from './unpack.job.ts'
+
+/**
+ * Unpacks an image into an empty directory: a tree as it is, a file as `image`, and a container image as an OCI image
+ * layout. `seal` makes it durable. Throws `refused`, without writing outside the directory, for an entry that escapes
+ * it, has an unsupported type, is a duplicate, precedes its parent, or has a name that is too long or not UTF-8.
+ */
+export async function unpackImage(
+  store: ImageSource,
+  digest: Digest,
+  directory: string,
+  { signal, donor }: { signal: AbortSignal; donor?: Donor | undefined },
+): Promise<void> {
+  await runUnpack({ image: await layoutOf(store, digest), directory, donor }, chunkCalls(store), signal)
+}
+
+export interface DriftOptions {
+  readonly signal: AbortSignal
+  /** Paths that the program may write to, including everything below them. */
+  readonly ignore: readonly string[]
+  /** Awaited with the size of each read, to limit the I/O rate. */
+  readonly pace: (bytes: number) => Promise<void>
+}
+
+/**
+ * Compares a sealed slot with its image: content, types, links, modes, and missing or extra paths. The reference is the
+ * store's verified chunks, so no file next to the slot has to be trusted. Throws `not-found` if a chunk is missing.
+ */
+export async function driftOf(
+  store: ImageSource,
+  digest: Digest,
+  directory: string,
+  { signal, ignore, pace }: DriftOptions,
+): Promise<Drift> {
+  // Each byte of the image is compared with one of the slot.
+  const calls = chunkCalls(store, bytes => pace(2 * bytes))
+  return runDrift({ image: await layoutOf(store, digest), directory, ignore }, calls, signal)
+}
+
+/** Compares the unpacked content of two images, reading both in full. Throws `not-found` if a chunk is missing. */
+export async function differenceOf(
+  store: ImageSource,
+  from: Digest,
+  to: Digest,
+  signal: AbortSignal,
+): Promise<ImageDifference> {
+  const had = new Set(store.image(from)?.index.map(({ digest }) => digest))
+  const missing = new Map(
+    store.image(to)?.index.flatMap(({ digest, length }) => (had.has(digest) ? [] : [[digest, length] as const])),
+  )
+  const lacking = { chunks: missing.size, bytes: [...missing.values()].reduce((sum, length) => sum + length, 0) }
+  if (from === to) return { changes: [], total: 0, lacking }
+  const images = { from: await layoutOf(store, from), to: await layoutOf(store, to) }
+  return { ...(await runDifference(images, chunkCalls(store), signal)), lacking }
+}
