@@ -41,7 +41,15 @@ export function runSettingsOf({ run }: Release): RunSettings {
 }
 
 /** What a daemon announces that it can do. One that announces nothing is from before releases existed. */
-export const FEATURES = ['releases', 'converge', 'signed-orders', 'critical-fields', 'invites', 'app-ledger'] as const
+export const FEATURES = [
+  'releases',
+  'converge',
+  'signed-orders',
+  'critical-fields',
+  'invites',
+  'close-epoch',
+  'app-ledger',
+] as const
 export type Feature = (typeof FEATURES)[number]
 
 /** Announced beside the features by a host whose settings let it run releases, so that it can be given replicas. */

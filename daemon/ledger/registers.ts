@@ -6,6 +6,7 @@ import type { LedgerTable } from './group-ledgers.ts'
 export interface Registers {
   /** The groups whose last known voters include this node, among `groups` and those that it has used. */
   votedGroups(groups: Iterable<string>): readonly string[]
+  lastVoters(group: string): Pick<LedgerValue, 'voters' | 'epoch'>
   useVotersOf(value: LedgerValue): void
   isMajorityAlive(group: string): boolean
   probe(node: NodeId, group: string, signal: AbortSignal): Promise<void>
@@ -15,6 +16,7 @@ export interface Registers {
 export const registersOf = ({ of, used }: LedgerTable, self: NodeId): Registers => ({
   votedGroups: groups =>
     [...new Set([...groups, ...used()])].filter(group => of(group).view.lastVoters().voters.includes(self)),
+  lastVoters: group => of(group).view.lastVoters(),
   useVotersOf: value => of(value.group).useVotersOf(value),
   isMajorityAlive: group => of(group).quorum.isMajorityAlive(),
   probe: (node, group, signal) => of(group).quorum.probe(node, signal),

@@ -1,10 +1,13 @@
 import type { Logger } from 'pino'
-import { FleetError, type NodeId } from '../../protocol/index.ts'
-import { type Electorate, type LedgerValue, votersAfterLeave } from '../../rollout/index.ts'
+import { FleetError, type Millis, type NodeId } from '../../protocol/index.ts'
+import { type Electorate, type LedgerValue, nextLeaveStep, votersAfterLeave } from '../../rollout/index.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
+import type { AcceptedOffer } from './accepted-offers.ts'
 import type { GroupLedgers } from './group-ledgers.ts'
+import { hasOfferExpired } from './legacy/offer-expiry.ts'
 import type { Registers } from './registers.ts'
 import { CHANGE_TIMEOUT_MS, type Declined, type VoterOffers } from './voter-offers.ts'
+import type { VoterWithdrawals } from './voter-withdrawals.ts'
 
 const READ_TIMEOUT_MS = 3_000
 const RETRY_MS = 200
@@ -16,6 +19,8 @@ export interface HandOffInit {
   readonly groups: Pick<GroupLedgers, 'read' | 'propose'>
   readonly registers: Pick<Registers, 'install' | 'isMajorityAlive'>
   readonly offers: VoterOffers
+  readonly withdrawals: VoterWithdrawals
+  readonly now: () => Millis
   readonly electorate: (value: LedgerValue) => Electorate
   readonly nameOf: (node: NodeId) => string
   readonly log: Logger
@@ -25,18 +30,31 @@ export interface HandOffInit {
  * Returns once this node is no voter of the group, cannot become one, and the voters have the ledger. Throws
  * `no-quorum`, or `refused` if no other member can vote.
  */
-export async function handOffVote(init: HandOffInit, group: string, signal: AbortSignal): Promise<void> {
-  const { self, groups, registers, offers } = init
+export async function handOffVote(
+  init: HandOffInit,
+  group: string,
+  offer: AcceptedOffer | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  const { self, groups, registers, withdrawals } = init
+  let offeredIn = offer?.epoch ?? 0
+  let attempts = 0
   for (; !signal.aborted; await pause(RETRY_MS, signal)) {
     const value = await groups.read(group, timeLimit(READ_TIMEOUT_MS, signal))
     if (value === null && !registers.isMajorityAlive(group)) break
     if (value === null) continue
-    const newest = value.voters.includes(self) ? await proposeWithoutSelf(init, value, signal) : value
-    if (newest.voters.includes(self) || newest.epoch <= (offers.accepted().get(group) ?? 0)) continue
+    // No true offer is from a later epoch than the first read, and a false one must not hold this node for ever.
+    offeredIn = Math.min(offeredIn, value.epoch)
+    if (!withdrawals.isSupported(value) && hasOfferExpired(offer, init.now())) offeredIn = 0
+    const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'
+    const newest = isVoter ? await proposeWithoutSelf(init, value, signal) : value
+    const step = nextLeaveStep(newest, self, offeredIn)
     // An epoch opens with a majority of its voters. The rest need the state too, or the next failure could lose it.
-    return registers.install(newest, signal)
+    if (step === 'leave') return registers.install(newest, signal)
+    if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }
-  throw new FleetError('no-quorum', `too few voters of group ${group} answer`)
+  const risk = attempts === 0 ? '' : ', and this host may still become a voter'
+  throw new FleetError('no-quorum', `too few voters of group ${group} answer${risk}`)
 }
 
 /** Returns the newest known value, which still names this node if the proposal failed. */

@@ -13,17 +13,16 @@ import {
 import type { Electorate } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
+import type { AcceptedOffers } from './accepted-offers.ts'
 import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 
 /** Request: a group and the epoch that is about to be closed. Response: whether the node will vote in the next one. */
 const SERVICE = 'voter-offer'
 const requestSchema = z.tuple([fields.label, fields.counter])
-const REQUEST_TIMEOUT_MS = 2_000
+export const REQUEST_TIMEOUT_MS = 2_000
 /** How long a proposal to change the voters may take. */
 export const CHANGE_TIMEOUT_MS = 5_000
-/** How long a node that accepted an offer waits for that change before it leaves. */
-const ACCEPTED_FOR_MS = REQUEST_TIMEOUT_MS + CHANGE_TIMEOUT_MS
 
 /** A member that cannot be a voter of the next epoch. */
 export interface Declined {
@@ -50,32 +49,35 @@ export interface VoterOffers {
   /** While it is leaving, this node declines all offers. */
   setLeaving(isLeaving: boolean): void
   isLeaving(): boolean
-  /** For each group, the epoch whose closing may still make this node a voter. */
-  accepted(): ReadonlyMap<string, number>
 }
 
 export interface VoterOffersInit {
   readonly network: Pick<Network, 'self' | 'serve' | 'request'>
   readonly registers: Pick<Registers, 'probe'>
   readonly members: Pick<LedgerMembers, 'addresses' | 'isGroup'>
+  readonly accepted: Pick<AcceptedOffers, 'add'>
   /** False for fleetd 0.1, which can only be asked whether its voter works. */
   readonly takesOffers: (node: NodeId) => boolean
   readonly now: () => Millis
 }
 
-export function createVoterOffers({ network, registers, members, takesOffers, now }: VoterOffersInit): VoterOffers {
-  const accepted = new Map<string, { readonly epoch: number; readonly until: number }>()
+/** Throws `corrupt`, or `refused` for an unknown group. */
+export function decodeOffer(body: Uint8Array, members: Pick<LedgerMembers, 'isGroup'>): [group: string, epoch: number] {
+  const offer = check(requestSchema, decode(body, LIMITS.name * 2))
+  if (!offer.success) throw new FleetError('corrupt', 'invalid offer to vote')
+  const [group] = offer.data
+  if (!members.isGroup(group)) throw new FleetError('refused', `it does not know group ${group}`)
+  return offer.data
+}
+
+export function createVoterOffers(init: VoterOffersInit): VoterOffers {
+  const { network, registers, members, accepted, takesOffers, now } = init
   let isLeaving = false
 
-  network.serve(SERVICE, (_from, body) => {
-    const offer = check(requestSchema, decode(body, LIMITS.name * 2))
-    if (!offer.success) throw new FleetError('corrupt', 'invalid voter-offer request')
-    const [group, epoch] = offer.data
-    if (!members.isGroup(group)) throw new FleetError('refused', `it does not know group ${group}`)
+  network.serve(SERVICE, async (_from, body) => {
+    const [group, epoch] = decodeOffer(body, members)
     if (isLeaving) return encode(false)
-    const before = accepted.get(group)
-    const newest = before !== undefined && before.until > now() ? Math.max(before.epoch, epoch) : epoch
-    accepted.set(group, { epoch: newest, until: now() + ACCEPTED_FOR_MS })
+    await accepted.add(group, epoch, now())
     return encode(true)
   })
 
@@ -114,7 +116,5 @@ export function createVoterOffers({ network, registers, members, takesOffers, no
       isLeaving = leaving
     },
     isLeaving: () => isLeaving,
-    accepted: () =>
-      new Map([...accepted].filter(([, { until }]) => until > now()).map(([group, { epoch }]) => [group, epoch])),
   }
 }

@@ -1,13 +1,15 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
-import { type Electorate, type LedgerValue, nextVoters } from '../../rollout/index.ts'
+import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { type AcceptedOffer, type AcceptedOffers, createAcceptedOffers } from './accepted-offers.ts'
 import { electorateOf, groupsOf } from './electorate.ts'
 import type { GroupLedgers } from './group-ledgers.ts'
 import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 import { type HandOffInit, handOffVote } from './voter-handoff.ts'
 import { CHANGE_TIMEOUT_MS, createVoterOffers, type Declined } from './voter-offers.ts'
+import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
 const RECONCILE_INTERVAL_MS = 2_000
 /** Each voter gives the one before it this long to make a change. That one may run fleetd 0.1, or have a bad disk. */
@@ -41,7 +43,7 @@ export interface VoterUpkeepInit {
   readonly replaceAfterMs: number
 }
 
-interface Upkeep extends HandOffInit, Pick<NodeContext, 'now'> {
+interface Upkeep extends HandOffInit {
   readonly groups: GroupLedgers
   /** When this node will propose the change that a group needs. Infinite while it does. */
   readonly dueAt: Map<string, number>
@@ -54,7 +56,8 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   const { network, trust, directory, now, log } = node
   const { registers, groups, members, replaceAfterMs } = init
   const takesOffers = (id: NodeId): boolean => directory.find(id)?.features.includes('releases') === true
-  const offers = createVoterOffers({ network, registers, members, takesOffers, now })
+  const accepted = createAcceptedOffers(node.dataDir)
+  const offers = createVoterOffers({ network, registers, members, accepted, takesOffers, now })
   const isRevoked = (id: NodeId): boolean => trust.authority()?.revoked.has(id) === true
   const startedAt: Millis = now()
   const electorate = (value: LedgerValue, successor?: NodeId): Electorate =>
@@ -65,6 +68,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     groups,
     registers,
     offers,
+    withdrawals: createVoterWithdrawals(node, init),
     electorate,
     nameOf,
     now,
@@ -75,12 +79,18 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   let timer: NodeJS.Timeout | undefined
   let left: Promise<readonly KeptVote[]> | undefined
 
-  function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
+  async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
-    const affected = new Set([...registers.votedGroups(groupsOf(node)), ...offers.accepted().keys()])
+    const offered = await accepted.all().catch(error => {
+      log.warn({ err: error }, 'failed to read the accepted offers to vote; assuming one in every group')
+      return new Map<string, AcceptedOffer>(
+        [...groupsOf(node)].map(group => [group, { epoch: Number.POSITIVE_INFINITY }]),
+      )
+    })
+    const affected = new Set([...registers.votedGroups(groupsOf(node)), ...offered.keys()])
     const failure = (group: string) =>
-      handOffVote(handOff, group, timeLimit(HAND_OFF_TIMEOUT_MS, signal)).then(
+      handOffVote(handOff, group, offered.get(group), timeLimit(HAND_OFF_TIMEOUT_MS, signal)).then(
         () => [],
         (error: unknown) => [{ group, error: toFleetError(error) }],
       )
@@ -97,6 +107,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   return {
     start() {
       timer = setInterval(() => {
+        forgetSettledOffers(upkeep, accepted)
         if (!offers.isLeaving()) for (const group of registers.votedGroups(groupsOf(node))) reconcile(upkeep, group)
       }, RECONCILE_INTERVAL_MS)
     },
@@ -111,10 +122,20 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   }
 }
 
+/** Spares a later leave from needing the quorum of a group in which this node has no part any more. */
+function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOffers): void {
+  const isSettled = (group: string, epoch: number): boolean => {
+    const value = groups.known(group)
+    return value !== undefined && nextLeaveStep(value, self, epoch) === 'leave'
+  }
+  accepted.forget(isSettled).catch(error => log.debug({ err: error }, 'failed to forget settled offers to vote'))
+}
+
 /** Proposes the change that the group needs, once it is this voter's turn. */
 function reconcile(upkeep: Upkeep, group: string): void {
   const { self, groups, dueAt, now, log } = upkeep
   groups.follow(group)
+  upkeep.withdrawals.observe(group)
   const value = groups.known(group)
   if (value === undefined || dueAt.get(group) === Number.POSITIVE_INFINITY) return
   checkOwnVote(upkeep, value)

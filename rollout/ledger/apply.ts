@@ -1,4 +1,4 @@
-import { type Digest, FEATURES, type Plan } from '../../protocol/index.ts'
+import { type Digest, ERA, FEATURES, type Plan } from '../../protocol/index.ts'
 import { applyToApps, plansForApps } from './apps/apply.ts'
 import { isFenced } from './exclusions.ts'
 import { applyLegacy } from './legacy/apply.ts'
@@ -17,6 +17,7 @@ export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLooku
   const refusal = refuseIfNewer(value)
   if (refusal !== undefined) return refusal
   if (action.type === 'reconfigure') return reconfigure(value, action)
+  if (action.type === 'close-epoch') return closeEpoch(value, action.of)
   if (isPerApp(value)) return applyToApps(value, action, plans)
   if (action.type !== 'start')
     return applyLegacy(value, action, value.plan === null ? undefined : plans(value.plan)?.body)
@@ -80,6 +81,13 @@ function reconfigure(
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')
   return { ...value, successors: voters, version: value.version + 1 }
+}
+
+function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
+  if (epoch !== value.epoch) return refuse('stale', `the ledger is in epoch ${value.epoch}, not ${epoch}`)
+  // Any member can ask for this, and must not be able to use up the era.
+  if (epoch % ERA >= ERA / 2) return refuse('phase', 'the remaining epochs are reserved for changes of voters')
+  return { ...value, successors: value.voters, version: value.version + 1 }
 }
 
 /** The first value of the epoch after a closed one. */

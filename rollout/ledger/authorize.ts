@@ -41,6 +41,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'skip':
     case 'assign':
     case 'reconfigure':
+    case 'close-epoch':
       return `only a voter may propose ${action.type}`
     case 'pause':
     case 'resume':

@@ -17,6 +17,7 @@ export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusion
 export { fastReject } from './fast-reject.ts'
 export { invariants } from './invariants.ts'
 export { KnownEpoch } from './known-epoch.ts'
+export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './leaving.ts'
 export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export {
   type Ballot,

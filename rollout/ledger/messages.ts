@@ -110,6 +110,7 @@ const actionSchema = z.discriminatedUnion('type', [
   ordered('undo'),
   z.object({ type: z.literal('write-off'), node, ...reason, ...signed }),
   z.object({ type: z.literal('reconfigure'), voters, of: count.optional() }),
+  z.object({ type: z.literal('close-epoch'), of: count }),
 ])
 
 /**
@@ -157,6 +158,7 @@ const requestSchema = z.discriminatedUnion('type', [
     value: valueSchema,
     change: changeSchema.nullable(),
     extended: changeSchema.optional(),
+    closing: changeSchema.optional(),
     plan: planBytes.nullable(),
   }),
   z.object({ type: z.literal('install'), group: label, first: valueSchema }),
@@ -183,20 +185,25 @@ const packAction = (action: LedgerAction): object =>
 const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
   action.type === 'start' ? { ...action, plan: open(action.plan) } : action
 
+/** The field of an `accept` that carries this action. fleetd 0.2 reads `extended`, and rejects an unknown action in it. */
+function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
+  if (action.type === 'close-epoch') return 'closing'
+  return isExtended(action) ? 'extended' : 'change'
+}
+
 export function encodeRequest(request: VoterRequest): Uint8Array {
   if (request.type !== 'accept') return encode(request)
   const { change, plan } = request
-  const packed = change && { from: change.from, action: packAction(change.action) }
-  const fields = change !== null && isExtended(change.action) ? { change: null, extended: packed } : { change: packed }
-  return encode({ ...request, ...fields, plan: plan?.bytes ?? null })
+  const packed = change && { [fieldOf(change.action)]: { from: change.from, action: packAction(change.action) } }
+  return encode({ ...request, change: null, ...packed, plan: plan?.bytes ?? null })
 }
 
 /** Throws `corrupt` or `too-large` on an invalid request. `open` decodes each embedded plan and may throw too. */
 export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
-  const { extended, plan, ...accept } = raw
-  const change = extended ?? accept.change
+  const { closing, extended, plan, ...accept } = raw
+  const change = closing ?? extended ?? accept.change
   return {
     ...accept,
     change: change && { from: change.from, action: unpackAction(change.action, open) },

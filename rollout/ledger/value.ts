@@ -132,6 +132,8 @@ export type LedgerAction =
   | (Signed & { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis })
   /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
+  /** Closes epoch `of` and keeps its voters, so that no `reconfigure` that was chosen in it can commit any more. */
+  | { readonly type: 'close-epoch'; readonly of: number }
 
 export type ActionOf<Type extends LedgerAction['type']> = Extract<LedgerAction, { type: Type }>
 

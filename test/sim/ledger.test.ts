@@ -65,11 +65,12 @@ const CAUGHT: readonly [Broken, string, number][] = [
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['roster-only', 'I8: layer', 8],
-  ['selector-ignored', 'I8: a host converges', 20],
-  ['failing-uncounted', 'I9: ', 28],
+  ['selector-ignored', 'I8: a host converges', 10],
+  ['failing-uncounted', 'I9: ', 9],
   ['vote-kept', 'I10: a clean leave', 2],
+  ['offers-expire', 'I10: a host that has left', 246],
   ['permit-kept', 'I10: a host left with permit', 8],
-  ['leavers-awaited', 'I10: generation', 9],
+  ['leavers-awaited', 'I10: generation', 5],
 ]
 const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['members-write', 'S2: a voter stored', 1],

@@ -5,6 +5,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/fleet/, 'this node is in no fleet until it joins again with a new invite'],
   [/^state\/ledger\//, 'this node does not vote in that group until the other voters have restored its state'],
   [/^state\/(revocations|documents\/|roll)/, 'other members send its content again'],
+  [/^state\/voter-offers/, 'a pending change of voters may still name this node after it has left'],
   [/^state\/peers/, 'the node waits for a member to dial it, unless --join or mDNS finds one'],
   [/^state\/time/, "expiry checks start again from the host's clock and the signed policies"],
   [/^state\/tags/, 'the configured tags apply; repeat any "fleetctl tags"'],

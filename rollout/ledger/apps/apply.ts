@@ -13,7 +13,7 @@ import { start } from './start.ts'
 
 // The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
 
-type Action = Exclude<LedgerAction, { type: 'reconfigure' }>
+type Action = Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>
 /** The actions that concern one rollout, which they name by its generation. */
 type RolloutAction = Exclude<Action, { type: 'start' | 'grant' | 'release' | 'write-off' | 'assign' }>
 
@@ -48,6 +48,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
     case 'start':
     case 'assign':
     case 'reconfigure':
+    case 'close-epoch':
       return []
     case 'grant':
       return ofApp(isForHost(action) ? undefined : action.app)

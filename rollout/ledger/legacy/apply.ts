@@ -65,7 +65,7 @@ export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
  */
 export function applyLegacy(
   value: LegacyValue,
-  action: Exclude<LedgerAction, { type: 'reconfigure' }>,
+  action: Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>,
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
   const result = refuseIfStale(value, action) ?? refuseIfUsed(value, action) ?? transition(value, action, plan)
@@ -75,7 +75,7 @@ export function applyLegacy(
 
 function transition(
   value: LegacyValue,
-  action: Exclude<LedgerAction, { type: 'reconfigure' }>,
+  action: Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>,
   plan: Plan | undefined,
 ): LegacyValue | Refusal {
   switch (action.type) {

@@ -12,10 +12,18 @@ test('a voter that cannot vote tries to restore its state every few seconds, unt
   const value = genesis('web', voters)
   const members = voters.map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features: [] }))
   const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
-  const node = { network: { self: ids[0], serve() {} }, trust: { authority() {} }, directory, now, log: quiet }
+  const node = {
+    network: { self: ids[0], serve() {} },
+    trust: { authority() {} },
+    dataDir: { readFile() {} },
+    directory,
+    now,
+    log: quiet,
+  }
   const useVotersOf = vi.fn()
   const registers = {
     useVotersOf,
+    lastVoters: () => value,
     votedGroups: () => ['web'],
     async probe() {
       if (useVotersOf.mock.calls.length < 3) throw new FleetError('unavailable', 'it has lost its ledger state')

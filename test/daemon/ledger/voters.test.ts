@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { createAcceptedOffers } from '../../../daemon/ledger/accepted-offers.ts'
 import { electorateOf } from '../../../daemon/ledger/electorate.ts'
 import { createVoterOffers, type Declined, type VoterOffers } from '../../../daemon/ledger/voter-offers.ts'
 import type { Network } from '../../../daemon/network/index.ts'
@@ -34,6 +35,8 @@ test('an absence counts from the failure, or from the start of this daemon if th
 function connected(broken: readonly NodeId[] = []) {
   const clock = { now: NOW }
   const handlers = new Map<NodeId, Parameters<Network['serve']>[1]>()
+  const dataDir = { readFile: async () => undefined, async writeDurably() {} }
+  const accepted = new Map([A, B, C].map(node => [node, createAcceptedOffers(dataDir)]))
   const offersOf = (self: NodeId): VoterOffers =>
     createVoterOffers({
       network: {
@@ -45,6 +48,7 @@ function connected(broken: readonly NodeId[] = []) {
         probe: node => (broken.includes(node) ? Promise.reject(new Error('disk full')) : Promise.resolve()),
       },
       members: { addresses: () => [], isGroup: () => true },
+      accepted: accepted.get(self)!,
       takesOffers: () => true,
       now: () => millis(clock.now),
     })
@@ -52,7 +56,7 @@ function connected(broken: readonly NodeId[] = []) {
   const declined = new Map<NodeId, Declined>()
   const members = { ...electorate(['alive', 'alive', 'alive']), epoch: 4 }
   const heirs = () => a.agree(members, each => votersAfterLeave(each, A), declined, AbortSignal.timeout(5_000))
-  return { b, c, clock, declined, heirs }
+  return { b, c, accepted, clock, declined, heirs }
 }
 
 test('a vote is not handed to a member that is leaving or cannot write', async () => {
@@ -65,11 +69,13 @@ test('a vote is not handed to a member that is leaving or cannot write', async (
   expect([B, C].map(node => neither.declined.get(node)?.answered)).toEqual([true, false])
 })
 
-test('a member that accepted an offer remembers it for as long as the change may take', async () => {
-  const { b, c, clock, heirs } = connected()
+test('a member that accepted an offer remembers it until it is settled', async () => {
+  const { c, accepted, clock, heirs } = connected()
   c.setLeaving(true)
   await heirs()
-  expect([...b.accepted()]).toEqual([['web', 4]])
   clock.now += 60_000
-  expect(b.accepted().size).toBe(0)
+  const ofB = accepted.get(B)!
+  expect([...(await ofB.all())]).toEqual([['web', { epoch: 4, at: NOW }]])
+  await ofB.forget((_, epoch) => epoch < 5)
+  expect((await ofB.all()).size).toBe(0)
 })

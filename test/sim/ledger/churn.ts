@@ -1,4 +1,4 @@
-import { majorityOf } from '../../../rollout/index.ts'
+import { majorityOf, nextLeaveStep } from '../../../rollout/index.ts'
 import { startPlan } from './deploys.ts'
 import { NODES } from './fleet.ts'
 import { boot, look } from './hosts.ts'
@@ -6,7 +6,7 @@ import { input, reportHealth } from './layers.ts'
 import { say } from './operator.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
-import { awaitedEpoch, handOnVote, install } from './voter-changes.ts'
+import { handOnVote, install, withdraw } from './voter-changes.ts'
 import { addHost } from './world.ts'
 
 // Hosts join, leave, are terminated, are switched off and fail their checks, while operators start plan after plan.
@@ -126,8 +126,9 @@ function leave(world: World, host: Host): void {
       look(world, host, value)
       if (broken !== 'permit-kept' && value.permits.some(({ node }) => node === host.node)) return retry()
       if (broken === 'vote-kept') return finishLeave(world, host, value.version)
-      if (value.voters.includes(host.node)) return handOnVote(world, host, value, retry)
-      if (value.epoch <= awaitedEpoch(world, host.member)) return retry()
+      const step = nextLeaveStep(value, host.node, host.member.offeredIn)
+      if (step === 'hand-off') return handOnVote(world, host, value, retry)
+      if (step === 'withdraw') return withdraw(world, host, value, retry)
       install(world, host, value, () => finishLeave(world, host, value.version))
     })
   attempt()

@@ -88,7 +88,7 @@ export function boot(world: World, host: Host): void {
   host.hearsay = undefined
   if (world.rogue !== undefined) Object.assign(host, { first: host.disk?.first ?? world.begin, round: 0 })
   host.lock = createHostLock()
-  Object.assign(host.member, { since: world.now, state: 'member', accepted: undefined })
+  Object.assign(host.member, { since: world.now, state: 'member', seen: undefined })
   host.member.view = createMemberView(world, host)
   for (const { name, intent } of host.layers)
     if (intent !== null) host.lock.resume(name, intent.act === 'release' ? 'exclusive' : 'shared')

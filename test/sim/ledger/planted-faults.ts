@@ -28,6 +28,7 @@ export const PLANTED = {
   'selector-ignored': 'a host takes every plan to select it',
   'failing-uncounted': 'members whose checks fail do not count against the budget',
   'vote-kept': 'a voter leaves without handing on its vote',
+  'offers-expire': 'a member that accepted an offer to vote leaves after a while, though the epoch is still open',
   'permit-kept': 'a host leaves without giving up its permit',
   'leavers-awaited': 'a rollout waits for hosts that have left',
   'drain-for-one-app': "a drain counts against the budget of only one of its host's apps",

@@ -63,6 +63,8 @@ export const EVENTS = {
   'joined-old': 'a host joined with an image of its own',
   left: 'a host left cleanly',
   'left-as-voter': 'a leaving voter handed on its vote',
+  'pause-after-offers': 'a voter was paused between its offers and its proposal of new voters',
+  withdrawn: 'a voter proposed to close an epoch for a leaving member that had accepted an offer',
   'left-with-permit': 'a host began to leave while a layer held a permit',
   'leave-failed': 'a leaving host stopped without a quorum, and was started again later',
   'permit-after-leave': 'an unanswered request was granted after its host had left',

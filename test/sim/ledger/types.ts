@@ -12,6 +12,7 @@ import type {
   LedgerValue,
   Presence,
   Replacement,
+  SeenEpoch,
   VoterRequest,
   VoterState,
 } from '../../../rollout/index.ts'
@@ -60,8 +61,9 @@ export interface Member {
   /** Switched off, or stopped by a leave: it does not restart by itself. */
   off: boolean
   state: 'member' | 'leaving' | 'left'
-  /** The last seat that it accepted: the epoch that was to close, and until when it waits for that. */
-  accepted: { readonly epoch: number; readonly until: number } | undefined
+  /** The newest epoch in which it accepted an offer to vote, or 0. On disk. */
+  offeredIn: number
+  seen: SeenEpoch | undefined
   /** Its daemon's member list, and what the daemon derives from it. */
   view: MemberView
 }

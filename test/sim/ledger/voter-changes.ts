@@ -1,21 +1,23 @@
-import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
+import { REQUEST_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
   type Electorate,
   type LedgerValue,
   majorityOf,
+  mayCloseEpoch,
   nextVoters,
   type ProposerOutcome,
+  seeEpoch,
   votersAfterLeave,
 } from '../../../rollout/index.ts'
 import { propose, serve } from './proposals.ts'
 import type { Host, World } from './types.ts'
-import { useVotersOf } from './world.ts'
+import { pauseFor, useVotersOf } from './world.ts'
 
-// Changes the voters as daemon/ledger/{voters,voter-offers,voter-handoff}.ts do, with the real selection.
+// Changes the voters as daemon/ledger/{voters,voter-offers,voter-handoff,voter-withdrawals}.ts do, by the real rules.
 
-const REQUEST_TIMEOUT_MS = 2_000
-const ACCEPTED_FOR_MS = REQUEST_TIMEOUT_MS + CHANGE_TIMEOUT_MS
+/** For the planted fault `offers-expire`. */
+const OFFER_EXPIRY_MS = 7_000
 const UPKEEP_INTERVAL_MS = 2_000
 
 type Choose = (electorate: Electorate) => readonly NodeId[] | undefined
@@ -50,15 +52,30 @@ function askAll(
 const seenAlive = (host: Host, nodes: readonly NodeId[]): NodeId[] =>
   nodes.filter(node => host.member.view.directory.find(node)?.status === 'alive')
 
-function takeOffer(world: World, { member, silent }: Host, epoch: number): boolean {
+function takeOffer(world: World, host: Host, epoch: number): boolean {
+  const { member, silent } = host
   if (silent || member.state !== 'member') return false
-  member.accepted = { epoch: Math.max(epoch, awaitedEpoch(world, member)), until: world.now + ACCEPTED_FOR_MS }
+  member.offeredIn = Math.max(epoch, member.offeredIn)
+  if (world.broken === 'offers-expire')
+    world.at(host, OFFER_EXPIRY_MS, () => {
+      if (member.offeredIn === epoch) member.offeredIn = 0
+    })
   return true
 }
 
-/** The epoch whose closing may still make this member a voter; 0 if there is none. */
-export const awaitedEpoch = (world: World, { accepted }: Host['member']): number =>
-  accepted !== undefined && accepted.until > world.now ? accepted.epoch : 0
+/** One attempt of a leaving member to have the epoch closed in which it accepted an offer. */
+export function withdraw(world: World, host: Host, { epoch, voters }: LedgerValue, done: () => void): void {
+  const close = (voter: Host, reply: (agrees: boolean) => void): void => {
+    const { member, first, node, clock } = voter
+    member.seen = seeEpoch(member.seen, first.epoch, clock())
+    if (!first.voters.includes(node) || !mayCloseEpoch(member.seen, epoch, clock())) return reply(false)
+    world.tally.withdrawn += 1
+    propose(world, voter, { type: 'close-epoch', of: epoch }, outcome =>
+      outcome.type === 'no-quorum' ? reply(false) : install(world, voter, outcome.value, () => reply(true)),
+    )
+  }
+  askAll(world, host, world.random.shuffle(seenAlive(host, voters)).slice(0, 1), close, done)
+}
 
 /** Chooses voters until all the reachable ones accept their seats, and proposes them. */
 function changeVoters(
@@ -83,8 +100,10 @@ function changeVoters(
       agreed => {
         for (const node of asked) if (!agreed.has(node)) declined.add(node)
         offer.isWithdrawn = agreed.size < asked.length
-        if (offer.isWithdrawn) attempt()
-        else propose(world, host, { type: 'reconfigure', voters, of: value.epoch }, done, false)
+        if (offer.isWithdrawn) return attempt()
+        // The worst moment to be paused: the members that accepted may leave before the proposal does.
+        if (world.random.int(12) === 0) pauseFor(world, host, 6_000 + world.random.int(14_000), 'pause-after-offers')
+        world.at(host, 0, () => propose(world, host, { type: 'reconfigure', voters, of: value.epoch }, done, false))
       },
     )
   }
@@ -104,6 +123,7 @@ export function keepVoters(world: World, host: Host): void {
   world.at(host, UPKEEP_INTERVAL_MS / 2 + world.random.int(UPKEEP_INTERVAL_MS), () => {
     const { heard, member } = host
     if (member.state !== 'member' || heard === undefined || !heard.voters.includes(host.node)) return again()
+    member.seen = seeEpoch(member.seen, host.first.epoch, host.clock())
     changeVoters(world, host, heard, nextVoters, outcome =>
       outcome?.type === 'committed' ? install(world, host, outcome.value, again) : again(),
     )

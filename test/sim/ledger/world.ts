@@ -113,7 +113,7 @@ export function pauseFor(
   world: World,
   host: Host,
   long: number,
-  why: 'pause' | 'long-pause' | 'pause-after-grant' | 'pause-in-reread',
+  why: 'pause' | 'long-pause' | 'pause-after-grant' | 'pause-in-reread' | 'pause-after-offers',
 ): void {
   // Events that a pause delayed may run after the faults have stopped.
   if (host.pausedUntil > world.now || !world.faulty) return
@@ -137,7 +137,7 @@ export function addHost(world: World, node: NodeId, version: number): Host {
   )
   const rack = world.all.length % 3 === 1 ? 'b' : 'a'
   const member: Member = {
-    ...{ rack, since: world.now, off: false, state: 'member', accepted: undefined, view: undefined as never },
+    ...{ rack, since: world.now, off: false, state: 'member', offeredIn: 0, seen: undefined, view: undefined as never },
     ...{ disk: world.all.length % 3 === 0 ? 'hdd' : 'ssd', wasRetagged: false },
   }
   const host = newHost(node, world.begin, layers, member)

@@ -36,6 +36,8 @@ export function createLeaveCheck(world: () => World): LeaveCheck {
     },
     committed(before, value) {
       checkQuorum(value)
+      if (value.voters.some(node => hasLeft(node) && !before.voters.includes(node)))
+        world().watch.violations.push('I10: a host that has left was made a voter')
       for (const { node, token } of value.permits) {
         if (token < before.nextToken) continue
         grantedIn.set(token, value.version)

@@ -1,0 +1,78 @@
+import { encode, type NodeId } from '../../protocol/index.ts'
+import { type LedgerValue, mayCloseEpoch, type SeenEpoch, seeEpoch } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { GroupLedgers } from './group-ledgers.ts'
+import type { LedgerMembers } from './members.ts'
+import type { Registers } from './registers.ts'
+import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
+
+/** Request: the group and epoch of an offer. The response is empty: only a quorum read shows that the epoch has closed. */
+const SERVICE = 'voter-withdraw'
+
+/** Lets a leaving member withdraw from an offer that it accepted: a voter closes the epoch and keeps the same voters. */
+export interface VoterWithdrawals {
+  /** False if all the voters are known to be too old to be asked. */
+  isSupported(value: LedgerValue): boolean
+  /** Asks one live voter, a different one for each attempt. Never throws. */
+  request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
+  /** Notes the current epoch of a group that this node votes for, so that its age is known when a member asks. */
+  observe(group: string): void
+}
+
+export interface VoterWithdrawalsInit {
+  readonly registers: Pick<Registers, 'lastVoters' | 'install'>
+  readonly groups: Pick<GroupLedgers, 'propose'>
+  readonly members: Pick<LedgerMembers, 'addresses' | 'isAlive' | 'isGroup'>
+}
+
+export function createVoterWithdrawals(
+  { network, directory, now, log }: Pick<NodeContext, 'network' | 'directory' | 'now' | 'log'>,
+  { registers, groups, members }: VoterWithdrawalsInit,
+): VoterWithdrawals {
+  const epochs = new Map<string, SeenEpoch>()
+  const closing = new Set<string>()
+  const closesEpochs = (voter: NodeId): boolean => directory.find(voter)?.features.includes('close-epoch') !== false
+
+  function observe(group: string): SeenEpoch {
+    const seen = seeEpoch(epochs.get(group), registers.lastVoters(group).epoch, now())
+    epochs.set(group, seen)
+    return seen
+  }
+
+  async function close(group: string, epoch: number): Promise<void> {
+    const signal = timeLimit(CHANGE_TIMEOUT_MS)
+    const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
+    // Success shows as a refusal too, because the proposer tries the action again in the epoch that it has opened.
+    if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
+  }
+
+  network.serve(SERVICE, async (from, body) => {
+    const [group, epoch] = decodeOffer(body, members)
+    const isVoter = registers.lastVoters(group).voters.includes(network.self)
+    if (isVoter && !closing.has(group) && mayCloseEpoch(observe(group), epoch, now())) {
+      const name = directory.find(from)?.name ?? from
+      log.info(
+        { group, epoch },
+        `cancelling any pending change of voters in group ${group}, because ${name} is leaving`,
+      )
+      closing.add(group)
+      await close(group, epoch).finally(() => closing.delete(group))
+    }
+    return encode(null)
+  })
+
+  return {
+    observe,
+    isSupported: ({ voters }) => voters.some(closesEpochs),
+    async request({ group, epoch, voters }, attempt, signal) {
+      const able = voters.filter(voter => closesEpochs(voter) && members.isAlive(voter))
+      if (able.length === 0) return
+      const voter = able[attempt % able.length]!
+      const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(voter) }
+      await network
+        .request(voter, SERVICE, encode([group, epoch]), options)
+        .catch(error => log.debug({ group, voter, err: error }, 'failed to withdraw from an offer to vote; will retry'))
+    },
+  }
+}

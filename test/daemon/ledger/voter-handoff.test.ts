@@ -1,0 +1,134 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createVoterUpkeep } from '../../../daemon/ledger/voters.ts'
+import type { Network } from '../../../daemon/network/index.ts'
+import { encode, FEATURES, type NodeId } from '../../../protocol/index.ts'
+import { apply, genesis, isRefusal, type LedgerAction, successor } from '../../../rollout/index.ts'
+import { NODES } from '../../rollout/ledger/fixtures.ts'
+import { quiet } from '../network/support.ts'
+
+const [A, B, C] = NODES as unknown as [NodeId, NodeId, NodeId]
+const MINUTE_MS = 60_000
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+/** The only voter, A, has had its offers accepted by B and C. Its proposal is held up until `resume`. */
+async function delayedChange(features: readonly string[] = FEATURES) {
+  const world = { value: genesis('web', [A]), isCutOff: false, isDiskFull: false }
+  const members = [A, B, C].map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features }))
+  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const handlers = new Map<string, Parameters<Network['serve']>[1]>()
+  const files = new Map<string, Uint8Array>()
+  let resume = (): void => {}
+  const resumed = new Promise<void>(resolve => {
+    resume = resolve
+  })
+
+  async function propose(_group: string, action: LedgerAction) {
+    if (action.type === 'reconfigure') await resumed
+    const result = apply(world.value, action, undefined)
+    if (isRefusal(result)) return { type: 'refused', refusal: result, value: world.value }
+    world.value = successor(result)
+    return { type: 'committed', value: world.value }
+  }
+  async function request(to: NodeId, service: string, body: Uint8Array) {
+    if (world.isCutOff) throw new Error('unreachable')
+    return handlers.get(to + service)!(C, body, new AbortController().signal)
+  }
+  function boot(self: NodeId) {
+    const network = { self, request, serve: (name: string, handler: never) => handlers.set(self + name, handler) }
+    const dataDir = {
+      readFile: async (name: string) => files.get(self + name),
+      async writeDurably(name: string, bytes: Uint8Array) {
+        if (world.isDiskFull) throw new Error('disk full')
+        files.set(self + name, bytes)
+      },
+    }
+    const registers = {
+      votedGroups: () => (world.value.voters.includes(self) ? ['web'] : []),
+      lastVoters: () => world.value,
+      async probe() {},
+      async install() {},
+    }
+    const groups = { propose, follow() {}, known: () => world.value, read: async () => world.value }
+    const members = { addresses: () => [], isGroup: () => true, isAlive: () => true }
+    const node = { network, dataDir, directory, trust: { authority() {} }, now: Date.now, log: quiet }
+    const upkeep = createVoterUpkeep(node as never, { registers, groups, members, replaceAfterMs: MINUTE_MS } as never)
+    upkeep.start()
+    return upkeep
+  }
+  const daemons = new Map([A, B, C].map(id => [id, boot(id)]))
+  function restart(id: NodeId): void {
+    daemons.get(id)!.stop()
+    daemons.set(id, boot(id))
+  }
+  async function leave(id: NodeId) {
+    const began = Date.now()
+    const left = daemons
+      .get(id)!
+      .leave()
+      .then(kept => {
+        directory.find(id)!.status = 'left'
+        return { kept, tookMs: Date.now() - began }
+      })
+    await vi.advanceTimersByTimeAsync(MINUTE_MS)
+    return left
+  }
+  await vi.advanceTimersByTimeAsync(2_000)
+  return { world, resume, restart, leave, request }
+}
+
+test.each([
+  ['at once', 0, false],
+  ['much later', 10 * MINUTE_MS, false],
+  ['after a restart', 0, true],
+])('a delayed change of voters cannot commit once its new voters have left %s', async (_, waitMs, restarts) => {
+  const { world, resume, restart, leave } = await delayedChange()
+  await vi.advanceTimersByTimeAsync(waitMs)
+  if (restarts) for (const id of [B, C]) restart(id)
+  for (const id of [B, C]) expect((await leave(id)).kept).toEqual([])
+  resume()
+  await vi.advanceTimersByTimeAsync(0)
+  expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
+})
+
+test('a leaving member hands on the vote that a delayed change gives it meanwhile', async () => {
+  const { world, resume, leave } = await delayedChange()
+  setTimeout(resume, 1_000)
+  expect((await leave(B)).kept).toEqual([])
+  expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
+})
+
+test('a leave is not clean if no voter closes the epoch', async () => {
+  const { world, leave } = await delayedChange()
+  world.isCutOff = true
+  expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
+})
+
+test('a member that cannot store an offer does not accept it', async () => {
+  const { world, request } = await delayedChange()
+  world.isDiskFull = true
+  for (const _attempt of [1, 2])
+    await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
+})
+
+test('an offer for an epoch that does not exist neither blocks a leave nor hides a real offer', async () => {
+  const { world, leave, request } = await delayedChange()
+  await request(B, 'voter-offer', encode(['web', 999]))
+  expect((await leave(B)).kept).toEqual([])
+  expect(world.value.epoch).toBe(2)
+})
+
+test('a member that keeps withdrawing closes at most one epoch in five seconds', async () => {
+  const { world, request } = await delayedChange()
+  for (let ms = 0; ms < 12_000; ms += 100) {
+    await request(A, 'voter-withdraw', encode(['web', world.value.epoch]))
+    await vi.advanceTimersByTimeAsync(100)
+  }
+  expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
+})
+
+test('if all voters run 0.2, a member waits for as long as the change may take', async () => {
+  const { leave } = await delayedChange(['releases'])
+  expect(await leave(B)).toEqual({ kept: [], tookMs: 7_000 })
+})
