@@ -39,7 +39,7 @@ export async function draftPlacement(
 
 function changeTo(view: PlacementView, app: App, placement: Placement | null): PlacementDraft['change'] {
   const isSame = isDeepStrictEqual(placement, app.placement)
-  if (placement === null) return isSame ? {} : { placement }
+  if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
   // A replica with data leaves a host that was written off only here, when an operator deploys or scales.
   const hosts = replicaHosts(view, app, placement).filter(({ node }) => !isFenced(view.value, node))
   const { replicas, failover } = placement

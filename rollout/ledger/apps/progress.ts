@@ -53,7 +53,8 @@ export function nextStage(app: AppState, plan: Plan): AppState {
 /** A placement takes effect when its plan is done, so the new hosts serve before the old ones stop. */
 export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'placement' | 'assignment'> {
   if (isUndeployment(plan.version)) return { placement: null, assignment: null }
-  if (plan.placement === undefined) return { placement: app.placement, assignment: app.assignment }
+  if (plan.placement === undefined)
+    return app.undeployedFrom ?? { placement: app.placement, assignment: app.assignment }
   return { placement: plan.placement, assignment: plan.assignment ?? null }
 }
 

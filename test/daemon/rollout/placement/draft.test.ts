@@ -16,5 +16,5 @@ test('an undeployed app returns to its former host, unless the plan drops the pl
       change: { placement, assignment },
       hosts: new Set(assignment),
     })
-  expect(await draftPlacement(view, ledger.app(), null)).toEqual({ change: {}, hosts: new Set(NODES) })
+  expect(await draftPlacement(view, ledger.app(), null)).toEqual({ change: { placement: null }, hosts: new Set(NODES) })
 })

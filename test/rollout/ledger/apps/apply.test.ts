@@ -131,6 +131,11 @@ describe('a placement', () => {
     })
   })
 
+  test('returns after an undeploy with a plan that names none, as an older fleetctl signs it', () => {
+    const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed').roll('v1')
+    expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
+  })
+
   test('is reassigned only from its current state, and only to hosts in service', () => {
     const ledger = group()
       .roll('v1', placedOn(a))
