@@ -85,7 +85,7 @@ test('a drain of the only replica loses no request, and can be called off while 
   const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
   const failures = await worker.failuresDuring(async () => {
     writeFileSync(worker.hold, '')
-    await ctl('node', 'drain', `n${from}`, '--detach')
+    await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance', '--detach')
     await expect.poll(assigned, SOON).toBe(2)
     expect(await ctl('rollout', 'explain', `n${from}`)).toContain('moving worker to other hosts first')
     await ctl('node', 'undrain', `n${from}`)
@@ -93,7 +93,7 @@ test('a drain of the only replica loses no request, and can be called off while 
     expect(await worker.pidOn(from)).toBe(pid)
 
     rmSync(worker.hold)
-    await ctl('node', 'drain', `n${from}`)
+    await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance')
     expect(await worker.answering()).not.toContain(from)
     await ctl('node', 'undrain', `n${from}`)
   })
@@ -142,7 +142,7 @@ test('a host that leaves serves until its replica has moved, and one with nowher
   expect(await worker.settlesOn(1)).toEqual([to])
 
   const logged = hosts[to]!.log().length
-  await ctl('node', 'drain', `n${to}`)
+  await ctl('node', 'drain', `n${to}`, '--reason', 'maintenance')
   expect(hosts[to]!.log().slice(logged)).not.toContain('"event":"evacuating"')
   await expect.poll(() => inDns(hosts[0], 'worker'), SOON).toEqual([])
 })

@@ -44,7 +44,7 @@ test.skipIf(lacks(POSTGRESQL, 'psql'))(
     const dataOn = (host: number): string => join(hosts[host]!.dir, APP_DATA, 'postgres/pg')
     sql('create table orders as select 42 as id')
 
-    expectExit(await hosts[0].ctl('node', 'drain', `n${home}`), 0)
+    expectExit(await hosts[0].ctl('node', 'drain', `n${home}`, '--reason', 'maintenance'), 0)
     await expect.poll(listed, SOON).toEqual([])
     expectExit(await hosts[0].ctl('node', 'undrain', `n${home}`), 0)
 
