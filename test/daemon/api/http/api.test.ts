@@ -329,6 +329,7 @@ test('the description names every route, its parameters and its body', async () 
     'layer',
     'image',
     'coordination',
+    'placement',
     'select',
   ])
 })

@@ -7,8 +7,8 @@ import { layerSchema } from '../../../../daemon/host/drivers/index.ts'
 import { agentFeatures, builtInAgent } from '../../../../daemon/rollout/layer/agent-layer.ts'
 import { createReleaseLayers } from '../../../../daemon/rollout/layer/release-layers.ts'
 import { agentArchitectureOf, type Manifest } from '../../../../protocol/index.ts'
-import type { LedgerValue } from '../../../../rollout/index.ts'
-import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
+import { image, knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
+import { ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { manifestOf } from '../../../support/manifest.ts'
 
 const HOST = { dataDir: '/nonexistent/fleetd', layers: {} }
@@ -54,7 +54,7 @@ test.each<[string, Partial<Manifest>, boolean]>([
     ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, create },
     ...{ acceptsReleases: false, hasAgent: true, log: pino({ enabled: false }) },
   })
-  layers.observe({ targets: { agent: image('fleetd'), shop: image('shop') } } as unknown as LedgerValue, undefined)
+  layers.observe({ value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans })
   // Nothing here does I/O, so one turn of the event loop settles it.
   await new Promise(setImmediate)
   await layers.stop()

@@ -7,7 +7,7 @@ import { appState, type LedgerAction } from '../../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
-const FAILED = { status: 'failed' }
+const FAILED = { status: 'failed', layers: [{ layer: 'app', health: 'passing', state: 'running' }] }
 const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'a', unavailable: [], now: NOW })
 
@@ -44,6 +44,11 @@ test('a dead permit holder is named, even with budget to spare once the others a
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
     'it waits for hosts that do not serve: n0 is down and holds permit 1',
   )
+})
+
+test('a dead host is blamed only if it has the app', () => {
+  expect(rollout({ 3: FAILED }).message).toContain('n3 is down')
+  expect(rollout({ 3: { ...FAILED, layers: [{ layer: 'db' }] } }).message).toBeUndefined()
 })
 
 test('a dead host that fills its zone is named', () => {

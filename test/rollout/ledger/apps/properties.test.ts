@@ -1,6 +1,6 @@
 import { deepStrictEqual } from 'node:assert'
 import { expect, test } from 'vitest'
-import { type Plan, type Random, seededRandom } from '../../../../protocol/index.ts'
+import { type NodeId, type Plan, type Random, seededRandom } from '../../../../protocol/index.ts'
 import {
   decodeValue,
   encodeValue,
@@ -16,6 +16,7 @@ import { attempt, view } from '../formats.ts'
 import { type Group, grant, group, placedOn } from '../group.ts'
 
 const HOSTS = NODES.slice(0, 4)
+const zoneOf = (node: NodeId): string => (HOSTS.indexOf(node) < 2 ? 'y' : 'z')
 const SHAPES: Partial<Plan>[] = [
   {},
   { maxUnavailable: 2, maxFailed: 2 },
@@ -32,6 +33,7 @@ const pick = <T>(random: Random, from: readonly T[]): T => from[random.int(from.
 function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<Plan>[], second: number): LedgerAction {
   const { generation, wave, permits, terms, phase, assignment } = ledger.app(app)
   const [node, now, reason] = [pick(random, HOSTS), later(second * 1_000), 'because']
+  const zone = zoneOf(node)
   const roll = random.int(100)
   if (isOver(phase) && roll < 25)
     return { type: 'start', plan: ledger.draft(`v${random.int(6)}`, { layer: app, ...pick(random, shapes) }), now }
@@ -46,19 +48,19 @@ function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<P
       now,
     }
   }
-  if (roll < 65) return grant(node, { app, now })
+  if (roll < 65) return grant(node, { zone, app, now })
   if (roll === 65) return { type: 'write-off', node, reason, now }
   if (roll < 76) {
     const type = pick(random, ['pause', 'resume', 'resume', 'promote', 'abort', 'undo'] as const)
     return { type, reason, now, signedAt: now, meant: { generation, wave } }
   }
   return pick<LedgerAction>(random, [
-    grant(node, { app, now, seat: pick(random, HOSTS) }),
-    grant(node, { app, now, failing: true }),
-    grant(node, { app, now, unavailable: [{ node: pick(random, HOSTS), zone: 'z' }] }),
-    grant(node, { app, now, converge: app }),
-    grant(node, { apps: [app], now, drain: true }),
-    grant(node, { apps: [app], now, reboot: 'zincati' }),
+    grant(node, { zone, app, now, seat: pick(random, HOSTS) }),
+    grant(node, { zone, app, now, failing: true }),
+    grant(node, { zone, app, now, unavailable: [{ node: pick(random, HOSTS), zone: 'z' }] }),
+    grant(node, { zone, app, now, converge: app }),
+    grant(node, { zone, apps: [app], now, drain: true }),
+    grant(node, { zone, apps: [app], now, reboot: 'zincati' }),
     { type: 'already', node, generation, image: terms?.image ?? image('v0'), now },
     { type: 'unwell', node, generation, reason, now },
     { type: 'skip', nodes: [node], generation, now },
@@ -111,7 +113,7 @@ function outcomeOf(ledger: Group): object {
     denied,
     fenced,
     version,
-    target: [target?.image, target?.scopes],
+    target: target?.image,
     budget,
     permits,
   }
