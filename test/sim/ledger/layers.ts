@@ -120,6 +120,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
     case 'drain':
       watch.drains(host, layer.intent, planOf(world, layer.intent))
       layer.disrupted = true
+      layer.wasEmpty = layer.current === null
       world.onTurn?.(host, 'down')
       // The worst moment to be stopped: it holds a permit, and is about to act on it.
       if (faulty && random.int(30) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
@@ -168,7 +169,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const { token, outcome } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
       // A layer that skips its step has been undrained already.
-      if (outcome !== 'skipped') layer.disrupted = false
+      if (outcome !== 'skipped' || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // The worst moment to be killed: the proposal has left, and may be completed by anybody at any time.
       if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)

@@ -37,6 +37,8 @@ export interface Layer {
   wakes: number
   /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
   disrupted: boolean
+  /** Its slot was empty when its last replacement began, so it has no service to return to. */
+  wasEmpty: boolean
   /** It was running when its host was drained. */
   drained: boolean
   /** Its checks fail whatever it runs, until it is replaced or repaired. */

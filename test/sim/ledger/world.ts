@@ -125,7 +125,7 @@ export function pauseFor(
 function newLayer({ name, isRelease }: AppSpec, current: Digest | null): Layer {
   return {
     ...{ name, current, machine: undefined as never, intent: null, asking: false, wakes: 0, disrupted: false },
-    ...{ isRelease, drained: false, reporting: false, position: {} },
+    ...{ isRelease, wasEmpty: false, drained: false, reporting: false, position: {} },
     ...{ faulty: false, repaired: false, failingSince: Number.POSITIVE_INFINITY, hasFailedOnce: false },
   }
 }
