@@ -1,5 +1,6 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { isFenced } from './exclusions.ts'
+import { activePhase, isForward } from './stages.ts'
 import type { App, AppState, Budget, Permit, Refusal, Register, UnavailableMember } from './value.ts'
 
 export interface BudgetRequest {
@@ -61,12 +62,13 @@ export const budgetAfter = (plan: Plan): Budget => ({
 })
 
 /** Whether a permit, or a member that does not serve, counts against an app's budget. */
-export function disrupts(
-  { layer, assignment }: App,
-  { node, app, apps }: Pick<Permit, 'node' | 'app' | 'apps'>,
-): boolean {
+export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
+  const { layer, assignment, incoming } = state
   if (app !== undefined) return app === layer
-  return apps === undefined || (apps.includes(layer) && assignment?.includes(node) !== false)
+  // A drain can outlast the rollout that gives its host a replica. The failure of such a host does not count: failover
+  // cannot replace it yet, so it would hold up the rollout.
+  const isIncoming = kind === 'drain' && isForward(activePhase(state)) && incoming?.includes(node) !== false
+  return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))
 }
 
 /** `overBudget`, counting only what disrupts this app. */

@@ -162,6 +162,8 @@ export interface App extends Progress {
   readonly placement: Placement | null
   /** The hosts that run it, if its placement has `replicas`. While a replica moves, both of its hosts are listed. */
   readonly assignment: readonly NodeId[] | null
+  /** The hosts that the rollout's plan assigns: none if it keeps the placement, and null if it has no `replicas`. */
+  readonly incoming: readonly NodeId[] | null
   /** Where an undeployed app ran, so that going back does not start it on every host. */
   readonly undeployedFrom: Pick<App, 'placement' | 'assignment'> | null
   readonly reason: Reason

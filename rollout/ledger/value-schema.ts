@@ -129,6 +129,7 @@ const app = z
     terms: terms.nullable(),
     before: target.nullable(),
     stopped: z.boolean(),
+    incoming: assignment.nullable(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
   .refine(({ plan, terms }) => plan === (terms?.plan ?? null), 'a rollout needs the terms of its plan')

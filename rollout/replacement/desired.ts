@@ -61,7 +61,8 @@ export function desiredImage(given: DesiredInput): Desired {
 
 function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
   if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
-  if (value.stopped && (current === null || current === value.terms?.image))
+  // A host that missed the end of an earlier attempt still runs that one's image.
+  if (value.stopped && (current === null || isDenied(value, current)))
     return { type: 'stop', cause: 'failed', reason: 'its first release failed' }
   // A rollout that changes the placement starts the app on its new hosts first.
   if (isPlaced(value, node, host) || (isForward(activePhase(value)) && active?.roster.includes(node))) return undefined

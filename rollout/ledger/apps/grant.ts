@@ -59,13 +59,15 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
  */
 function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
   const { node, reboot } = request
+  const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
   for (const app of apps.map(layer => stateOf(ledger, layer))) {
     if (reboot !== undefined && !isOver(settled(app).phase))
       return refuse('phase', `generation ${app.generation} is ${app.phase}: reboots wait until the rollout ends`)
-    const over = disrupts(app, { node, apps }) ? overAppBudget(app, undefined, request, app.budget.hosts) : undefined
+    const over = disrupts(app, { node, apps, ...kind })
+      ? overAppBudget(app, undefined, request, app.budget.hosts)
+      : undefined
     if (over !== undefined) return { ...over, reason: `${app.layer}: ${over.reason}` }
   }
-  const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
   return (
     (apps.length === 0 ? overBareBudget(ledger, request) : undefined) ?? {
       ...kind,

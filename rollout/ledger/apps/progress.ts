@@ -45,6 +45,7 @@ export function nextStage(app: AppState, plan: Plan): AppState {
     ...going,
     ...placementAfter(app, plan),
     undeployedFrom,
+    incoming: [],
     phase: 'done',
     target: completed(app.target, app.terms!),
   }

@@ -8,11 +8,13 @@ import { stepper } from './stepper.ts'
 const [a, b] = NODES as [NodeId, NodeId]
 const moved = () => group().roll('v1', placedOn(a)).roll('v1', placedOn(b))
 const movedBack = () => moved().act({ type: 'assign', app: 'app', generation: 2, from: [b], to: [a] })
+const failed = () => group().start('v1', { onFailure: 'stop' }).step(a).step(b, 'rolledback')
 const read = (ledger: Group | null): ReplacementInput => ({ type: 'reread', asked: NOW, value: ledger?.value ?? null })
 
 test.each([
   ['is placed elsewhere', moved()],
-  ['failed in its first rollout', group().start('v1', { onFailure: 'stop' }).step(a).step(b, 'rolledback')],
+  ['failed in its first rollout', failed()],
+  ['failed again with another image', failed().start('v2', { onFailure: 'stop' }).step(b, 'rolledback')],
 ])('an app that %s stops after a quorum read, with no permit', (_, ledger) => {
   const { machine, step, observe } = stepper()
   expect(observe(ledger)).toEqual(['reread'])

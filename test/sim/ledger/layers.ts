@@ -1,4 +1,4 @@
-import { lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
+import { HOST, lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
 import type { PermitRequest } from '../../../daemon/rollout/layer/ledger.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
@@ -145,6 +145,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const intent = layer.intent
       if (effect.actBy !== null && host.clock() > effect.actBy)
         return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'late', reason: '' }))
+      if (layer.current === null && host.lock.isHeldBy(HOST))
+        return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'busy', reason: '' }))
       if (effect.actBy !== null) watch.flips(host, intent, planOf(world, intent), world.now)
       if (effect.actBy !== null) world.checks.targets.flips(host, layer)
       return later(random.int(200), () => {

@@ -120,11 +120,11 @@ export function orders(world: World): void {
       say(world, 'pause')
       world.agenda.add(world.now + 100 + random.int(600), order('resume'))
     })
-  if (world.schedule.drains) drains(world)
+  if (world.schedule.drains) drains(world, random.pick([500, 2_000])!)
 }
 
 /** Takes hosts out of service, and puts them back sooner or later. */
-function drains(world: World): void {
+function drains(world: World, spreadMs: number): void {
   if (!world.faulty) return
   const { random, all } = world
   const host = all[random.int(all.length)]!
@@ -133,7 +133,7 @@ function drains(world: World): void {
     const isDrained = host.drain.view().intent !== null
     drainInput(world, host, isDrained ? { type: 'undrain' } : { type: 'drain', reason: '', by: '' })
   })
-  world.agenda.add(world.now + 200 + random.int(2_000), () => drains(world))
+  world.agenda.add(world.now + 200 + random.int(spreadMs), () => drains(world, spreadMs))
 }
 
 /** Picks other voters, but never so few that one lost host would lose the ledger. */

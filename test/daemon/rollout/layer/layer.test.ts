@@ -1,6 +1,7 @@
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
+import { HOST } from '../../../../daemon/rollout/host-lock.ts'
 import { createHostLock, createLayer, type Layer } from '../../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../../protocol/index.ts'
 import { type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
@@ -20,7 +21,7 @@ function host(format: Format = 'per-app') {
   const turns = createHostLock()
   const asked: string[] = []
   let ledger: LedgerValue = ledgerWith({ app: image('v1') }, format)
-  const layer = (name: string, intent: Intent | null, runs: Digest): Layer => {
+  const layer = (name: string, intent: Intent | null, runs: Digest | undefined): Layer => {
     const driver = {
       current: () => ({ digest: runs, slot: 'a', marks: [] }),
       health: () => ({ health: 'unknown', reason: 'no check has run' }),
@@ -28,6 +29,7 @@ function host(format: Format = 'per-app') {
       settings: () => ({ changed: false }),
       ready: async () => ({ answer: 'ok', reason: '' }),
       stage: async () => undefined,
+      output: async () => '',
       // It ends with the layer: whoever got so far stays bound.
       drain: (_: Digest, signal: AbortSignal) =>
         new Promise(done => signal.addEventListener('abort', () => done({ answer: 'busy', reason: '' }))),
@@ -84,7 +86,7 @@ function host(format: Format = 'per-app') {
   const hold = (): void => {
     ledger = applied(ledger, { type: 'grant', node, zone: 'z', unavailable: [], now: NOW })
   }
-  return { layer, asked, begin, hold }
+  return { layer, asked, begin, hold, turns }
 }
 
 const BOUND: Intent = {
@@ -119,6 +121,14 @@ test('a layer alone asks, and is bound to what it is granted', async () => {
   app.observe({ value, plans: knownPlans })
   await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
   expect(asked).toEqual(['app'])
+})
+
+test('a host that has asked to be drained starts no new app', async () => {
+  const { layer, turns } = host()
+  turns.take(HOST)
+  const app = layer('app', null, undefined)
+  app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
+  await eventually('it to wait', () => /waiting for the host to be undrained/.test(app.explain()))
 })
 
 test('a layer sleeps until a window that opens in months', async () => {

@@ -116,6 +116,15 @@ describe('a placement', () => {
     ).toEqual([b])
   })
 
+  test('counts the drain of a new host against the budget before it takes effect, but not its failure', () => {
+    const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
+    const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
+    const ledger = moving().act(drain(b))
+    expect(refused(ledger.value, drain(c))).toBe('budget')
+    expect(refused(ledger.order('abort').value, drain(a))).toBe('allowed')
+    expect(refused(moving().value, grant(c, { unavailable: [{ node: b, zone: 'z', apps: ['app'] }] }))).toBe('allowed')
+  })
+
   test('stays if the new host fails, and the image is not denied', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b)).step(b, 'rolledback')
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', assignment: [a], denied: [] })

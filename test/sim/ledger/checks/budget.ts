@@ -1,7 +1,7 @@
 import type { LedgerValue, Permit } from '../../../../rollout/index.ts'
 import { DETECTION_MS } from '../member-view.ts'
 import type { BudgetCheck, Host, Layer, World } from '../types.ts'
-import { hasApps, isCapacity } from './read.ts'
+import { appOf, hasApps, includes } from './read.ts'
 
 /** The others that a host knew not to serve when it asked. An entry is missing where it did not serve itself. */
 interface Known {
@@ -49,7 +49,7 @@ function checkGrant(world: World, before: LedgerValue, value: LedgerValue, permi
   if (!hasApps(value) && known.inGroup !== undefined) check(earlier, known.inGroup, schedule.k, 'serve')
   for (const { name, k } of schedule.apps) {
     // The grant was somewhere between the two values.
-    const counts = (host: Host): boolean => [before, value].every(each => isCapacity(world, each, name, host))
+    const counts = (host: Host): boolean => [before, value].every(each => includes(appOf(each, name), host))
     const others = known.byApp.get(name)
     if (others === undefined || !counts(hosts.get(permit.node)!)) continue
     const holders = earlier.filter(({ node, app }) =>
