@@ -148,6 +148,7 @@ test('the fleetctl and the deployer key of 0.2 deploy through the new daemon, an
   await membersThat(oldCtl(other), 2, runs('1'))
   for (const host of [upgraded, other])
     expect(startsOn(host)).toEqual(['1', '2', '3', '4', '1'].map(version => `${version} ${SECRET}`))
+  expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
 const READS = [

@@ -163,11 +163,18 @@ test('the upgrade opens no slot to other users', () => {
 })
 
 test('a bundle and a signed plan of the old fleetctl roll out, and the image that failed is still denied', async () => {
+  // A live 0.1 member in any group keeps the ledger in the old format, which the downgrade below needs.
+  const { token } = await oldCtl.json<{ token: string }>('invite')
+  const old = await box.start({ name: 'old', group: 'spare', join: [token], program: OLD_FLEETD })
+  await membersThat(newCtl, 2, isAlive)
   await newCtl.json('image', 'import', join(box.dir, 'v3.bundle'))
   await newCtl.json('rollout', 'approve', 'v3.plan')
   await membersThat(newCtl, 1, serves('v3'))
   expect(await newCtl.run(...rolloutOf('bad'))).toMatchObject({ code: 5 })
-})
+  expect(await get('/v1/ledger/web')).not.toMatchObject({ perApp: true })
+  await old.json('leave')
+  await old.exited()
+}, 120_000)
 
 test('a publisher key of the old fleetctl signs images', async () => {
   const { digest } = await buildApp(operator(FLEETCTL, box, host, publisherKey()), writeApp(box, 'v4'), 'v4')
@@ -208,6 +215,7 @@ test('with "releases: true" the upgraded daemon runs a release', async () => {
   host = await host.restart({ program: FLEETD, flags: ['--config', join(box.dir, 'releases.yaml')] })
   await newCtl.json('deploy', writeRelease(box, 'worker'))
   await membersThat(oldCtl, 1, runsWorker)
+  expect(await get('/v1/ledger/web')).toMatchObject({ perApp: true })
 }, 60_000)
 
 test('the old daemon refuses a directory that holds a release, and damages nothing', async () => {
