@@ -1,0 +1,53 @@
+import { PassThrough } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import pLimit from 'p-limit'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { Terminal } from '../../../cli/context.ts'
+import { run } from '../../../cli/run.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { deployOf, running } from './support.ts'
+
+let box: Sandbox
+let host: Daemon
+beforeAll(async () => {
+  box = await sandbox()
+  host = await box.start({ name: 'n0', init: true, group: 'web' })
+})
+afterAll(() => box?.close())
+
+/** Runs a command that must succeed. It runs in this process, which saves hundreds of starts of Node. */
+async function ctl(...args: string[]): Promise<void> {
+  const output = new PassThrough()
+  const terminal = { stdout: output, stderr: output, stdin: process.stdin, env: { HOME: box.dir } }
+  const line = ['--api', `unix:${host.socket}`, '--key', box.operatorKey, ...args]
+  const code = await run(line, terminal as unknown as Terminal, new AbortController().signal)
+  expect(code, `${args.join(' ')}: ${await text(output.end())}`).toBe(0)
+}
+
+const deploy = (app: string, version: string): Promise<void> =>
+  ctl(...deployOf(box, app, version, { rollout: { minHealthy: '50ms' } }))
+
+test('rollback finds the earlier release after 30 deploys of other apps', async () => {
+  for (const version of ['v1', 'v2']) await deploy('shop', version)
+  for (let round = 1; round <= 15; round++) await Promise.all(['cart', 'worker'].map(app => deploy(app, `v${round}`)))
+  await ctl('image', 'gc')
+  await ctl('rollback', 'shop')
+  await expect.poll(() => running([host], 'shop')).toEqual(['v1'])
+}, 300_000)
+
+test('a group takes a 257th app name once the others are undeployed', async () => {
+  const limit = pLimit(3)
+  const deployAndRemove = async (app: string): Promise<void> => {
+    await deploy(app, 'v1')
+    await ctl('undeploy', app)
+  }
+  const names = Array.from({ length: 256 }, (_, at) => `preview-${at}`)
+  await Promise.all(names.map(app => limit(deployAndRemove, app)))
+  expect(names.flatMap(app => running([host], app))).toEqual([])
+
+  // A name that the ledger has dropped can be used again too.
+  for (const app of ['preview-256', 'preview-0']) {
+    await deploy(app, 'v2')
+    await expect.poll(() => running([host], app)).toEqual(['v2'])
+  }
+}, 900_000)

@@ -1,0 +1,59 @@
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { stringify } from 'yaml'
+import { isRunning } from '../../compat/support.ts'
+import type { Daemon, Sandbox } from '../../support/daemons.ts'
+import { PATIENT, writeFiles } from '../deploy/fleet.ts'
+
+export const POLL = { timeout: 60_000, interval: 200 }
+
+export interface ReleaseOptions {
+  /** The shell script that the program runs once it has recorded its start. */
+  readonly script?: string
+  /** A shell script that is its health check. */
+  readonly check?: string
+  readonly rollout?: object
+  readonly placement?: object
+}
+
+/** Writes a release for group web, and returns the arguments that deploy it. */
+export function deployOf(box: Sandbox, name: string, version: string, options: ReleaseOptions = {}): string[] {
+  const { script = 'exec sleep 3600', check, rollout, placement } = options
+  const checks = check === undefined ? [] : [{ exec: 'sh check.sh', interval: '500ms', timeout: '20s' }]
+  const run = { command: ['sh', 'main.sh'], stopTimeout: '2m', checks }
+  const directory = join(box.dir, 'apps', `${name}-${version}`)
+  writeFiles(directory, {
+    'src/main.sh': `echo "$$ ${version}" >> "$FLEET_DATA/starts"\n${script}\n`,
+    'src/check.sh': check ?? '',
+    'deploy.yaml': stringify({
+      name,
+      group: 'web',
+      source: 'src',
+      run,
+      placement,
+      rollout: { ...PATIENT, ...rollout },
+    }),
+  })
+  return ['deploy', directory, '--version', version]
+}
+
+/** Every start of an app on a host, oldest first. */
+export function startsOf({ dir }: Daemon, app: string): { pid: number; version: string }[] {
+  const file = join(dir, 'data', app, 'starts')
+  const lines = existsSync(file) ? readFileSync(file, 'utf8').matchAll(/^(\d+) (.+)$/gm) : []
+  return [...lines].map(([, pid, version]) => ({ pid: Number(pid), version: version! }))
+}
+
+/** The version of each live process of an app, sorted. */
+export const running = (hosts: readonly Daemon[], app: string): string[] =>
+  hosts
+    .flatMap(host => startsOf(host, app))
+    .filter(({ pid }) => isRunning(pid))
+    .map(({ version }) => version)
+    .sort()
+
+/** Lets a test decide when a program or check goes on. `isOpen` is a shell condition. */
+export function gate(box: Sandbox, name: string): { readonly isOpen: string; open(): void } {
+  const file = join(box.dir, `${name}.gate`)
+  return { isOpen: `test -e ${file}`, open: () => writeFileSync(file, '') }
+}
