@@ -1,0 +1,125 @@
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import type { LedgerView } from '../../protocol/index.ts'
+import { deployOf, gate, POLL, running, startsOf } from '../process/apps/support.ts'
+import { expectExit } from '../process/deploy/fleet.ts'
+import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { votersBecome } from '../support/voters.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
+import { getJson, isAlive, membersThat, type Operator, operator } from './support.ts'
+
+// Three hosts of 0.2 with two apps, a paused rollout and a held permit are upgraded. The tests run in order.
+
+vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+
+const AT_ONCE = { rollout: { strategy: 'at-once' } }
+
+let box: Sandbox
+let hosts: Daemon[]
+let ctl: Operator
+let ctl01: Operator
+let ctl02: Operator
+let before: object
+
+const ledger = (): Promise<LedgerView> => getJson(hosts[0]!, '/v1/ledger/web')
+const programs = (): object[] =>
+  ['shop', 'worker'].map(app => ({ starts: hosts.map(host => startsOf(host, app)), running: running(hosts, app) }))
+
+async function state(): Promise<object> {
+  const { generation, phase, permits, targets, perApp = false } = await ledger()
+  const held = permits.map(({ token, node, kind }) => ({ token, node, kind }))
+  return { generation, phase, held, targets, perApp, programs: programs() }
+}
+
+beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
+beforeAll(async () => {
+  box = await sandbox()
+  hosts = await box.fleet(3, () => ({ group: 'web', program: V0_2.fleetd }))
+  ctl = operator(FLEETCTL, box, hosts[0]!)
+  ctl01 = operator(V0_1.fleetctl, box, hosts[0]!)
+  ctl02 = operator(V0_2.fleetctl, box, hosts[0]!)
+  await membersThat(ctl02, 3, isAlive)
+  for (const version of ['v1', 'v2']) await ctl02.json(...deployOf(box, 'shop', version, AT_ONCE))
+  await ctl02.json(...deployOf(box, 'worker', 'v1', AT_ONCE))
+  await votersBecome(hosts[0]!, 3)
+  const slow = { check: gate(box, 'worker').isOpen, rollout: { deadline: '20m' } }
+  await ctl02.json(...deployOf(box, 'worker', 'v2', slow), '--detach')
+  await expect.poll(() => running(hosts, 'worker'), POLL).toEqual(['v1', 'v1', 'v2'])
+  await ctl02.json('rollout', 'pause')
+  before = await state()
+  expect(before).toMatchObject({ phase: 'paused', held: [{ kind: 'replace' }] })
+})
+afterAll(() => box?.close())
+
+/** Upgrades the hosts in the order of their names. */
+async function upgrade(at: number): Promise<void> {
+  hosts[at] = await hosts[at]!.restart({ program: FLEETD })
+  await membersThat(ctl, at + 1, member => isAlive(member) && member.features?.includes('app-ledger') === true)
+  await expect.poll(state, POLL).toEqual(before)
+}
+
+async function expectOldFleetctlsToRead(): Promise<void> {
+  const reads = ['members', 'rollout list', 'rollout history', 'rollout explain n1', 'ledger show']
+  for (const [old, lines] of [
+    [ctl01, reads],
+    [ctl02, [...reads, 'status']],
+  ] as const) {
+    for (const line of lines) {
+      const result = await old.run(...line.split(' '))
+      expectExit(result, 0)
+      expect(result.stdout, line).not.toMatch(/undefined|NaN|\[object/)
+    }
+    const { generation, phase } = await ledger()
+    expect(await old.json('rollout', 'status')).toMatchObject({ generation, phase })
+  }
+}
+
+test('a group with old members has one rollout at a time, and names them when it refuses a placement', async () => {
+  await upgrade(0)
+  expectExit(await ctl.run(...deployOf(box, 'cart', 'v1')), 6)
+  for (const args of [deployOf(box, 'cart', 'v1', { placement: { replicas: 1 } }), ['scale', 'shop', '2']]) {
+    const refused = await ctl.run(...args)
+    expectExit(refused, 5)
+    expect(refused.stderr.match(/\bn\d\b/g)?.sort()).toEqual(['n1', 'n2'])
+  }
+  expect(await state()).toEqual(before)
+})
+
+test('the upgrade restarts no program, and keeps the paused rollout, its permit and the format', async () => {
+  await upgrade(1)
+  await upgrade(2)
+  await expectOldFleetctlsToRead()
+  expect(await state()).toEqual(before)
+})
+
+test('the next deploy changes the format, and goes ahead beside the paused rollout', async () => {
+  const [{ permits }, untouched] = [await ledger(), programs()]
+  expectExit(await ctl.run(...deployOf(box, 'cart', 'v1', AT_ONCE)), 0)
+  expect(running(hosts, 'cart')).toEqual(['v1', 'v1', 'v1'])
+  expect(await ledger()).toMatchObject({ perApp: true, permits: [{ ...permits[0], app: 'worker' }] })
+  expect(await ctl.json('rollout', 'status', '--app', 'worker')).toMatchObject({ phase: 'paused' })
+  await expectOldFleetctlsToRead()
+  expect(programs()).toEqual(untouched)
+})
+
+test('the rollout that 0.2 paused resumes and completes', async () => {
+  gate(box, 'worker').open()
+  await ctl.json('rollout', 'resume', '--app', 'worker')
+  await expect.poll(() => getJson(hosts[0]!, '/v1/rollouts/web?app=worker'), POLL).toMatchObject({ phase: 'done' })
+  for (const host of hosts) expect(startsOf(host, 'worker')).toMatchObject([{ version: 'v1' }, { version: 'v2' }])
+  expect(await ledger()).toMatchObject({ permits: [] })
+})
+
+test('rollback reaches a release from before the upgrade', async () => {
+  expectExit(await ctl.run('rollback', 'shop'), 0)
+  expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
+})
+
+test('fleetctl 0.2 still deploys and rolls back, and 0.1 starts and undoes a rollout', async () => {
+  await ctl02.json(...deployOf(box, 'shop', 'v3', AT_ONCE))
+  await ctl02.json('rollback', 'worker')
+  expect(running(hosts, 'worker')).toEqual(['v1', 'v1', 'v1'])
+  await ctl01.json(...['rollout', 'start', '--layer', 'shop', '--image', 'shop:v2', '--min-healthy', '200ms'])
+  expect(running(hosts, 'shop')).toEqual(['v2', 'v2', 'v2'])
+  await ctl01.json('rollout', 'undo')
+  await expect.poll(() => running(hosts, 'shop'), POLL).toEqual(['v3', 'v3', 'v3'])
+})
