@@ -77,6 +77,7 @@ describe.each([V0_1, V0_2])('a group of $version', release => {
   test('an old daemon that returns keeps its program, does not vote and stalls no rollout, and doctor names it', async () => {
     const { epoch, voters } = await ctl.json('ledger', 'show', 'web')
     await expectRolloutWithoutOldHost('v1')
+    expect(await ctl.run('restart', 'app')).toMatchObject({ code: 0, stderr: expect.stringContaining('n2') })
     expect(await ctl.json('ledger', 'show', 'web')).toMatchObject({ epoch, voters })
   })
 

@@ -13,8 +13,9 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
-import { type AppState, appState, hasBit, isFenced, newestRollout } from '../../../rollout/index.ts'
+import { type AppState, appState, hasBit, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { readsAppLedger } from '../../ledger/index.ts'
 import { appStatuses, canBeAsked, isReachable, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -52,9 +53,16 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
     return { ...verdict, notes: [...verdict.notes, ...warnings] }
   }
 
-  async function verdictOf(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
+  async function verdictOf(
+    member: MemberSnapshot,
+    question: Preflight,
+    perApp: boolean,
+    signal: AbortSignal,
+  ): Promise<HostVerdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
     if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
+    if (perApp && !readsAppLedger(member))
+      return { problem: null, hasLayer, notes: ["its fleetd is too old for the group's ledger, so it is left out"] }
     if (canBeAsked(member))
       return askHost(member, question, signal).catch(error => ({
         problem: `it did not answer: ${toFleetError(error).message}`,
@@ -126,7 +134,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const limit = pLimit(CONCURRENCY)
       let asked = 0
       const ask = async (member: MemberSnapshot): Promise<HostVerdict & { node: NodeId; name: string }> => {
-        const verdict = await verdictOf(member, body, signal)
+        const verdict = await verdictOf(member, body, value !== undefined && isPerApp(value), signal)
         void update({ asked: ++asked, total: involved.length })
         return { node: member.id, name: member.name, ...verdict }
       }
