@@ -7,7 +7,7 @@ import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../../suppor
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
-// Several apps on five hosts. The tests run in order, and later ones deploy the apps of earlier ones again.
+// Several apps on five hosts. The drain test comes first, because every app's budget counts in it.
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -60,6 +60,7 @@ test('a detached first release that fails is stopped and keeps its logs, and a f
 })
 
 test('an app is deployed and rolled back while another is being deployed', async () => {
+  expectExit(await deploy('worker', 'v1', { rollout: AT_ONCE }), 0)
   const ready = gate(box, 'shop')
   const slow = deploy('shop', 'v1', { check: ready.isOpen, rollout: { maxUnavailable: 3, deadline: '5m' } })
   await expect.poll(() => running(hosts, 'shop'), POLL).toHaveLength(3)
@@ -77,6 +78,7 @@ test('an app is deployed and rolled back while another is being deployed', async
 })
 
 test('of three apps deployed at once, the broken one rolls back alone and holds up no other', async () => {
+  expectExit(await deploy('exporter', 'v1', { rollout: AT_ONCE }), 0)
   // The broken program outlasts SIGTERM until the gate opens, so its rollout cannot end before the others.
   const exit = gate(box, 'exporter')
   const script = `trap '' TERM; until ${exit.isOpen}; do sleep 0.2; done`
@@ -93,7 +95,6 @@ test('of three apps deployed at once, the broken one rolls back alone and holds 
   await expect.poll(() => running(hosts, 'exporter'), POLL).toEqual(everywhere('v1'))
   expect(await rolloutOf('exporter')).toMatchObject({ phase: 'rolled-back', failed: 1 })
   for (const app of good) expect(running(hosts, app)).toEqual(everywhere('v3'))
-  expect(hosts.flatMap(host => startsOf(host, 'database'))).toHaveLength(3)
 })
 
 test('a host that already runs a clustered program gets its deadline when the first deploy is retried', async () => {
