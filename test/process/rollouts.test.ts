@@ -30,7 +30,7 @@ test('waves go in the order of a tag, soak in between, and say so', async () => 
     { nodes: 2, state: 'waiting' },
   ])
   await eventually('the last to explain itself', async () =>
-    /wave 1 of 3 must stay well/.test(await shop.explain('n0')),
+    /wave 1 of 3 must stay healthy/.test(await shop.explain('n0')),
   )
   await shop.verb('promote')
   await eventually('the second wave to have gone', async () => (await shop.status()).waves[1]?.state === 'soaking')

@@ -55,7 +55,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
     await nobodyHolds()
     await bar('Wave 1', / 1 on it$/)
     await page.getByText(/1 member · soaking for another/).waitFor()
-    await reason(/wave 1 of 3 must stay well/)
+    await reason(/wave 1 of 3 must stay healthy/)
     expect(await seriousIn(page)).toEqual([])
   }, 180_000)
 
