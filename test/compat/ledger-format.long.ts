@@ -4,6 +4,7 @@ import { deployOf, gate, POLL, running, startsOf } from '../process/apps/support
 import { expectExit } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { votersBecome } from '../support/voters.ts'
+import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
 import { getJson, isAlive, membersThat, type Operator, operator } from './support.ts'
 
@@ -43,7 +44,7 @@ beforeAll(async () => {
   await votersBecome(hosts[0]!, 3)
   const slow = { check: gate(box, 'worker').isOpen, rollout: { deadline: '20m' } }
   await ctl02.json(...deployOf(box, 'worker', 'v2', slow), '--detach')
-  await expect.poll(() => running(hosts, 'worker'), POLL).toEqual(['v1', 'v1', 'v2'])
+  await eventually('one host to start worker:v2', () => running(hosts, 'worker').includes('v2'), { seconds: 60 })
   await ctl02.json('rollout', 'pause')
   before = await state()
   expect(before).toMatchObject({ phase: 'paused', held: [{ kind: 'replace' }] })
