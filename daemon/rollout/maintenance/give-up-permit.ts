@@ -39,7 +39,7 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
 
 /** A request that timed out may have been granted all the same. */
 async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
-  if (layers.every(layer => layer.idle()) || layers.some(layer => layer.holdsPermit())) return
+  if (layers.every(layer => layer.wanted() === null) || layers.some(layer => layer.holdsPermit())) return
   const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))
   const reason = 'the host leaves the fleet'
   for (const { token } of permits ?? [])
