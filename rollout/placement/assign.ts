@@ -42,7 +42,9 @@ export function assignReplicas(
   fillFrom(assigned.filter(({ state }) => pinned || state === 'up' || state === 'down'))
   fillFrom(hosts.filter(({ state }) => state === 'up'))
   fillFrom(assigned)
-  const starting = pinned ? [] : chosen.filter(({ state, replica }) => state === 'up' && replica !== 'serving')
+  const starting = pinned
+    ? []
+    : chosen.filter(({ state, replica }) => (state === 'up' || state === 'down') && replica !== 'serving')
   const outgoing = assigned
     .filter(host => !chosen.includes(host) && host.replica === 'serving' && host.state !== 'lost')
     .slice(0, starting.length)

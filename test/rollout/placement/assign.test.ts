@@ -32,6 +32,7 @@ test.each([
 test('a moving replica stays until its successor serves, or if it has none', () => {
   const from = serving('a', { state: 'vacating' })
   expect(assign(1, ['a', 'b'], [from, host('b', { replica: 'present' })]).outgoing).toEqual(['a'])
+  expect(assign(1, ['a', 'b'], [from, host('b', { state: 'down' })]).outgoing).toEqual(['a'])
   expect(assign(1, ['a', 'b'], [from, serving('b')])).toEqual({ assignment: ['b'], outgoing: [] })
   expect(assign(1, ['a'], [from, host('b', { matches: false })]).assignment).toEqual(['a'])
 })
