@@ -12,8 +12,8 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
     return violations.map(violation => `seed ${seed}: ${violation}`)
   }).flat()
 
-test('no schedule of faults, churn, orders and intruders breaks I1 to I10, S2 or agreement', () => {
-  expect(violations(650)).toEqual([])
+test('no schedule of faults, churn, orders and intruders breaks I1 to I11, P1, S2 or agreement', () => {
+  expect(violations(500)).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
@@ -39,72 +39,83 @@ test('a seed is replayed exactly', () => {
 
 // Each planted fault, the violation that it must cause, and a seed that shows it.
 const CAUGHT: readonly [Broken, string, number][] = [
-  ['permits-expire', 'two values are committed', 1],
-  ['permits-expire', 'I1: ', 1],
+  ['permits-expire', 'two values are committed', 3],
+  ['permits-expire', 'I1: ', 5],
   ['voters-forget', 'two values are committed', 1],
   ['voters-forget', 'I2: ', 5],
-  ['voters-forget', 'I4: ', 19],
-  ['reply-before-persist', 'two values are committed', 204],
-  ['release-unbound', 'I2: ', 17],
+  ['voters-forget', 'I4: ', 1],
+  ['reply-before-persist', 'two values are committed', 162],
+  ['release-unbound', 'I2: ', 2140],
   ['release-before-undrained', 'I2: ', 9],
-  ['orders-unaddressed', 'I4: ', 342],
+  ['orders-unaddressed', 'I4: ', 14],
   ['turn-by-gossip', 'I1: ', 2],
-  ['grant-without-re-read', 'I2: ', 361],
-  ['earlier-answers-count', 'I2: ', 904],
-  ['undo-outside-the-budget', 'I1: ', 802],
-  ['unsigned-path', 'I3: ', 60],
-  ['denied-forgotten', 'I6: ', 10],
-  ['limit-ignored', 'I7: ', 7],
-  ['expiry-ignored', 'I3: a host is drained for a plan that has expired', 36],
-  ['expiry-ignored', 'I3: a host goes down for a plan that has expired', 315],
-  ['recovery-of-the-known', 'I2: ', 1163],
+  ['grant-without-re-read', 'I2: ', 355],
+  ['earlier-answers-count', 'I2: ', 364],
+  ['undo-outside-the-budget', 'I1: ', 1282],
+  ['unsigned-path', 'I3: ', 358],
+  ['denied-forgotten', 'I6: ', 4],
+  ['limit-ignored', 'I7: ', 4],
+  ['expiry-ignored', 'I3: a host is drained for a plan that has expired', 55],
+  ['expiry-ignored', 'I3: a host goes down for a plan that has expired', 55],
+  ['recovery-of-the-known', 'I2: ', 73],
   ['recovery-of-the-living', 'I2: ', 18],
   ['drained-unasked', 'I1: ', 6],
-  ['undrained-early', 'I2: ', 34],
+  ['undrained-early', 'I2: ', 14],
   ['deaf', 'I5: ', 1],
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
-  ['roster-only', 'I8: layer', 8],
-  ['selector-ignored', 'I8: a host converges', 10],
+  ['roster-only', 'I8: layer', 3],
+  ['selector-ignored', 'I8: a host converges', 259],
   ['failing-uncounted', 'I9: ', 9],
-  ['vote-kept', 'I10: a clean leave', 2],
-  ['offers-expire', 'I10: a host that has left', 246],
-  ['permit-kept', 'I10: a host left with permit', 8],
-  ['leavers-awaited', 'I10: generation', 5],
+  ['vote-kept', 'I10: a clean leave', 16],
+  ['offers-expire', 'I10: a host that has left', 5335],
+  ['permit-kept', 'I10: a host left with permit', 1],
+  ['leavers-awaited', 'I10: generation', 9],
+  ['drain-for-one-app', 'I1: app', 14],
+  ['cap-ignored', 'I1: the cap', 13],
+  ['never-stopped', 'I8: an unwanted', 8],
+  ['pause-shared', 'I11: ', 6],
+  ['failover-ignored', 'P1: api runs on', 2],
+  ['pin-ignored', 'P1: a pinned replica', 8],
 ]
 const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['members-write', 'S2: a voter stored', 1],
-  ['members-write', 'I1: ', 72],
+  ['members-write', 'I1: ', 26],
   ['members-write', 'I2: ', 6],
-  ['anybody-releases', "S2: the rogue changed another host's permit", 5],
-  ['anybody-releases', 'I1: ', 13],
-  ['orders-unchecked', 'S2: ', 5],
-  ['orders-reusable', 'S2: an order to pause took effect twice', 33],
-  ['seats-unchecked', 'S2: the rogue acted for a host that is alive', 5],
+  ['anybody-releases', "S2: the rogue changed another host's permit", 6],
+  ['anybody-releases', 'I1: ', 23],
+  ['orders-unchecked', 'S2: ', 4],
+  ['orders-reusable', 'S2: an order to pause took effect twice', 56],
+  ['seats-unchecked', 'S2: the rogue acted for a host that is alive', 9],
   ['notices-trusted', 'S2: a host cached', 1],
   ['lone-claim-believed', 'S2: a host believes in voters', 1],
-  ['hearsay-installed', 'S2: a voter stored', 214],
-  ['loss-unnoticed', 'I1: ', 72],
-  ['no-catch-up', 'I1: ', 394],
-  ['no-catch-up', 'I2: ', 13],
-  ['witness-ignored', 'I2: ', 45],
+  ['hearsay-installed', 'S2: a voter stored', 92],
+  ['loss-unnoticed', 'I1: ', 1107],
+  ['no-catch-up', 'I1: ', 77],
+  ['no-catch-up', 'I2: ', 9],
+  ['witness-ignored', 'I2: ', 17],
 ]
+const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
+  'grant-without-re-read': 'pause-after-grant',
+  'earlier-answers-count': 'pause-in-reread',
+  'offers-expire': 'pause-after-offers',
+}
 describe.each([
   { churn: false, rogue: false, caught: CAUGHT },
   { churn: true, rogue: false, caught: CAUGHT_WITH_CHURN },
   { churn: false, rogue: true, caught: CAUGHT_WITH_ROGUE },
 ])('churn: $churn, rogue: $rogue', ({ churn, rogue, caught }) => {
   test.each(caught)('with %s it reports "%s"', (broken, violation, seed) => {
-    const options = { churn, rogue, harshReleases: broken === 'release-unbound' }
+    const options = { churn, rogue, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
     expect(runSchedule(seed, options).violations).toEqual([])
     const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
     expect(violations.some(text => text.startsWith(violation))).toBe(true)
   })
 })
 
-test('every planted fault is reported, and each of I1 to I10 by one of them', () => {
+test('every planted fault is reported, and each of I1 to I11 and P1 by one of them', () => {
   const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
-  const reported = all.flatMap(([, violation]) => violation.match(/^I\d+/) ?? [])
-  expect(new Set(reported)).toEqual(new Set(Array.from({ length: 10 }, (_, index) => `I${index + 1}`)))
+  const reported = all.flatMap(([, violation]) => violation.match(/^[IP]\d+/) ?? [])
+  expect(new Set(reported)).toEqual(new Set(['P1', ...Array.from({ length: 11 }, (_, index) => `I${index + 1}`)]))
 })

@@ -14,7 +14,7 @@ import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
-import { drawSchedule, withChurn, withRogue } from './schedule.ts'
+import { drawSchedule, type RarePause, withChurn, withRogue } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -42,8 +42,9 @@ export interface Options {
   /** A short schedule with a compromised member and voters that lose their files, instead of churn. */
   readonly rogue?: boolean
   readonly broken?: Broken
-  /** See `Schedule`. It makes one race common that is otherwise too rare for a quick test. */
+  /** See `Schedule`. Each of these two makes a race common that is otherwise too rare for a quick test. */
   readonly harshReleases?: boolean
+  readonly always?: RarePause | undefined
   /** Runs until a violation begins with this text, instead of until the first. */
   readonly seek?: string
 }
@@ -60,11 +61,19 @@ const BUSY = 10_000
 
 export function runSchedule(
   seed: number,
-  { voters, broken, seek = '', harshReleases = false, rogue = false, churn = !rogue && seed % 4 !== 0 }: Options = {},
+  {
+    voters,
+    broken,
+    always,
+    seek = '',
+    harshReleases = false,
+    rogue = false,
+    churn = !rogue && seed % 4 !== 0,
+  }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
-  const fixed = { ...drawSchedule(random, voters, apart), harshReleases }
+  const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always }
   const schedule = rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed
   const world = createWorld(schedule, random, broken)
   const { agenda, all, watch } = world

@@ -14,7 +14,7 @@ import { unavailableTo } from './member-view.ts'
 import { ownPermit, waitsForOtherApp } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
-import { pauseFor } from './world.ts'
+import { happens, pauseFor } from './world.ts'
 
 // Runs a layer's real replacement machine, and performs its effects as daemon/rollout/layer/layer.ts does.
 
@@ -123,7 +123,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       layer.wasEmpty = layer.current === null
       world.onTurn?.(host, 'down')
       // The worst moment to be stopped: it holds a permit, and is about to act on it.
-      if (faulty && random.int(30) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
+      if (faulty && happens(world, 'pause-after-grant', 30))
+        pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
       return later(random.int(50), () => {
         const fails = faulty && random.int(world.schedule.harshReleases ? 1 : 12) === 0
         if (fails) tally['drain-failed'] += 1
@@ -138,7 +139,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       })
     case 'reread':
       // The worst moment to be paused: the voters' answer is stale by the time that it is read.
-      if (faulty && random.int(20) === 0)
+      if (faulty && happens(world, 'pause-in-reread', 20))
         world.at(host, random.int(60), () => pauseFor(world, host, 6_000 + random.int(14_000), 'pause-in-reread'))
       return reread(world, host, layer, effect.asked)
     case 'flip': {

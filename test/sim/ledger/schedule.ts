@@ -20,6 +20,8 @@ export interface Churn {
   readonly oldPlansInFour: number
 }
 
+export type RarePause = 'pause-after-grant' | 'pause-in-reread' | 'pause-after-offers'
+
 /** What a seed draws before anything happens. */
 export interface Schedule {
   readonly voters: number
@@ -53,6 +55,8 @@ export interface Schedule {
   readonly readEvery?: number
   /** While there are faults, every drain hook fails and every release is followed by a crash. */
   readonly harshReleases?: boolean
+  /** While there are faults, this pause happens at every chance. */
+  readonly always?: RarePause | undefined
   /** Undefined: the members never change. */
   readonly churn?: Churn | undefined
   /** One member is compromised, and voters lose their files. */

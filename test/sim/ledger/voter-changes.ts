@@ -12,7 +12,7 @@ import {
 } from '../../../rollout/index.ts'
 import { propose, serve } from './proposals.ts'
 import type { Host, World } from './types.ts'
-import { pauseFor, useVotersOf } from './world.ts'
+import { happens, pauseFor, useVotersOf } from './world.ts'
 
 // Changes the voters as daemon/ledger/{voters,voter-offers,voter-handoff,voter-withdrawals}.ts do, by the real rules.
 
@@ -102,7 +102,8 @@ function changeVoters(
         offer.isWithdrawn = agreed.size < asked.length
         if (offer.isWithdrawn) return attempt()
         // The worst moment to be paused: the members that accepted may leave before the proposal does.
-        if (world.random.int(12) === 0) pauseFor(world, host, 6_000 + world.random.int(14_000), 'pause-after-offers')
+        if (happens(world, 'pause-after-offers', 12))
+          pauseFor(world, host, 6_000 + world.random.int(14_000), 'pause-after-offers')
         world.at(host, 0, () => propose(world, host, { type: 'reconfigure', voters, of: value.epoch }, done, false))
       },
     )

@@ -7,7 +7,7 @@ import { createChecks } from './checks/index.ts'
 import { createSteeringCheck } from './checks/steering.ts'
 import { EPOCH_START, imagesOf, NODES, nodesOf } from './fleet.ts'
 import type { Broken } from './planted-faults.ts'
-import type { AppSpec, Schedule } from './schedule.ts'
+import type { AppSpec, RarePause, Schedule } from './schedule.ts'
 import { newTally } from './tally.ts'
 import type { Host, Layer, Member, World } from './types.ts'
 import { createWatch } from './watch.ts'
@@ -108,13 +108,11 @@ export function clockOf(world: World, host: Host): () => Millis {
   return () => Math.floor(exact()) as Millis
 }
 
+export const happens = ({ random, schedule }: World, pause: RarePause, oneIn: number): boolean =>
+  random.int(oneIn) === 0 || schedule.always === pause
+
 /** Stops a host's process for a while, unless it is stopped already. */
-export function pauseFor(
-  world: World,
-  host: Host,
-  long: number,
-  why: 'pause' | 'long-pause' | 'pause-after-grant' | 'pause-in-reread' | 'pause-after-offers',
-): void {
+export function pauseFor(world: World, host: Host, long: number, why: 'pause' | 'long-pause' | RarePause): void {
   // Events that a pause delayed may run after the faults have stopped.
   if (host.pausedUntil > world.now || !world.faulty) return
   world.tally[why] += 1
