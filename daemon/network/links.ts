@@ -108,13 +108,14 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   async function openOver(opening: Opening): Promise<void> {
     const { id, session } = opening
     const { peer } = session
+    // There is no link now, so all earlier link ids are dead. The peer's link may come up while the stream opens.
+    const dead = know(peer, id)
     const stream = await session.connection.newStream(LINK_PROTOCOL, {
       signal: timeLimit(OPEN_TIMEOUT_MS),
       runOnLimitedConnection: true,
     })
     const over = frames(stream, LIMITS.linkFrame)
-    // There is no link now, so all earlier link ids are dead.
-    await over.send(encode([id, know(peer, id)]))
+    await over.send(encode([id, dead]))
     const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
     // If the peer accepts our link after we accepted its own, it has dropped its own (unless it restarted).
