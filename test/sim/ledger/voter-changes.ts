@@ -31,9 +31,10 @@ function askAll(
   done: (agreed: ReadonlySet<NodeId>) => void,
 ): void {
   const answers = new Map<NodeId, boolean>()
+  const { life } = host
   let isOver = false
   const finish = (): void => {
-    if (isOver) return
+    if (isOver || host.life !== life) return
     isOver = true
     done(new Set(nodes.filter(node => answers.get(node))))
   }
