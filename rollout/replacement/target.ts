@@ -105,7 +105,9 @@ function stop(
 function firstImage({ value, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
   if (current !== null || !isPlaced(value, node, host)) return undefined
   if (desired.type === 'move') return desired.image
-  return value.target === null || (removable && isLeftOut(value.target, host)) ? undefined : value.target.image
+  const { target, assignment } = value
+  // An assigned host must have its replica, even if the target was rolled out to some hosts only.
+  return target === null || (removable && assignment === null && isLeftOut(target, host)) ? undefined : target.image
 }
 
 const heldReason = (desired: Desired): string | undefined =>

@@ -71,3 +71,11 @@ test('a host of a protected group waits for consent', () => {
   expect(observe(moved())).toEqual([])
   expect(step({ type: 'consent', consent: { ...consent, until: later(1_000) } })).toEqual(['reread'])
 })
+
+test('an assigned host installs the target even if its plan selected other hosts', () => {
+  const { step, observe } = stepper()
+  step({ type: 'removed' })
+  const ledger = group().roll('v1', { ...placedOn(b), select: [['rack', 'b']] })
+  expect(observe(ledger)).toEqual([])
+  expect(observe(ledger.act({ type: 'assign', app: 'app', generation: 1, from: [b], to: [a] }))).toEqual(['stage'])
+})
