@@ -91,7 +91,7 @@ function closureOf(names: readonly string[], packages: Readonly<Record<string, L
 }
 
 /** One message for each dependency whose licence is not allowed. */
-export function objections(of: readonly Part[]): string[] {
+export function violations(of: readonly Part[]): string[] {
   return of.flatMap(({ path, version, licence, dev }) => {
     const name = `${path.replace(/^.*node_modules\//, '')} ${version}`
     if (licence === undefined) return [`${name} names no licence; look into it and use another package if it has none`]
@@ -132,8 +132,8 @@ export function texts(): string {
 if (import.meta.filename === process.argv[1]) {
   if (process.argv.includes('--texts')) process.stdout.write(texts())
   else {
-    const found = objections(parts())
-    for (const objection of found) process.stderr.write(`licences: ${objection}\n`)
+    const found = violations(parts())
+    for (const violation of found) process.stderr.write(`licences: ${violation}\n`)
     process.exitCode = found.length > 0 ? 1 : 0
   }
 }

@@ -136,7 +136,7 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   const parsed = check(manifestSchema, raw)
   const unknown = parsed.success
     ? undefined
-    : (laterFormat(raw) ?? notUnderstood(manifestSchema, raw, [], parsed.objection))
+    : (laterFormat(raw) ?? notUnderstood(manifestSchema, raw, [], parsed.issue))
   if (unknown !== undefined) throw new NeedsUpgradeError(`image ${expected.slice(0, 12)}`, unknown)
   if (
     !parsed.success ||

@@ -36,7 +36,7 @@ export function runSettingsOf({ run }: Release): RunSettings {
   if (parsed.success) return parsed.data
   throw new FleetError(
     'refused',
-    `this version of fleetd cannot apply the release's run settings (${issueText(parsed.objection)}); upgrade fleetd on this host`,
+    `this version of fleetd cannot apply the release's run settings (${issueText(parsed.issue)}); upgrade fleetd on this host`,
   )
 }
 

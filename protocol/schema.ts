@@ -8,7 +8,7 @@ export interface ValidationIssue {
 
 export type CheckedValue<T> =
   | { readonly success: true; readonly data: T }
-  | { readonly success: false; readonly objection: ValidationIssue }
+  | { readonly success: false; readonly issue: ValidationIssue }
 
 /**
  * Validates an untrusted value. Never throws, though zod can: it compares the `length` of a map given in place of a
@@ -21,10 +21,10 @@ export function check<T>(schema: z.ZodType<T>, value: unknown): CheckedValue<T> 
     const [issue] = parsed.error.issues
     return {
       success: false,
-      objection: { path: issue?.path ?? [], message: issue?.message ?? 'invalid value' },
+      issue: { path: issue?.path ?? [], message: issue?.message ?? 'invalid value' },
     }
   } catch {
-    return { success: false, objection: { path: [], message: 'invalid value' } }
+    return { success: false, issue: { path: [], message: 'invalid value' } }
   }
 }
 

@@ -154,13 +154,13 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   if (critical === undefined) throw new FleetError('corrupt', `${kind.domain}: "critical" is not a list of fields`)
   const unknown =
     domain === kind.domain
-      ? notUnderstood(kind.schema, rawBody, critical, body.success ? undefined : body.objection)
+      ? notUnderstood(kind.schema, rawBody, critical, body.success ? undefined : body.issue)
       : `the format ${domain}`
   if (unknown !== undefined) {
     const signers = verifiedSigners(kind.domain, signed, signatures)
     throw new NeedsUpgradeError(`the ${kind.domain.split('/')[1]}`, unknown, { signers, body: rawBody })
   }
-  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${issueText(body.objection)}`)
+  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${issueText(body.issue)}`)
   const signers = verifiedSigners(kind.domain, signed, signatures)
   return {
     bytes: own,

@@ -24,18 +24,18 @@ export function parseWindow(text: string): MaintenanceWindow {
 
 /** Throws `bad-input` if the cron expression, zone or duration is invalid, or if the window never opens. */
 export function assertWindow(window: MaintenanceWindow): void {
-  const objection = (why: string): FleetError =>
+  const invalid = (why: string): FleetError =>
     new FleetError('bad-input', `window ${window.cron}/${window.duration / 60_000}m/${window.zone}: ${why}`)
-  if (window.duration < 60_000 || window.duration > 31 * 86_400_000) throw objection('expected a duration of 1m to 31d')
+  if (window.duration < 60_000 || window.duration > 31 * 86_400_000) throw invalid('expected a duration of 1m to 31d')
   try {
     new Intl.DateTimeFormat('en', { timeZone: window.zone })
   } catch {
-    throw objection(`there is no time zone ${window.zone}; expected an IANA name such as Europe/Berlin`)
+    throw invalid(`there is no time zone ${window.zone}; expected an IANA name such as Europe/Berlin`)
   }
   try {
     if (opening(window, 0) === undefined) throw new Error('it never opens')
   } catch (error) {
-    throw objection((error as Error).message.replace(/^Cron\w+: /, ''))
+    throw invalid((error as Error).message.replace(/^Cron\w+: /, ''))
   }
 }
 

@@ -173,6 +173,6 @@ function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, LIMITS.record))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.issue)}`)
   return parsed.data
 }

@@ -106,6 +106,6 @@ export function decodeEventFrame(frame: Uint8Array): EventFrame {
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type)) throw new FleetError('corrupt', 'not an event frame')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
-  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.issue)}`)
   return parsed.data
 }

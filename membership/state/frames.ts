@@ -197,7 +197,7 @@ export function decodeFrame(frame: Uint8Array): Frame {
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
     throw new FleetError('corrupt', 'not a membership frame')
   const parsed = check<Frame>(SCHEMAS[type as Frame['type']], raw)
-  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${issueText(parsed.issue)}`)
   return parsed.data
 }
 

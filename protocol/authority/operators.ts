@@ -55,14 +55,14 @@ export function openStoredPlan(authority: Authority, bytes: Uint8Array): Stateme
 export function openSentPlan(
   authority: Authority,
   bytes: Uint8Array,
-  isGoneBy: (plan: Statement<Plan>) => boolean,
+  isInLedger: (plan: Statement<Plan>) => boolean,
 ): Statement<Plan> {
   try {
     return openPlan(authority, bytes)
   } catch (error) {
     if (toFleetError(error).code !== 'unauthorized') throw error
     const plan = tryOpenStoredPlan(authority, bytes)
-    if (plan !== undefined && isGoneBy(plan)) return plan
+    if (plan !== undefined && isInLedger(plan)) return plan
     throw error
   }
 }

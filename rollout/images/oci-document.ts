@@ -150,6 +150,6 @@ function asManifest(raw: object): OciDocument {
 
 function checked<T>(schema: z.ZodType<T>, raw: unknown): T {
   const found = check(schema, raw)
-  if (!found.success) throw new FleetError('bad-input', `the manifest is malformed: ${issueText(found.objection)}`)
+  if (!found.success) throw new FleetError('bad-input', `the manifest is malformed: ${issueText(found.issue)}`)
   return found.data
 }

@@ -124,8 +124,8 @@ function accept(
     const plans: PlanLookup = id => (id === plan?.id ? plan : context.plan(id))
     const result = apply(change.from, change.action, plans)
     if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
-    const objection = localRejection(change.action, result, plans, context)
-    if (objection !== undefined) return { state, reply: { type: 'illegal', reason: objection } }
+    const rejection = localRejection(change.action, result, plans, context)
+    if (rejection !== undefined) return { state, reply: { type: 'illegal', reason: rejection } }
     if (!agreesWith(result, value))
       return {
         state,
@@ -153,9 +153,9 @@ function localRejection(
   action: LedgerAction,
   result: LedgerValue,
   plans: PlanLookup,
-  { planRejection: objection, now }: VoterContext,
+  { planRejection, now }: VoterContext,
 ): string | undefined {
-  if (action.type === 'start') return objection(action.plan)
+  if (action.type === 'start') return planRejection(action.plan)
   const permit = action.type === 'grant' ? result.permits.at(-1) : undefined
   if (permit?.kind !== 'replace') return undefined
   const plan = plans((permit.app === undefined ? result : appState(result, permit.app)).plan!)!.body

@@ -236,5 +236,5 @@ function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T 
   const parsed = check(schema, decode(bytes, maxBytes))
   if (parsed.success) return parsed.data
   const hint = 'if a newer fleetd sent it, upgrade this daemon'
-  throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.objection)}; ${hint}`)
+  throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.issue)}; ${hint}`)
 }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { expect, test } from 'vitest'
 import { createProgram, TREE } from '../../cli/program.ts'
-import { objections } from '../../packaging/licences.ts'
+import { violations } from '../../packaging/licences.ts'
 import { fleetctl, fleetd } from '../../packaging/man.ts'
 import { FLEETD } from '../support/daemons.ts'
 import { lacks } from '../support/needs.ts'
@@ -18,10 +18,10 @@ test('a licence that was not agreed to is named; one of several that may be chos
     licence,
     dev,
   })
-  expect(objections([part('MIT'), part('(GPL-3.0 OR MIT)'), part('MPL-2.0', true)])).toEqual([])
+  expect(violations([part('MIT'), part('(GPL-3.0 OR MIT)'), part('MPL-2.0', true)])).toEqual([])
   const bad = [part('GPL-3.0'), part('MIT AND GPL-3.0'), part('MPL-2.0'), part('SEE LICENSE IN X'), part(undefined)]
-  expect(objections(bad)).toHaveLength(bad.length)
-  expect(objections([part('AGPL-3.0-only')])[0]).toMatch(/^it 1\.0\.0 has the licence AGPL-3\.0-only/)
+  expect(violations(bad)).toHaveLength(bad.length)
+  expect(violations([part('AGPL-3.0-only')])[0]).toMatch(/^it 1\.0\.0 has the licence AGPL-3\.0-only/)
 })
 
 test('the man page of fleetctl has every command and flag that --help has', () => {

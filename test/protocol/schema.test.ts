@@ -9,10 +9,10 @@ test('what fits comes out as the schema makes it', () => {
 test('of what does not, the first thing is said, in one short line', () => {
   const checked = check(z.object({ list: z.array(z.string()) }), { list: Array(1_000).fill(1) })
   if (checked.success) throw new Error('taken')
-  expect(issueText(checked.objection)).toBe('Invalid input: expected string, received number at list[0]')
+  expect(issueText(checked.issue)).toBe('Invalid input: expected string, received number at list[0]')
   const long = check(z.object({}).strict(), { ['x'.repeat(10_000)]: 1 })
   if (long.success) throw new Error('taken')
-  expect(issueText(long.objection).length).toBeLessThanOrEqual(512)
+  expect(issueText(long.issue).length).toBeLessThanOrEqual(512)
 })
 
 test('a map that passes for a list, with a length that cannot be measured, is refused like any other', () => {

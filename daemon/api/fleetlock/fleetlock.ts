@@ -65,8 +65,7 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
    */
   const holderOf = (body: unknown): string => {
     const checked = check(bodySchema, body)
-    if (!checked.success)
-      throw new FleetError('bad-input', `${checked.objection.path.join('.')}: ${checked.objection.message}`)
+    if (!checked.success) throw new FleetError('bad-input', `${checked.issue.path.join('.')}: ${checked.issue.message}`)
     const { client_params: client } = checked.data
     if (client.group !== group())
       throw new FleetError(

@@ -195,7 +195,7 @@ function receive(route: Route, request: Pick<FastifyRequest, 'params' | 'query' 
     if (schema === undefined) continue
     const checked = check(schema, request[part])
     if (!checked.success) {
-      const { path, message } = checked.objection
+      const { path, message } = checked.issue
       throw new FleetError('bad-input', `${[part, ...path].join('.')}: ${message}`)
     }
     received[part] = checked.data

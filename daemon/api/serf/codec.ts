@@ -62,6 +62,6 @@ export const headerSchema = z.object({ Command: text, Seq: counter.default(0) })
 export function parseMessage<T>(schema: z.ZodType<T>, value: object): T {
   const checked = check(schema, value)
   if (checked.success) return checked.data
-  const { path, message } = checked.objection
+  const { path, message } = checked.issue
   throw new FleetError('corrupt', `${path.join('.') || 'message'}: ${message}`)
 }

@@ -131,6 +131,6 @@ function whyNoLog(driver: Driver): string {
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${issueText(parsed.issue)}`)
   return parsed.data
 }

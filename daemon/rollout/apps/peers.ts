@@ -162,6 +162,6 @@ export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>):
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.issue)}`)
   return parsed.data
 }

@@ -96,9 +96,9 @@ describe('plans and orders', () => {
     expect(thrown(() => openStoredPlan(rotated, signedBy(stranger)))).toEqual(
       unauthorized(/any current or former policy/),
     )
-    for (const isGoneBy of [true, false]) {
-      const sent = () => openSentPlan(rotated, signedBy(operator), () => isGoneBy)
-      if (isGoneBy) expect(sent().body.group).toBe('web')
+    for (const isInLedger of [true, false]) {
+      const sent = () => openSentPlan(rotated, signedBy(operator), () => isInLedger)
+      if (isInLedger) expect(sent().body.group).toBe('web')
       else expect(thrown(sent)).toEqual(unauthorized(/not signed by an operator/))
     }
   })

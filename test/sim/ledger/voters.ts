@@ -29,7 +29,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
     self: voter.node,
     plan: id => judged(world, world.plan(id)),
     genesisVoters: () => world.begin.voters,
-    planRejection: plan => objectionAt(world, voter, plan),
+    planRejection: plan => rejectionAt(world, voter, plan),
     recovered: () => voter.recovered,
     now: voter.clock,
   })
@@ -57,7 +57,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
 }
 
 /** What a daemon has against a plan that begins: its own clock, its policy, its members. */
-function objectionAt(world: World, host: Host, plan: Statement<Plan>): string | undefined {
+function rejectionAt(world: World, host: Host, plan: Statement<Plan>): string | undefined {
   if (world.broken === 'unsigned-path') return undefined
   const members = world.all.map(({ node }, at) => ({ id: node, name: `n${at}`, group: 'web' }))
   return validatePlan(plan, { now: host.clock(), policy: AUTHORITY.policy, members, value: undefined })?.reason

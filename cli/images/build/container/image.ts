@@ -63,7 +63,7 @@ interface Image {
 
 export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T {
   const parsed = check(schema, raw)
-  if (!parsed.success) throw new FleetError('corrupt', `${what} is malformed: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `${what} is malformed: ${issueText(parsed.issue)}`)
   return parsed.data
 }
 

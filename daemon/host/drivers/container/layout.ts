@@ -52,7 +52,7 @@ async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | 
     .then(JSON.parse)
     .catch((error: Error) => Promise.reject(error instanceof SyntaxError ? refusal('it has invalid JSON') : error))
   const parsed = check(schema, raw)
-  if (!parsed.success) throw refusal(issueText(parsed.objection))
+  if (!parsed.success) throw refusal(issueText(parsed.issue))
   return parsed.data
 }
 
