@@ -62,7 +62,7 @@ export interface ObservedLedger extends EffectiveLedger {
   standIn?(app: AppState, plan: Plan): NodeId | undefined
 }
 
-/** State that the parts of a layer share. Only layer.ts writes it. */
+/** State that the parts of a layer share. Only layer.ts and steps.ts write it. */
 export interface SharedLayerState {
   state: LayerState
   /** The stored intent: what the layer does under its permit. */

@@ -1,10 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError, toFleetError } from '../../../protocol/index.ts'
+import { FleetError } from '../../../protocol/index.ts'
 import {
   appState,
   type Consent,
   createReplacement,
-  type Intent,
   nextDue,
   type Permit,
   type ReplacementEffect,
@@ -13,13 +12,9 @@ import {
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { HookAnswer } from '../../host/drivers/index.ts'
 import { createEffectRunner } from '../effect-runner.ts'
-import { createActivation, forced } from './activate.ts'
-import { createLayerAudit } from './audit.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
-import { createLayerLedger } from './ledger.ts'
-import { createMarkedSlot, markOfLayer, restartPlanOf } from './mark.ts'
-import { createLayerProgress } from './progress.ts'
-import { createStaging } from './staging.ts'
+import { markOfLayer, restartPlanOf } from './mark.ts'
+import { createLayerSteps } from './steps.ts'
 import { createLayerView, type LayerView } from './view.ts'
 
 /** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
@@ -111,16 +106,12 @@ export function createLayer(init: LayerInit): Layer {
     state: driver.current().digest === undefined ? 'empty' : 'running',
     ...{ intent: intents.initial, value: undefined, plan: undefined, planOf: () => undefined, position: {} },
   }
-  const audit = createLayerAudit(init, shared)
-  const keepMarked = createMarkedSlot(init)
-  const progress = createLayerProgress(driver, now)
-  const staging = createStaging(init, { audit, progress, keepMarked }, signal)
-  const ledger = createLayerLedger(init, shared, audit, signal)
   const onFlipped = (): void => {
     checkMarks()
     host.onFlip()
   }
-  const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
+  const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped }, signal)
+  const { audit, progress, staging, activation } = steps
 
   /** The slot that the driver was last told to keep. */
   let settled: string | undefined
@@ -136,69 +127,9 @@ export function createLayer(init: LayerInit): Layer {
         log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
         return host.onChange()
       }
-      case 'stage':
-        return spawn(async () => {
-          const result = await staging.stage(
-            effect.image,
-            effect.plan === null ? undefined : shared.planOf(effect.plan),
-          )
-          // The image's requirements are checked against what the other layers run now.
-          if (result?.type === 'staged') siblingsChanged()
-          return result
-        })
-      case 'ask-ready':
-        return spawn(async () => ({
-          type: 'ready',
-          ...forced(await driver.ready(effect.image, signal), driver, shared),
-        }))
-      case 'ask-permit':
-        asking = true
-        return spawn(() => ledger.askPermit(effect))
-      case 'persist-intent':
-        return spawn(() => persist(effect.intent))
-      case 'drain':
-        return spawn(() => activation.drain(effect.image, machine.view().token))
-      case 'undrain':
-        return spawn(activation.undrain)
-      case 'reread':
-        return spawn(() => ledger.reread(machine.view().token, effect.asked))
-      case 'flip':
-        return spawn(async () => {
-          await progress.flipping()
-          return activation.flip(effect.image, effect.actBy)
-        })
-      case 'remove':
-        return spawn(() => activation.remove(effect.reason))
-      case 'confirm':
-        return spawn(activation.confirm)
-      case 'release':
-        return spawn(() => ledger.release(effect))
-      case 'already':
-        return spawn(() => ledger.report(effect))
-      case 'unwell':
-        log.warn({ layer, reason: effect.reason }, `layer ${layer}: unhealthy since its replacement: ${effect.reason}`)
-        return spawn(async () => {
-          await progress.failed(effect.reason)
-          return ledger.report({ ...effect, reason: effect.reason.slice(0, 512) })
-        })
-      case 'retire':
-        return spawn(activation.retire)
       default:
-        return effect satisfies never
-    }
-  }
-
-  const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
-    try {
-      if (intent === null) await driver.settle()
-      const failure = failureIn(intent)
-      if (failure !== null) await progress.failed(failure)
-      await intents.save(intent)
-      shared.intent = intent
-      return intent === null ? undefined : { type: 'intent-persisted' }
-    } catch (error) {
-      log.error({ layer, err: error }, "failed to store the layer's replacement intent")
-      return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
+        if (effect.type === 'ask-permit') asking = true
+        return spawn(() => steps.perform(effect, machine.view().token))
     }
   }
 
@@ -263,9 +194,4 @@ export function createLayer(init: LayerInit): Layer {
     },
     undrain: signal => driver.undrain(signal),
   }
-}
-
-function failureIn(intent: Intent | null): string | null {
-  if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
-  return intent?.failure ?? null
 }

@@ -1,0 +1,99 @@
+import { toFleetError } from '../../../protocol/index.ts'
+import type { Intent, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
+import { type Activation, createActivation, forced } from './activate.ts'
+import { createLayerAudit, type LayerAudit } from './audit.ts'
+import type { LayerInit, SharedLayerState } from './init.ts'
+import { createLayerLedger } from './ledger.ts'
+import { createMarkedSlot } from './mark.ts'
+import { createLayerProgress, type LayerProgress } from './progress.ts'
+import { createStaging, type LayerStaging } from './staging.ts'
+
+type Step = Exclude<ReplacementEffect, { type: 'wakeAt' | 'state' }>
+
+/** Performs the replacement machine's effects on the disk, the driver and the ledger. */
+export interface LayerSteps {
+  readonly audit: LayerAudit
+  readonly progress: LayerProgress
+  readonly staging: LayerStaging
+  readonly activation: Activation
+  /** `token` is that of the layer's permit. Resolves with the machine's next input, if there is one. */
+  perform(step: Step, token: number | null): Promise<ReplacementInput | undefined>
+}
+
+export function createLayerSteps(
+  init: LayerInit,
+  shared: SharedLayerState,
+  { onStaged, onFlipped }: { onStaged(): void; onFlipped(): void },
+  signal: AbortSignal,
+): LayerSteps {
+  const { layer, driver, intents, now, log } = init
+  const audit = createLayerAudit(init, shared)
+  const keepMarked = createMarkedSlot(init)
+  const progress = createLayerProgress(driver, now)
+  const staging = createStaging(init, { audit, progress, keepMarked }, signal)
+  const ledger = createLayerLedger(init, shared, audit, signal)
+  const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
+
+  const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
+    try {
+      if (intent === null) await driver.settle()
+      const failure = failureIn(intent)
+      if (failure !== null) await progress.failed(failure)
+      await intents.save(intent)
+      shared.intent = intent
+      return intent === null ? undefined : { type: 'intent-persisted' }
+    } catch (error) {
+      log.error({ layer, err: error }, "failed to store the layer's replacement intent")
+      return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
+    }
+  }
+
+  const perform: LayerSteps['perform'] = async (step, token) => {
+    switch (step.type) {
+      case 'stage': {
+        const result = await staging.stage(step.image, step.plan === null ? undefined : shared.planOf(step.plan))
+        // The image's requirements are checked against what the other layers run now.
+        if (result?.type === 'staged') onStaged()
+        return result
+      }
+      case 'ask-ready':
+        return { type: 'ready', ...forced(await driver.ready(step.image, signal), driver, shared) }
+      case 'ask-permit':
+        return ledger.askPermit(step)
+      case 'persist-intent':
+        return persist(step.intent)
+      case 'drain':
+        return activation.drain(step.image, token)
+      case 'undrain':
+        return activation.undrain()
+      case 'reread':
+        return ledger.reread(token, step.asked)
+      case 'flip':
+        await progress.flipping()
+        return activation.flip(step.image, step.actBy)
+      case 'remove':
+        return activation.remove(step.reason)
+      case 'confirm':
+        return activation.confirm()
+      case 'release':
+        return ledger.release(step)
+      case 'already':
+        return ledger.report(step)
+      case 'unwell':
+        log.warn({ layer, reason: step.reason }, `layer ${layer}: unhealthy since its replacement: ${step.reason}`)
+        await progress.failed(step.reason)
+        return ledger.report({ ...step, reason: step.reason.slice(0, 512) })
+      case 'retire':
+        return activation.retire()
+      default:
+        return step satisfies never
+    }
+  }
+
+  return { audit, progress, staging, activation, perform }
+}
+
+function failureIn(intent: Intent | null): string | null {
+  if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
+  return intent?.failure ?? null
+}
