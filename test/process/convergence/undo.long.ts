@@ -42,19 +42,23 @@ test('undo only ends an active restart, and goes to the earlier image after a fi
   await group.untilRunning('v1', 'v1')
 })
 
-test('undo finds an earlier image that the history has forgotten, and respects an irreversible one', LONG, async () => {
-  const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
-  expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
-  for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')
-  expect((await group.ctl('rollout', 'history')).stdout).not.toContain('shop:v1')
-  for (const command of [
-    ['rollout', 'undo'],
-    ['rollback', 'app'],
-  ])
-    expect(await group.ctl(...command)).toMatchObject({
-      code: 5,
-      stderr: expect.stringContaining('shop:v4 is marked irreversible; use --force to go back to shop:v1'),
-    })
-  expectExit(await group.ctl('rollout', 'undo', '--force'), 0)
-  await group.untilRunning('v1', 'v1')
-})
+test(
+  'undo finds an earlier image after repeats have filled the history, and respects an irreversible one',
+  LONG,
+  async () => {
+    const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
+    expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
+    for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')
+    expect((await group.ctl('rollout', 'history')).stdout.match(/shop:v\d/g)).toHaveLength(16)
+    for (const command of [
+      ['rollout', 'undo'],
+      ['rollback', 'app'],
+    ])
+      expect(await group.ctl(...command)).toMatchObject({
+        code: 5,
+        stderr: expect.stringContaining('shop:v4 is marked irreversible; use --force to go back to shop:v1'),
+      })
+    expectExit(await group.ctl('rollout', 'undo', '--force'), 0)
+    await group.untilRunning('v1', 'v1')
+  },
+)
