@@ -6,13 +6,12 @@ import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
 import type { UnavailableMember } from '../../../rollout/index.ts'
+import { DETECTION_MS } from './schedule.ts'
 import type { Host, Layer, MemberView, World } from './types.ts'
 import { isUpgraded } from './world.ts'
 
 // Stands in for the membership protocol. The daemon's own code draws its conclusions from the list that this makes.
 
-/** How long the others take to learn that a host is down or fails its checks. */
-export const DETECTION_MS = 300
 /** Shorter than in the daemon, because churn lasts for 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
 const OLD_FEATURES = ['releases', 'converge']

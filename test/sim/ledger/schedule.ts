@@ -126,3 +126,6 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
   const drains = random.int(4) > 0
   return { ...schedule, voters, hosts: Math.max(3, voters + 1), rogue, drains, losesOne: false, losesMajority: false }
 }
+
+/** How long the others take to learn that a host is down or fails its checks. */
+export const DETECTION_MS = 300

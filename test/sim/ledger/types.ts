@@ -16,8 +16,8 @@ import type {
   VoterRequest,
   VoterState,
 } from '../../../rollout/index.ts'
+import type { Progress } from '../../../rollout/ledger/state.ts'
 import type { Agenda } from '../heap.ts'
-import type { Rollout } from './checks/read.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
@@ -289,3 +289,5 @@ export interface SteeringCheck {
   believed(value: LedgerValue, as: 'committed' | 'voters'): void
   committed(value: LedgerValue): void
 }
+
+export type Rollout = Progress & { readonly layer: string; readonly stopped?: boolean }

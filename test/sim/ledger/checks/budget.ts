@@ -1,5 +1,5 @@
 import type { LedgerValue, Permit } from '../../../../rollout/index.ts'
-import { DETECTION_MS } from '../member-view.ts'
+import { DETECTION_MS } from '../schedule.ts'
 import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 

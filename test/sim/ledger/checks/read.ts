@@ -1,11 +1,11 @@
 import type { Digest, Placement, Plan, RolloutPhase } from '../../../../protocol/index.ts'
 import type { App, LedgerValue } from '../../../../rollout/index.ts'
 import type { Progress } from '../../../../rollout/ledger/state.ts'
-import type { Host, World } from '../types.ts'
+import type { Host, Rollout, World } from '../types.ts'
 
 // Reads the stored fields of either format. The product's reader converts old values, and is among what is checked.
 
-export type Rollout = Progress & { readonly layer: string; readonly stopped?: boolean }
+export type { Rollout }
 
 export const hasApps = (value: LedgerValue): value is Extract<LedgerValue, { format: 3 }> => 'apps' in value
 
