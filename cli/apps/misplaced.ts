@@ -2,7 +2,7 @@
 
 import type { AppView, Release } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { plural } from '../output/text.ts'
+import { plural, span } from '../output/text.ts'
 import { listed } from './preflight.ts'
 
 export const USE_PLACEMENT = 'use "placement" instead of "rollout.select" in deploy.yaml'
@@ -26,6 +26,9 @@ export function missingReplicas({ app, group, placement, hosts }: AppView): stri
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} runs on no host`
-  const pinned = placement.failover === null ? '; with failover never, a replica does not move by itself' : ''
-  return `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}${pinned}`
+  const outlook =
+    placement.failover === null
+      ? 'with failover never, a replica does not move by itself'
+      : `a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
+  return `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}; ${outlook}`
 }

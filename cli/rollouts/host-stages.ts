@@ -156,7 +156,14 @@ function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWordin
 }
 
 export function describeFailure({ name, reason, output }: Failure): string[] {
-  const lines =
-    output === '' ? ['  the program wrote nothing'] : output.split('\n').map(line => `  | ${line.replace(/\r$/, '')}`)
-  return [`${name} failed: ${reason}`, ...lines].map(plain)
+  return [`${name} failed: ${reason}`, ...quoteOutput(output)].map(plain)
+}
+
+/** A program that keeps crashing writes the same lines at every start. They are quoted once. */
+function quoteOutput(output: string): string[] {
+  if (output === '') return ['  the program wrote nothing']
+  const lines = output.split('\n').map(line => `  | ${line.replace(/\r$/, '')}`)
+  for (let period = 1; period <= lines.length / 2; period++)
+    if (lines.slice(period).every((line, at) => line === lines[at])) return [...lines.slice(-period), '  (repeated)']
+  return lines
 }

@@ -1,0 +1,19 @@
+import { expect, test } from 'vitest'
+import { missingReplicas } from '../../../cli/apps/misplaced.ts'
+import type { AppView } from '../../../protocol/index.ts'
+
+const worker = (failover: number | null, ...reachable: boolean[]) =>
+  ({
+    app: 'worker',
+    group: 'web',
+    placement: { replicas: 2, tags: [], hosts: [], failover },
+    hosts: reachable.map(reachable => ({ reachable, digest: 'a'.repeat(64) })),
+  }) as unknown as AppView
+
+test('an app with too few replicas says whether they move by themselves', () => {
+  expect(missingReplicas(worker(60_000, true, true))).toBeUndefined()
+  expect(missingReplicas(worker(60_000, true, false))).toBe(
+    'worker in web has 1 of 2 replicas; a replica moves after its host is down for 1m, if another host can take it',
+  )
+  expect(missingReplicas(worker(null, true, false))).toContain('a replica does not move by itself')
+})
