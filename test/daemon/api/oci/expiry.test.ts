@@ -2,6 +2,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { expiredOf, type HeldManifest, INDEX_GRACE_MS } from '../../../../daemon/api/oci/expired.ts'
 import { type InUseDeps, imagesInUse } from '../../../../daemon/api/oci/in-use.ts'
 import { type Digest, millis } from '../../../../protocol/index.ts'
+import { genesis } from '../../../../rollout/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, pushImage, type RegistryWorld, registryWorld, testImage } from './support.ts'
 
@@ -63,7 +64,7 @@ test('an image is in use if a member, a ledger, a plan, an order or this host ne
     rollouts: {
       appPeers: { manifest: async (image: string) => (image === 'running' ? release : undefined) },
       plans: { newest: () => [{ body: plan }] },
-      groups: { known: (group: string) => ({ targets: { app: `${group} target` } }) },
+      groups: { known: (group: string) => ({ ...genesis(group, []), targets: { app: `${group} target` } }) },
     },
   } as unknown as InUseDeps
   const used = ['running', 'web target', 'away target', 'planned', 'previous', 'earlier', 'ordered', 'pinned']
