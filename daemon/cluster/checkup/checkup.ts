@@ -70,6 +70,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
     }),
   )
 
+  let answeredAt = Number.NEGATIVE_INFINITY
   const ask = async (peer: Peer): Promise<Pick<PeerCheck, 'silence' | 'clock' | 'back'>> => {
     const asked = wall()
     try {
@@ -79,6 +80,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
           signal: timeLimit(REQUEST_TIMEOUT_MS),
         }),
       )
+      answeredAt = now()
       return { silence: null, clock: clockOf(asked, wall(), answer), back: answer[2] }
     } catch (error) {
       return { silence: toFleetError(error).message, clock: null, back: null }
@@ -91,6 +93,9 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
   }
 
   const checkPeers = async (): Promise<PeerCheck[]> => {
+    // A peer counts the interval from when a request arrived, which may have been just before its answer.
+    const waitMs = Math.min(CACHE_MS, answeredAt + CACHE_MS - now())
+    if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs))
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))
     const there = others.filter(({ status }) => status === 'alive' || status === 'suspect')
     const gone = others.filter(({ status }) => status === 'failed' || status === 'overdue')

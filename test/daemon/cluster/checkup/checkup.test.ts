@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { createCheckup } from '../../../../daemon/cluster/checkup/index.ts'
 import { answerOf, clockOf, serveCheckup } from '../../../../daemon/cluster/checkup/peer.ts'
 import type { RequestHandler } from '../../../../daemon/network/index.ts'
@@ -108,4 +108,31 @@ test('of a large fleet some are examined, who is gone among them, and one that s
   await checkup.run(AbortSignal.timeout(5_000))
   expect(requests).toBe(64)
   await expect(checkup.run(AbortSignal.abort(new Error('not wanted')))).rejects.toThrow('not wanted')
+})
+
+test('a member that received one request late is not asked again so soon that it refuses', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const now = () => ms(Date.now())
+  const tcpProbe = async () => 'open' as const
+  const peer = serveCheckup({ network: { tcpProbe }, addressesOf: () => [], now })
+  const latencies = [900, 0]
+  const checkup = createCheckup({
+    network: {
+      ...{ self: SELF, links: () => [], tcpProbe, serve: () => undefined },
+      async request(_node, _service, bytes) {
+        await new Promise(resolve => setTimeout(resolve, latencies.shift()))
+        return peer(SELF, bytes, new AbortController().signal)
+      },
+    },
+    members: () => [{ id: BETA, name: 'beta', status: 'alive', addresses: at('192.0.2.2') }],
+    disk: async () => ({ path: '/', used: 1, quota: 2, free: 3, minFree: 4 }),
+    ...{ healthScore: () => 0, damagedChunks: () => 0, twin: () => null, now, wall: now, random: seededRandom(1) },
+  })
+  for (const run of ['first', 'second']) {
+    const report = checkup.run(new AbortController().signal)
+    await vi.advanceTimersByTimeAsync(1_300)
+    expect((await report).peers, run).toMatchObject([{ silence: null }])
+  }
+  expect(latencies).toEqual([])
 })
