@@ -26,7 +26,6 @@ const LONG_IN_CI = [
   'netns/doctor',
   'packaging/first-fleet',
   'packaging/deb',
-  'process/rollouts-voters',
   'process/convergence/targets',
   'process/convergence/undo',
   'docs/from-serf',
