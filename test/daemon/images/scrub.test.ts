@@ -80,7 +80,7 @@ test('a bit that flipped is found, and exactly that chunk comes from a peer', as
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('where no peer has it, it is told and not offered, and repaired once one has', async () => {
+test('damage that no peer can repair is reported, withheld, and repaired later', async () => {
   const chunk = rot(5)
   const kept = peer.get(chunk)!
   peer.delete(chunk)

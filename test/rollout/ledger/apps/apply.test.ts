@@ -83,7 +83,7 @@ test('a drain needs room in the budget of every app on the host', () => {
   expect(ledger.act(drain(b, 'app')).attempt(drain(c, 'app'))).toMatchObject({ refused: 'budget' })
 })
 
-test('a daemon that names no app is told to upgrade', () => {
+test('a request without an app is refused with advice to upgrade', () => {
   expect(apply(group().start('v1').value, grant(a), knownPlans)).toMatchObject({
     reason: expect.stringContaining('upgrade'),
   })
