@@ -11,7 +11,8 @@ const REASONS = new Map([
   [RESTART, 'the host restarts'],
 ])
 
-export type LockMode = 'shared' | 'exclusive'
+/** `system` is exclusive too, and takes the other layers out of service. */
+export type LockMode = 'shared' | 'exclusive' | 'system'
 
 /**
  * Layers that each have a permit of their own share the host. A permit for the whole host needs it exclusively: if two
@@ -24,6 +25,8 @@ export interface HostLock {
   resume(layer: string, mode?: LockMode): void
   end(layer: string): void
   isHeldBy(layer: string): boolean
+  /** Whether a drain, or another layer's new system, keeps this layer out of service. */
+  keepsDown(layer: string): boolean
   /** Why the host may be out of service; undefined while the lock is free. */
   reason(): string | undefined
 }
@@ -34,12 +37,13 @@ export function createHostLock(): HostLock {
   return {
     take(layer, mode = 'exclusive') {
       for (const [other, its] of held)
-        if (other !== layer && (mode === 'exclusive' || its === 'exclusive')) return reasonOf(other)
+        if (other !== layer && (mode !== 'shared' || its !== 'shared')) return reasonOf(other)
       held.set(layer, mode)
       return undefined
     },
     reason: () => [...held.keys()].map(reasonOf)[0],
     isHeldBy: layer => held.has(layer),
+    keepsDown: layer => [...held].some(([other, mode]) => other === HOST || (other !== layer && mode === 'system')),
     resume: (layer, mode = 'exclusive') => void held.set(layer, mode),
     end: layer => void held.delete(layer),
   }
@@ -63,5 +67,5 @@ export const permitOfLayer = (
   permits.find(
     permit =>
       permit.node === node &&
-      (permit.app === undefined ? mode === 'exclusive' && !isHostPermit(permit) : permit.app === layer),
+      (permit.app === undefined ? mode !== 'shared' && !isHostPermit(permit) : permit.app === layer),
   )

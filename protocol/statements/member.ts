@@ -115,6 +115,8 @@ export const layerStatusSchema = z.object({
   health: health.optional(),
   /** The host's configuration has other run settings than those that the program runs with. */
   settingsChanged: z.literal(true).optional(),
+  /** Replacing it may take down every app of the host. */
+  wholeHost: z.literal(true).optional(),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 

@@ -1,6 +1,7 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { isFenced } from './exclusions.ts'
 import { activePhase, isForward } from './stages.ts'
+import { coversHost } from './state.ts'
 import type { App, AppState, Budget, Permit, Refusal, Register, UnavailableMember } from './value.ts'
 
 export interface BudgetRequest {
@@ -64,10 +65,11 @@ export const budgetAfter = (plan: Plan): Budget => ({
 /** Whether a permit, or a member that does not serve, counts against an app's budget. */
 export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
   const { layer, assignment, incoming } = state
-  if (app !== undefined) return app === layer
-  // A drain can outlast the rollout that gives its host a replica. The failure of such a host does not count: failover
-  // cannot replace it yet, so it would hold up the rollout.
-  const isIncoming = kind === 'drain' && isForward(activePhase(state)) && incoming?.includes(node) !== false
+  if (app === layer || !coversHost({ app, apps })) return app === layer
+  // A drain or a new system can outlast the rollout that gives its host a replica. The failure of such a host does not
+  // count: failover cannot replace it yet, so it would hold up the rollout.
+  const isIncoming =
+    (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
   return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))
 }
 
@@ -80,7 +82,8 @@ export function overAppBudget(
 ): Refusal | undefined {
   const permits = state.permits.filter(permit => disrupts(state, permit))
   const unavailable = request.unavailable.filter(member => disrupts(state, member))
-  return overBudget({ ...state, permits }, plan, { ...request, unavailable }, hosts, state.budget.perZone)
+  const { fenced, overflow } = state
+  return overBudget({ permits, fenced, overflow }, plan, { ...request, unavailable }, hosts, state.budget.perZone)
 }
 
 /** A node's zone according to the plan, if it records one. */

@@ -64,6 +64,7 @@ export { awaited, stalled } from './stall.ts'
 export {
   type App,
   type AppState,
+  coversHost,
   type HistoryEntry,
   isHostPermit,
   isPerApp,

@@ -1,5 +1,6 @@
 import { isFenced } from './exclusions.ts'
 import { appsOf } from './read.ts'
+import { coversHost } from './state.ts'
 import type { LedgerValue } from './value.ts'
 
 /** Describes each invariant that the value violates. Empty for a valid value. */
@@ -9,7 +10,9 @@ export function invariants(value: LedgerValue): string[] {
     broken.push('a permit has a token that was not granted yet')
   if (new Set(value.permits.map(permit => permit.token)).size !== value.permits.length)
     broken.push('a token is held twice')
-  if (value.permits.some(a => value.permits.some(b => a !== b && a.node === b.node && a.app === (b.app ?? a.app))))
+  if (
+    value.permits.some(a => value.permits.some(b => a !== b && a.node === b.node && (a.app === b.app || coversHost(b))))
+  )
     broken.push('a node holds two permits for one app')
   if (value.permits.some(permit => isFenced(value, permit.node)))
     broken.push('a node that was written off holds a permit')

@@ -66,14 +66,8 @@ const seat = node.optional()
 const meant = z.object({ generation: count, wave: count }).optional()
 const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.optional() }
 const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
-const actionSchema = z.discriminatedUnion('type', [
-  z.object({
-    type: z.literal('start'),
-    plan: z.custom<Uint8Array>(value => value instanceof Uint8Array),
-    convert: planSummaries.optional(),
-    now: time,
-  }),
-  z.object({
+const grantSchema = z
+  .object({
     type: z.literal('grant'),
     node,
     zone: label,
@@ -88,7 +82,19 @@ const actionSchema = z.discriminatedUnion('type', [
     drain: z.literal(true).optional(),
     seat,
     now: time,
+  })
+  .refine(({ app, failing, seat, converge, reboot, drain }) => {
+    const purposes = [app ?? failing ?? seat ?? converge, reboot, drain].filter(each => each !== undefined)
+    return purposes.length <= 1 && (seat === undefined || converge === undefined)
+  }, 'a permit has one purpose')
+const actionSchema = z.discriminatedUnion('type', [
+  z.object({
+    type: z.literal('start'),
+    plan: z.custom<Uint8Array>(value => value instanceof Uint8Array),
+    convert: planSummaries.optional(),
+    now: time,
   }),
+  grantSchema,
   z.object({
     type: z.literal('release'),
     node,
@@ -183,7 +189,7 @@ type OpenPlan = (plan: Uint8Array) => Statement<Plan>
 const packAction = (action: LedgerAction): object =>
   action.type === 'start' ? { ...action, plan: action.plan.bytes } : action
 const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
-  action.type === 'start' ? { ...action, plan: open(action.plan) } : action
+  action.type === 'start' ? { ...action, plan: open(action.plan) } : (action as LedgerAction)
 
 /** The field of an `accept` that carries this action. fleetd 0.2 reads `extended`, and rejects an unknown action in it. */
 function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {

@@ -2,7 +2,7 @@ import type { Digest, Plan } from '../../protocol/index.ts'
 import { operatorReason, stateOf } from './apps/app.ts'
 import { rolloutInTheWay } from './apps/start.ts'
 import { settled } from './apps/target.ts'
-import { convert, summariesOf } from './legacy/convert.ts'
+import { convert, legacyStateOf, summariesOf } from './legacy/convert.ts'
 import { generationsOf } from './legacy/history.ts'
 import { isOver } from './stages.ts'
 import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
@@ -13,6 +13,9 @@ import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, ty
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
 const convertedWithoutPlans = new WeakMap<LedgerValue, AppLedger>()
+/** Every layer of a host reads its state from each value, and values are repeated. */
+const states = new WeakMap<AppLedger, Map<string, AppState>>()
+const MAX_CACHED_STATES = 1024
 
 function read(value: LedgerValue, plans: PlanLookup): AppLedger {
   if (isPerApp(value)) return value
@@ -32,16 +35,11 @@ export const appsOf = (value: LedgerValue, plans: PlanLookup = NO_PLANS): readon
 
 export function appState(value: LedgerValue, layer: string, plans: PlanLookup = NO_PLANS): AppState {
   const ledger = read(value, plans)
-  if (isPerApp(value)) return stateOf(ledger, layer)
-  const state = { ...stateOf(ledger, layer), hasOwnBudget: false }
-  if (state.plan === value.plan) return state
-  const { generation, phase } = value
-  const budget = ledger.apps.find(({ plan }) => plan === value.plan)?.budget ?? state.budget
-  return {
-    ...state,
-    budget,
-    blockedBy: phase === 'paused' || phase === 'reversing' ? { generation, phase } : undefined,
-  }
+  const known = states.get(ledger) ?? new Map<string, AppState>()
+  const state = known.get(layer) ?? (isPerApp(value) ? stateOf(ledger, layer) : legacyStateOf(value, ledger, layer))
+  // Clients choose the names.
+  if (known.size < MAX_CACHED_STATES) states.set(ledger, known.set(layer, state))
+  return state
 }
 
 /** The rollouts that orders can still reach, oldest first. */

@@ -7,8 +7,12 @@ import type { Digest, Millis, NodeId, Placement, RolloutPhase, Selector } from '
  */
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
-/** Whether a permit covers the whole host. A layer may neither use nor release such a permit. */
+/** Whether a permit is for a drain or reboot. A layer may neither use nor release such a permit. */
 export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
+
+/** Whether a permit, or a request for one, takes down more than one app. A host holds no other beside it. */
+export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean =>
+  app === undefined || apps !== undefined
 
 /** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
 export interface Permit {
@@ -24,9 +28,9 @@ export interface Permit {
   readonly holder?: string | undefined
   /** The roster entry that the node stands in for, if not its own. */
   readonly seat?: NodeId | undefined
-  /** The one app that may be down. A permit without it covers the whole host. */
+  /** The app that is replaced. */
   readonly app?: string | undefined
-  /** For a drain or reboot: the apps that the host ran. Without this, it counts against the budget of every app. */
+  /** The apps that go down with the host in a drain, a reboot or a new system. With neither field, all of them do. */
   readonly apps?: readonly string[] | undefined
 }
 
@@ -186,7 +190,10 @@ export interface AppLedger extends Register {
   readonly recovery: string
 }
 
-/** A ledger as it concerns one app. `permits` are its own, those that count against its budget, and all drains. */
+/**
+ * A ledger as it concerns one app. `permits` are its own, those that count against its budget, and all drains. The permit
+ * for a new system is a `reboot` to the host's other apps.
+ */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
   /** False in a ledger of 0.1 or 0.2, whose layers share the budget of the newest plan. */

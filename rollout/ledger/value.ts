@@ -42,6 +42,42 @@ interface OperatorCommand extends Signed {
   readonly meant?: { readonly generation: number; readonly wave: number } | undefined
 }
 
+interface ForLayer {
+  /** The app that goes down. fleetd 0.1 and 0.2 name none. */
+  readonly app?: string | undefined
+  /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored for this app. */
+  readonly failing?: true | undefined
+}
+
+/** What a permit is asked for. fleetd 0.1 and 0.2 tell the kinds apart by which fields are set, so there is no tag. */
+type Purpose =
+  /** The node's step in the rollout. With `renew`, fleetd 0.1 asks to reinstall a tainted slot between generations. */
+  | (ForLayer & Seated & { readonly renew?: true | undefined })
+  /** The node converges to the target of this layer, or reinstalls its image. It need not be in the plan. */
+  | (ForLayer & { readonly converge: string })
+  /** This client reboots the host. Only between generations. */
+  | { readonly reboot: string }
+  /** An operator drains the host indefinitely, in any phase. `renew`: the drain began before a ledger recovery. */
+  | { readonly drain: true; readonly renew?: true | undefined }
+
+type KeyOfAny<T> = T extends unknown ? keyof T : never
+/** Each member of the union, with the fields of the others absent. */
+type OneOf<T, All = T> = T extends unknown ? T & { readonly [K in Exclude<KeyOfAny<All>, keyof T>]?: undefined } : never
+
+/** Repeating a request yields the same permit. */
+type PermitRequest = OneOf<Purpose> & {
+  readonly type: 'grant'
+  readonly node: NodeId
+  readonly zone: string
+  /** The group members that the node sees not serving, which use up the budget. */
+  readonly unavailable: readonly UnavailableMember[]
+  /** For a drain, a reboot or a new system: the apps that go down with the host. */
+  readonly apps?: readonly string[] | undefined
+  /** Set by the proposing voter: how many hosts of the group the policy allows to hold permits. */
+  readonly cap?: number | undefined
+  readonly now: Millis
+}
+
 /** Every transition of a ledger. `apply` defines what each one does. */
 export type LedgerAction =
   /** A new plan begins. Refused while its app has an active rollout. */
@@ -52,32 +88,7 @@ export type LedgerAction =
       readonly convert?: readonly PlanSummary[] | undefined
       readonly now: Millis
     }
-  /**
-   * A node requests a permit. `unavailable` lists the group members that it sees as down, which use up the budget.
-   * Repeating the request yields the same permit.
-   */
-  | (Seated & {
-      readonly type: 'grant'
-      readonly node: NodeId
-      readonly zone: string
-      readonly unavailable: readonly UnavailableMember[]
-      /** The app that goes down or, for a drain or reboot, all that the host runs. */
-      readonly app?: string | undefined
-      readonly apps?: readonly string[] | undefined
-      /** Set by the proposing voter: how many hosts of the group the policy allows to hold permits. */
-      readonly cap?: number | undefined
-      /** The layer in which the node will converge to the target or reinstall its image. It need not be in the plan. */
-      readonly converge?: string | undefined
-      /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored. */
-      readonly failing?: true | undefined
-      /** How fleetd 0.1 asks to reinstall a tainted slot: only for roster members, and only between generations. */
-      readonly renew?: true | undefined
-      /** The client that wants to reboot the host. Only between generations; the host need not be in the plan. */
-      readonly reboot?: string | undefined
-      /** An operator drains the whole host indefinitely. Allowed in any phase; the host need not be in the plan. */
-      readonly drain?: true | undefined
-      readonly now: Millis
-    })
+  | PermitRequest
   /**
    * The node is back in service. `ok`: it runs the permit's target image. `rolledback`: the new image was not healthy
    * in time, and the node flipped back. `skipped`: it never went down (busy, or the drain failed).

@@ -72,7 +72,7 @@ const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 export function nextMove(input: TargetInput): Move {
   const { node, value } = input
   const plan = value.plan === null ? undefined : input.plans(value.plan)
-  const situation = { ...input, plan }
+  const situation = { plan, ...input }
   const desired = desiredImage(input)
   if (desired.type === 'stop' && input.removable) return stop(situation, desired)
   if (isFenced(value, node)) return nothing('the node was written off; it must rejoin as a new node')
@@ -215,6 +215,8 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
     situation,
     converges ? value.budget.hosts : plan.body.maxUnavailable,
   )
+  const { before, behind } =
+    converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, seat, kind)
   const paused = value.phase === 'paused'
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused
@@ -223,14 +225,21 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
   return {
     type: 'replace',
     wanted: {
-      ...{ plan: plan.id, image, version, passing, kind, converges, failing },
+      plan: plan.id,
+      image,
+      version,
+      passing,
+      kind,
+      converges,
+      failing,
       generation: plan.body.generation,
       surge: plan.body.strategy === 'surge',
       minHealthy: plan.body.minHealthy,
       deadline: plan.body.deadline,
       open: blocked === undefined && full === undefined && !paused,
       opens: paused ? null : (blocked?.opens ?? null),
-      ...(converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, seat, kind)),
+      before,
+      behind,
       waitingFor: passing ? `${waitingFor}; ${version} is a required step before ${plan.body.version}` : waitingFor,
     },
   }

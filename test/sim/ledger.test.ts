@@ -72,6 +72,7 @@ const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['permit-kept', 'I10: a host left with permit', 1],
   ['leavers-awaited', 'I10: generation', 9],
   ['drain-for-one-app', 'I1: app', 14],
+  ['system-as-app', 'I1: app', 1],
   ['cap-ignored', 'I1: the cap', 13],
   ['never-stopped', 'I8: an unwanted', 8],
   ['pause-shared', 'I11: ', 6],

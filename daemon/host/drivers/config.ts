@@ -50,6 +50,8 @@ const execSchema = z.strictObject({
   undo: stepOf(300_000).optional(),
   /** A check, run every second in the current slot. */
   health: stepOf(5_000).optional(),
+  /** False if `switch` neither reboots the host nor disturbs its other apps. */
+  wholeHost: z.boolean().optional(),
   ...layerFields,
 })
 export type ExecConfig = z.infer<typeof execSchema>

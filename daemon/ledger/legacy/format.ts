@@ -4,7 +4,7 @@ import { isFenced, type LedgerValue } from '../../../rollout/index.ts'
 
 // When a group's ledger leaves the format of fleetd 0.1 and 0.2.
 
-type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features'> & { readonly status: string }
+type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layers'> & { readonly status: string }
 
 export const readsAppLedger = ({ features }: Pick<Member, 'features'>): boolean => features.includes('app-ledger')
 
@@ -24,6 +24,15 @@ export function hostsTooOld(value: LedgerValue, members: readonly Member[]): str
   ]
 }
 
+/** The old format does not record which apps go down with a new system, so such a permit cannot be converted. */
+export const mayBeReplacingSystem = (
+  { permits }: LedgerValue,
+  members: readonly Pick<Member, 'id' | 'layers'>[],
+): boolean =>
+  permits
+    .filter(({ kind }) => kind === 'replace' || kind === 'revert')
+    .some(({ node }) => members.find(({ id }) => id === node)?.layers.some(({ wholeHost }) => wholeHost) ?? true)
+
 /** An upgrade of fleetd itself never converts, so that it can go back. */
 export const mayConvert = (value: LedgerValue, layer: string, members: readonly Member[]): boolean =>
-  layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0
+  layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0 && !mayBeReplacingSystem(value, members)

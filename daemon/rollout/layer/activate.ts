@@ -2,7 +2,6 @@ import { type Digest, type Millis, toFleetError } from '../../../protocol/index.
 import type { ReplacementInput } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
-import { HOST } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import { restartPlanOf } from './mark.ts'
@@ -62,9 +61,9 @@ export function createActivation(
       // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
       if (actBy !== null && steady() > actBy)
         return { type: 'flip-failed', image, why: 'late', reason: 'the permit has to be read again' }
-      // A first install takes no permit, and that of the drain does not count against this app's budget.
-      if (driver.current().digest === undefined && init.hostLock.isHeldBy(HOST))
-        return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to be undrained' }
+      // A first install takes no permit, and that of a drain or a new system does not count against this app's budget.
+      if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
+        return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {
         const { digest: from = null, marks, slot } = driver.current()
         // This is the last chance to record how the failed program ended: its slot is about to be dropped.

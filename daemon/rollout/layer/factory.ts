@@ -7,10 +7,12 @@ import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
+import { appsOn } from '../maintenance/host-permits.ts'
 import type { Consents } from './consents.ts'
 import type { LayerDirectories } from './directories.ts'
 import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
 import { createLayerImages } from './images.ts'
+import type { LayerInit } from './init.ts'
 import { openIntentStore } from './intent-store.ts'
 import { createLayer, type Layer } from './layer.ts'
 import type { LayerSet } from './layer-set.ts'
@@ -54,6 +56,11 @@ export interface LayerFactoryInit {
   requestStop(request: StopRequest): void
 }
 
+function lockModeOf(config: LayerConfig): LayerInit['lockMode'] {
+  if (config.driver === 'exec') return config.wholeHost === false ? undefined : 'system'
+  return config.driver === 'agent' || config.driver === 'instance' ? 'exclusive' : undefined
+}
+
 export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): LayerFactory {
   const { dataDir, network, directory, audit, latest, random, log } = node
   const { config, launched, layers, directories, ledger, shared, consents, hostLock, requestStop } = init
@@ -87,7 +94,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     const layer: Layer = createLayer({
       layer: name,
       removable: layerConfig === undefined,
-      isExclusive: layerConfig?.driver === 'agent' || driver.surge !== undefined,
+      lockMode: layerConfig && lockModeOf(layerConfig),
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,
@@ -101,6 +108,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       host: {
         zone: config.zone,
         siblings: () => layers.siblingsOf(name),
+        apps: () => appsOn(layers.all.filter(each => (each.status().digest ?? each.wanted()) !== null)),
         quiesce: signal => shared.services.quiesce(driver.surge === undefined ? name : null, signal),
         onChange: init.onChange,
         onFlip() {

@@ -4,7 +4,7 @@ import type { AppState, HostLabels, Intent, LedgerValue } from '../../../rollout
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, HostLedger } from '../../ledger/index.ts'
-import type { HostLock } from '../host-lock.ts'
+import type { HostLock, LockMode } from '../host-lock.ts'
 import type { Consents } from './consents.ts'
 import type { LayerEvidence } from './evidence.ts'
 import type { LayerImages } from './images.ts'
@@ -17,8 +17,8 @@ export interface LayerInit {
   readonly isBuiltIn?: boolean
   /** It runs releases, and has no configuration on this host. */
   readonly removable?: boolean
-  /** Replacing it restarts the daemon or ends the host, so no other layer may be replaced meanwhile. */
-  readonly isExclusive?: boolean
+  /** `exclusive`: replacing it restarts the daemon or ends the host. `system`: it may reboot the host. */
+  readonly lockMode?: Exclude<LockMode, 'shared'> | undefined
   readonly layer: string
   readonly node: NodeId
   readonly driver: Driver
@@ -44,6 +44,8 @@ export interface LayerHost {
   readonly zone: string
   /** The image that each other layer runs. */
   siblings(): Readonly<Record<string, Digest | null>>
+  /** The apps that go down with the host. */
+  apps(): readonly string[]
   /** Resolves when no client is directed to the layer's services any more. */
   quiesce(signal: AbortSignal): Promise<void>
   /** The layer's status or health has changed. */

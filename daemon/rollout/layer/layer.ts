@@ -69,7 +69,7 @@ export function createLayer(init: LayerInit): Layer {
   /** A permit request is in flight. */
   let asking = false
   if (intents.initial !== null)
-    hostLock.resume(layer, init.isExclusive === true || intents.initial.act === 'release' ? 'exclusive' : 'shared')
+    hostLock.resume(layer, init.lockMode ?? (intents.initial.act === 'release' ? 'exclusive' : 'shared'))
   let ahead = steady() - performance.now()
 
   const input = (next: ReplacementInput): void => {

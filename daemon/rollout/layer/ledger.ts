@@ -37,12 +37,13 @@ export function createLayerLedger(
   let pending: Report | undefined
   return {
     async askPermit({ converges, failing }) {
-      const mode = init.isExclusive === true ? 'exclusive' : lockModeFor(shared.value, node)
+      const mode = init.lockMode ?? lockModeFor(shared.value, node)
       const reason = init.hostLock.take(layer, mode)
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
       const grant: LedgerAction = {
         ...{ type: 'grant', node, zone, app: layer, now: now() },
-        unavailable: failing ? [] : init.members.unavailable(driver, mode === 'shared'),
+        unavailable: failing && mode !== 'system' ? [] : init.members.unavailable(driver, mode !== 'exclusive'),
+        ...(mode === 'system' ? { apps: init.host.apps() } : {}),
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),
       }

@@ -42,6 +42,7 @@ export function createLayerView(
         ...{ layer, digest, state: shared.state, progress: staging.progress(), health: driver.health().health },
         version: digest === null ? null : images.labelOf(digest),
         ...(driver.surge === undefined ? {} : { surges: true }),
+        ...(init.lockMode === 'system' ? { wholeHost: true } : {}),
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
       }
     },

@@ -38,6 +38,13 @@ export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>
   layers: readonly One[],
 ): One | undefined => layers.find(layer => layer.status().digest !== null && layer.health().health !== 'passing')
 
+/** The apps that go down with the host. fleetd itself serves nobody, so the pace of its last upgrade is no budget. */
+export const appsOn = (layers: HostPermitsInit['layers']): string[] =>
+  layers
+    .filter(layer => layer.name !== AGENT_LAYER && !layer.isGone())
+    .map(({ name }) => name)
+    .slice(0, LIMITS.layers)
+
 export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitPurpose): Permit | undefined =>
   value.permits.find(
     held =>
@@ -47,19 +54,21 @@ export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitP
 
 export function createHostPermits(init: HostPermitsInit): HostPermits {
   const { node, zone, group, groups, down, layers, note, now, log } = init
-  /** fleetd itself serves nobody, so the pace of its last upgrade is no budget. */
-  const apps = (): string[] =>
-    layers
-      .filter(layer => layer.name !== AGENT_LAYER && !layer.isGone())
-      .map(({ name }) => name)
-      .slice(0, LIMITS.layers)
   const logAndAudit = (kind: 'permit-taken' | 'permit-returned', token: number, text: string): void => {
     log.info({ token, event: kind }, text)
     note({ kind, subject: 'host', text, detail: { token: `${token}` } })
   }
   return {
     async take(purpose, signal) {
-      const asked = { type: 'grant', node, zone, apps: apps(), unavailable: down(), ...purpose, now: now() } as const
+      const asked = {
+        type: 'grant',
+        node,
+        zone,
+        apps: appsOn(layers),
+        unavailable: down(),
+        ...purpose,
+        now: now(),
+      } as const
       const answer = await groups.propose(group(), asked, signal)
       const permit = answer.type === 'no-quorum' ? undefined : permitFor(answer.value, node, purpose)
       if (permit !== undefined && answer.type === 'committed')

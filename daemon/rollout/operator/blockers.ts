@@ -38,7 +38,7 @@ function isLive(members: BlockerLookup, node: NodeId): boolean {
 
 /** Whether a permit will be released without an operator's help. */
 const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
-  !isHostPermit(permit) && isLive(members, permit.node)
+  (permit.app !== undefined || !isHostPermit(permit)) && isLive(members, permit.node)
 
 /** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {

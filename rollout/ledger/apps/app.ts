@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import type { Millis } from '../../../protocol/index.ts'
 import { emptyBits } from '../bits.ts'
 import { disrupts } from '../budget.ts'
-import type { App, AppLedger, AppState, Reason } from '../state.ts'
+import type { App, AppLedger, AppState, Permit, Reason } from '../state.ts'
 
 export const operatorReason = (detail: string): Reason => ({ code: 'operator', detail })
 
@@ -14,20 +14,27 @@ export const NO_ROLLOUT = {
   ...{ reason: operatorReason(''), terms: null, before: null, stopped: false, incoming: [] },
 } as const
 
-export const newApp = (layer: string): App => ({
+const NEW_APP: App = {
   ...NO_ROLLOUT,
-  ...{ layer, generation: 0, progressAt: 0 as Millis, history: [] },
+  ...{ layer: '', generation: 0, progressAt: 0 as Millis, history: [] },
   ...{ target: null, budget: { hosts: 1, perZone: null }, placement: null, assignment: null, undeployedFrom: null },
-})
+}
+
+export const newApp = (layer: string): App => ({ ...NEW_APP, layer })
 
 export const fingerprintOf = (layer: string): number => createHash('sha256').update(layer).digest().readUIntBE(0, 6)
+
+const seenBy = (layer: string, permit: Permit): Permit =>
+  (permit.app ?? layer) === layer ? permit : { ...permit, kind: 'reboot', seat: undefined }
 
 /** The ledger as it concerns one app, which it need not list. */
 export function stateOf(ledger: AppLedger, layer: string): AppState {
   const { group, version, denied, fenced, overflow, removed } = ledger
   const listed = ledger.apps.find(each => each.layer === layer)
   const app = listed ?? newApp(layer)
-  const permits = ledger.permits.filter(permit => permit.kind === 'drain' || disrupts(app, permit))
+  const permits = ledger.permits
+    .filter(permit => permit.kind === 'drain' || disrupts(app, permit))
+    .map(permit => seenBy(layer, permit))
   const isRemoved = listed === undefined && removed.length > 0 && removed.includes(fingerprintOf(layer))
   return { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
 }

@@ -4,6 +4,7 @@ import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
 import { isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
+import { coversHost } from '../state.ts'
 import type { ActionOf, App, AppLedger, AppState, LedgerAction, PlanLookup, Refusal } from '../value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
 import { isForHost, permitFor } from './grant.ts'
@@ -42,8 +43,6 @@ export const plansForApps = (ledger: AppLedger, action: LedgerAction): (Digest |
 /** The apps whose rollouts an action may move. */
 function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   const rollouts = ledger.apps.filter(({ plan }) => plan !== null)
-  const ofApp = (app: string | undefined): App[] =>
-    rollouts.filter(({ layer, phase }) => (app === undefined ? !isOver(phase) : layer === app))
   switch (action.type) {
     case 'start':
     case 'assign':
@@ -51,9 +50,11 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
     case 'close-epoch':
       return []
     case 'grant':
-      return ofApp(isForHost(action) ? undefined : action.app)
-    case 'release':
-      return ofApp(ledger.permits.find(({ token }) => token === action.token)?.app)
+      return rollouts.filter(({ layer, phase }) => (isForHost(action) ? !isOver(phase) : layer === action.app))
+    case 'release': {
+      const permit = ledger.permits.find(({ token }) => token === action.token) ?? { app: undefined }
+      return rollouts.filter(({ layer, phase }) => layer === permit.app || (coversHost(permit) && !isOver(phase)))
+    }
     case 'write-off':
       return rollouts.filter(({ phase, plan }) => !isOver(phase) || plan === ledger.plan)
     default:
@@ -150,7 +151,7 @@ function assign(ledger: AppLedger, { app: layer, generation, from, to }: ActionO
   if (app.generation !== generation || app.assignment?.join() !== from.join())
     return refuse('stale', `the replicas of ${layer} have changed meanwhile`)
   const isUnfit = (node: (typeof to)[number]): boolean =>
-    isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && permit.app === undefined)
+    isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
   if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
     return refuse('conflict', 'a new host is named twice, is out of service or was written off')
   return withState(ledger, { ...app, assignment: to })

@@ -4,6 +4,7 @@ import { isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { seatOf } from '../seat.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../stages.ts'
+import { coversHost } from '../state.ts'
 import { permitKindFor } from '../turn.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../value.ts'
 import { stateOf } from './app.ts'
@@ -26,7 +27,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     return refuse('phase', "this host's fleetd is too old for the group's ledger; upgrade it")
   if (isFenced(ledger, node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
   const held = ledger.permits.find(
-    each => each.node === node && (isWhole || each.app === undefined || each.app === app),
+    each => each.node === node && (isWhole || coversHost(request) || coversHost(each) || each.app === app),
   )
   if (held !== undefined) return withHeld(held, request)
   // A layer that has had no rollout may be reinstalled too, but made-up names must not fill the ledger.
@@ -35,6 +36,10 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     return refuse('turn', 'the host is reinstalling another layer that has had no rollout')
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
+  // With `at-once` the operator has ordered all hosts down together, and they may need each other to start.
+  const isAtOnce = plan?.strategy === 'at-once' && (grant.kind === 'replace' || grant.kind === 'revert')
+  const over = isAtOnce ? undefined : overOthersBudget(ledger, request, grant)
+  if (over !== undefined) return over
   if (cap !== undefined && new Set([node, ...ledger.permits.map(permit => permit.node)]).size > cap)
     return refuse(
       'budget',
@@ -53,28 +58,26 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
   return refuse('turn', `the host holds permit ${token} for another operation (${kind}${client}) until it finishes`)
 }
 
-/**
- * A drain or reboot needs room in the budget of every app on the host. A reboot also waits for their rollouts, because
- * it would look like a failure of the new image. A drain need not wait: rollouts skip drained hosts.
- */
-function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
-  const { node, reboot } = request
-  const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
-  for (const app of apps.map(layer => stateOf(ledger, layer))) {
-    if (reboot !== undefined && !isOver(settled(app).phase))
-      return refuse('phase', `generation ${app.generation} is ${app.phase}: reboots wait until the rollout ends`)
-    const over = disrupts(app, { node, apps, ...kind })
-      ? overAppBudget(app, undefined, request, app.budget.hosts)
-      : undefined
-    if (over !== undefined) return { ...over, reason: `${app.layer}: ${over.reason}` }
+/** Whatever takes the host down needs room in the budget of every app on it. */
+function overOthersBudget(ledger: AppLedger, request: Request, grant: Grant): Refusal | undefined {
+  for (const layer of grant.apps ?? []) {
+    const app = stateOf(ledger, layer)
+    if (layer === grant.app || !disrupts(app, { node: request.node, ...grant })) continue
+    const over = overAppBudget(app, undefined, request, app.budget.hosts)
+    if (over !== undefined) return { ...over, reason: `${layer}: ${over.reason}` }
   }
-  return (
-    (apps.length === 0 ? overBareBudget(ledger, request) : undefined) ?? {
-      ...kind,
-      generation: ledger.generation,
-      apps,
-    }
-  )
+  return undefined
+}
+
+/** A reboot waits for the rollouts of the host's apps. A drain need not: rollouts skip drained hosts. */
+function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
+  const { reboot } = request
+  const active = ledger.apps.find(app => apps.includes(app.layer) && !isOver(settled(app).phase))
+  if (reboot !== undefined && active !== undefined)
+    return refuse('phase', `generation ${active.generation} is ${active.phase}: reboots wait until the rollout ends`)
+  const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
+  const over = apps.length === 0 ? overBareBudget(ledger, request) : undefined
+  return over ?? { ...kind, generation: ledger.generation, apps }
 }
 
 /** A host without apps may serve something that fleetd does not know of, so it has the budget of the newest plan. */
@@ -84,13 +87,19 @@ function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefine
 }
 
 function forApp(app: AppState, request: Request, plan: Plan | undefined): Grant | Refusal {
-  const { node, seat = node, converge, failing } = request
+  const { node, seat = node, converge, failing, apps } = request
   const kind = converge === undefined ? stepKind(app, request, plan) : convergenceKind(app, request)
   if (typeof kind !== 'string') return kind
   const counted = failing === true ? { ...request, unavailable: [] } : request
   const over = overAppBudget(app, plan, counted, kind === 'renew' ? app.budget.hosts : plan!.maxUnavailable)
   return (
-    over ?? { kind, generation: app.generation, app: app.layer, ...(kind === 'renew' || seat === node ? {} : { seat }) }
+    over ?? {
+      kind,
+      generation: app.generation,
+      app: app.layer,
+      ...(apps && { apps }),
+      ...(kind === 'renew' || seat === node ? {} : { seat }),
+    }
   )
 }
 

@@ -1,10 +1,10 @@
 import type { Digest, Millis, NodeId, Plan } from '../../../protocol/index.ts'
-import { newApp, operatorReason } from '../apps/app.ts'
+import { newApp, operatorReason, stateOf } from '../apps/app.ts'
 import { trimmed } from '../apps/history.ts'
 import { completed, held, rolledBack, termsOf } from '../apps/target.ts'
 import { hasBit } from '../bits.ts'
 import { budgetAfter } from '../budget.ts'
-import type { App, AppLedger, HistoryEntry, Permit, PlanLookup, Reason, Target } from '../value.ts'
+import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Reason, Target } from '../value.ts'
 import { generationsOf } from './history.ts'
 import type { Generation, LegacyValue, PlanSummary } from './value.ts'
 
@@ -99,4 +99,17 @@ export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'
     position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
   const detail = reason.detail.slice(lead.length).replace(/; there is no (image before it|way back past) .*$/, '')
   return node === undefined ? reason : { code: 'host-failed', node, detail }
+}
+
+/** Until the format changes, all layers have the budget of the newest plan, and wait while it is paused or reversing. */
+export function legacyStateOf(value: LegacyValue, ledger: AppLedger, layer: string): AppState {
+  const state = { ...stateOf(ledger, layer), hasOwnBudget: false }
+  if (state.plan === value.plan) return state
+  const { generation, phase } = value
+  const budget = ledger.apps.find(({ plan }) => plan === value.plan)?.budget ?? state.budget
+  return {
+    ...state,
+    budget,
+    blockedBy: phase === 'paused' || phase === 'reversing' ? { generation, phase } : undefined,
+  }
 }

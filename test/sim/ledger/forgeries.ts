@@ -74,7 +74,17 @@ function hostAction(world: World, who: Pick<LedgerValue['permits'][number], 'nod
   const now = millis(0)
   const kind = random.pick([{}, {}, { drain: true }, { reboot: 'x' }, { converge: app }, { failing: true }] as const)
   return random.pick<LedgerAction>([
-    { type: 'grant', ...who, zone: 'z', unavailable: [], app, apps: random.pick([[], [app]]), cap: 99, ...kind, now },
+    {
+      type: 'grant',
+      ...who,
+      zone: 'z',
+      unavailable: [],
+      app,
+      apps: random.pick([undefined, [app]]),
+      cap: 99,
+      ...kind,
+      now,
+    } as LedgerAction,
     { type: 'already', ...who, generation, image: world.plan(plan)?.body.image ?? V2, now },
     { type: 'unwell', ...who, generation, reason: '', now },
   ])!

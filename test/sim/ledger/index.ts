@@ -14,7 +14,7 @@ import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
-import { drawSchedule, type RarePause, withChurn, withRogue } from './schedule.ts'
+import { drawSchedule, type RarePause, withChurn, withRogue, withSystem } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -74,7 +74,7 @@ export function runSchedule(
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
   const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always }
-  const schedule = rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed
+  const schedule = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const world = createWorld(schedule, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {

@@ -1,4 +1,4 @@
-import { HOST, lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
+import { lockModeFor, permitOfLayer } from '../../../daemon/rollout/host-lock.ts'
 import type { PermitRequest } from '../../../daemon/rollout/layer/ledger.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
@@ -10,7 +10,7 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
-import { unavailableTo } from './member-view.ts'
+import { reportedLayers, unavailableTo } from './member-view.ts'
 import { ownPermit, waitsForOtherApp } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
@@ -121,6 +121,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       watch.drains(host, layer.intent, planOf(world, layer.intent))
       layer.disrupted = true
       layer.wasEmpty = layer.current === null
+      if (layer.isSystem) tally['system-replaced'] += 1
       world.onTurn?.(host, 'down')
       // The worst moment to be stopped: it holds a permit, and is about to act on it.
       if (faulty && happens(world, 'pause-after-grant', 30))
@@ -146,7 +147,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const intent = layer.intent
       if (effect.actBy !== null && host.clock() > effect.actBy)
         return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'late', reason: '' }))
-      if (layer.current === null && host.lock.isHeldBy(HOST))
+      if (layer.current === null && host.lock.keepsDown(layer.name))
         return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'busy', reason: '' }))
       if (effect.actBy !== null) watch.flips(host, intent, planOf(world, intent), world.now)
       if (effect.actBy !== null) world.checks.targets.flips(host, layer)
@@ -208,7 +209,7 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
   world.onTurn?.(host, 'asks')
   const own = ownPermit(world, host, layer)
   if (own !== undefined) return world.at(host, 1, () => input(world, host, layer, { type: 'granted', permit: own }))
-  const mode = lockModeFor(host.heard, host.node)
+  const mode = layer.isSystem ? 'system' : lockModeFor(host.heard, host.node)
   if (waitsForOtherApp(world, host) || host.lock.take(layer.name, mode) !== undefined) {
     if (host.layers.some(other => other !== layer && other.intent !== null)) world.tally['layer-waited'] += 1
     return world.at(host, 1, () => input(world, host, layer, notGranted(world, { refused: 'turn', reason: 'locked' })))
@@ -219,7 +220,10 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
   const { converges, failing } = request
   const action = {
     ...({ type: 'grant', node: host.node, zone: 'z', app: layer.name, now: host.clock() } as const),
-    unavailable: failing ? [] : unavailableTo(world, host, mode === 'exclusive' ? layer : undefined),
+    ...(layer.isSystem && world.broken !== 'system-as-app'
+      ? { apps: reportedLayers(host).map(({ name }) => name) }
+      : {}),
+    unavailable: failing && !layer.isSystem ? [] : unavailableTo(world, host, mode === 'exclusive' ? layer : undefined),
     ...(converges ? { converge: layer.name } : layer.position),
     ...(failing ? { failing } : {}),
   }

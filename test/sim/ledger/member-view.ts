@@ -1,7 +1,7 @@
 import { createMemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { Members } from '../../../daemon/cluster/members/members.ts'
 import { electorateOf } from '../../../daemon/ledger/electorate.ts'
-import { mayConvert } from '../../../daemon/ledger/legacy/format.ts'
+import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/legacy/format.ts'
 import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
@@ -33,7 +33,8 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
   const status = host && statusOf(world, observer, host)
   if (host === undefined || status === undefined) return undefined
   const knownUntil = host === observer ? world.now : world.now - DETECTION_MS
-  const layers = reportedLayers(host).map(({ name, current, failingSince }) => ({
+  const layers = reportedLayers(host).map(({ name, current, failingSince, isSystem }) => ({
+    wholeHost: isSystem,
     digest: current,
     layer: name,
     health: failingSince <= knownUntil ? 'failing' : 'passing',
@@ -52,6 +53,9 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
   }
   return snapshot as unknown as MemberSnapshot
 }
+
+const systemsOf = ({ node, layers }: Host): MemberSnapshot =>
+  ({ id: node, layers: layers.map(({ isSystem }) => ({ wholeHost: isSystem })) }) as unknown as MemberSnapshot
 
 export function createMemberView(world: World, host: Host): MemberView {
   const directory = createMemberDirectory(world.random)
@@ -80,7 +84,9 @@ export function createMemberView(world: World, host: Host): MemberView {
     rules: {
       cap: () => (world.broken === 'cap-ignored' ? undefined : world.schedule.cap),
       mayConvert: (value, layer) =>
-        world.schedule.churn === undefined ? isUpgraded(world) : mayConvert(value, layer, directory.all()),
+        world.schedule.churn === undefined
+          ? isUpgraded(world) && !mayBeReplacingSystem(value, world.all.map(systemsOf))
+          : mayConvert(value, layer, directory.all()),
     },
   }
 }

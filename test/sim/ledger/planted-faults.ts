@@ -32,6 +32,7 @@ export const PLANTED = {
   'permit-kept': 'a host leaves without giving up its permit',
   'leavers-awaited': 'a rollout waits for hosts that have left',
   'drain-for-one-app': "a drain counts against the budget of only one of its host's apps",
+  'system-as-app': "a new system does not count against the budgets of its host's apps",
   'cap-ignored': "voters grant permits beyond the policy's cap",
   'pause-shared': 'a host updates no app while the rollout of another is paused',
   'never-stopped': 'a host goes on running an app that is not wanted there',

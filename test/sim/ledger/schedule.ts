@@ -7,6 +7,8 @@ export interface AppSpec {
   readonly k: number
   /** It begins on no host, and can be placed and stopped. Otherwise it is a layer in every host's configuration. */
   readonly isRelease: boolean
+  /** Replacing it takes down the host's other apps too. */
+  readonly isSystem?: boolean
 }
 
 export interface Churn {
@@ -125,6 +127,18 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
   const rogue = { posesAsOld: random.int(2) === 0 }
   const drains = random.int(4) > 0
   return { ...schedule, voters, hosts: Math.max(3, voters + 1), rogue, drains, losesOne: false, losesMajority: false }
+}
+
+/** Sometimes makes one of several layers the system. It shares every app's budget, so none may be neglected. */
+export function withSystem(schedule: Schedule, random: Random): Schedule {
+  const { apps, churn } = schedule
+  const at = apps.findLastIndex(({ isRelease }) => !isRelease)
+  if (apps.length < 2 || at < 0 || random.int(3) > 0) return schedule
+  return {
+    ...schedule,
+    apps: apps.with(at, { ...apps[at]!, isSystem: true }),
+    churn: churn && { ...churn, neglected: undefined },
+  }
 }
 
 /** How long the others take to learn that a host is down or fails its checks. */

@@ -86,6 +86,7 @@ export const EVENTS = {
   'recovered-apps': 'a ledger of the per-app format was recovered',
   'rolled-together': 'a plan started during the rollout of another app',
   'host-shared': 'a host got a permit while it held one for another app',
+  'system-replaced': 'a host took all its apps down for a new system',
   'budgets-apart': 'a schedule had more hosts down than its smallest budget allows for one app',
   'settled-beside-trouble': 'the other apps settled while one was left paused, failing or rolling',
   stopped: 'a first release failed, and its app was stopped',

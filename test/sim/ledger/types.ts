@@ -25,6 +25,9 @@ import type { Tally } from './tally.ts'
 export interface Layer {
   readonly name: string
   readonly isRelease: boolean
+  readonly isSystem: boolean
+  /** The host's system layer, if that is another one. */
+  system: Layer | undefined
   machine: Replacement
   /** What the slot and the intent file hold. Both survive a restart. */
   current: Digest | null

@@ -157,8 +157,8 @@ function checkPace(world: World, rollout: Rollout, since: number): void {
   if (elapsedMs <= SLACK || rollout.layer === world.neglected) return
   const plan = world.plan(rollout.plan)!.body
   const { cap, apps } = world.schedule
-  // Under a cap the apps take turns.
-  const rounds = Math.ceil(world.all.length / plan.maxUnavailable) * (cap === undefined ? 1 : apps.length)
+  const takeTurns = cap !== undefined || apps.some(({ isSystem }) => isSystem)
+  const rounds = Math.ceil(world.all.length / plan.maxUnavailable) * (takeTurns ? apps.length : 1)
   if (elapsedMs <= rounds * plan.deadline * 2 + SLACK) return
   const late = `I5: generation ${rollout.generation} is ${rollout.phase} for longer than ${rounds} rounds may take`
   world.watch.violations.push(world.checks.leaves.stall(rollout, plan) ?? lateViolation(world, late))

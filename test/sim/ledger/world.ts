@@ -120,11 +120,26 @@ export function pauseFor(world: World, host: Host, long: number, why: 'pause' | 
   host.absentSince = world.now
 }
 
-function newLayer({ name, isRelease }: AppSpec, current: Digest | null): Layer {
+function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Digest | null): Layer {
   return {
-    ...{ name, current, machine: undefined as never, intent: null, asking: false, wakes: 0, disrupted: false },
-    ...{ isRelease, wasEmpty: false, drained: false, reporting: false, position: {} },
-    ...{ faulty: false, repaired: false, failingSince: Number.POSITIVE_INFINITY, hasFailedOnce: false },
+    name,
+    isRelease,
+    isSystem,
+    system: undefined,
+    current,
+    machine: undefined as never,
+    intent: null,
+    asking: false,
+    wakes: 0,
+    disrupted: false,
+    wasEmpty: false,
+    drained: false,
+    reporting: false,
+    position: {},
+    faulty: false,
+    repaired: false,
+    failingSince: Number.POSITIVE_INFINITY,
+    hasFailedOnce: false,
   }
 }
 
@@ -133,10 +148,18 @@ export function addHost(world: World, node: NodeId, version: number): Host {
   const layers = world.schedule.apps.map(app =>
     newLayer(app, app.isRelease ? null : (imagesOf(app.name)[version - 1] ?? null)),
   )
+  for (const layer of layers) layer.system = layers.find(other => other.isSystem && other !== layer)
   const rack = world.all.length % 3 === 1 ? 'b' : 'a'
   const member: Member = {
-    ...{ rack, since: world.now, off: false, state: 'member', offeredIn: 0, seen: undefined, view: undefined as never },
-    ...{ disk: world.all.length % 3 === 0 ? 'hdd' : 'ssd', wasRetagged: false },
+    rack,
+    since: world.now,
+    off: false,
+    state: 'member',
+    offeredIn: 0,
+    seen: undefined,
+    view: undefined as never,
+    disk: world.all.length % 3 === 0 ? 'hdd' : 'ssd',
+    wasRetagged: false,
   }
   const host = newHost(node, world.begin, layers, member)
   host.clock = clockOf(world, host)

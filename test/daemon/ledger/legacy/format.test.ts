@@ -3,6 +3,7 @@ import { hostsTooOld, mayConvert } from '../../../../daemon/ledger/legacy/format
 import { AGENT_LAYER } from '../../../../protocol/index.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 import { ledgerWith } from '../../../rollout/ledger/formats.ts'
+import { grant, group } from '../../../rollout/ledger/group.ts'
 
 const value = ledgerWith({}, 'legacy')
 /** The first three are the voters. */
@@ -29,4 +30,15 @@ test('a voter that is not listed prevents the conversion', () => {
 test('an old member that has left or was written off does not prevent the conversion', () => {
   expect(mayConvert(value, 'app', withOld(4, { status: 'left' }))).toBe(true)
   expect(mayConvert({ ...value, fenced: [NODES[4]!] }, 'app', withOld(4, {}))).toBe(true)
+})
+
+test('the conversion waits for a permit that may be for a new system', () => {
+  const holder = NODES[4]!
+  const held = group('legacy')
+    .start('v1', { roster: [holder] })
+    .act(grant(holder)).value
+  const withLayer = (layer: object) => members.map(member => ({ ...member, layers: [layer as never] }))
+  expect(mayConvert(held, 'db', withLayer({}))).toBe(true)
+  expect(mayConvert(held, 'db', withLayer({ wholeHost: true }))).toBe(false)
+  expect(mayConvert(held, 'db', withLayer({}).slice(0, 4))).toBe(false)
 })

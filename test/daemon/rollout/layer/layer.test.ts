@@ -128,7 +128,7 @@ test('a host that has asked to be drained starts no new app', async () => {
   turns.take(HOST)
   const app = layer('app', null, undefined)
   app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
-  await eventually('it to wait', () => /waiting for the host to be undrained/.test(app.explain()))
+  await eventually('it to wait', () => /waiting for the host to return to service/.test(app.explain()))
 })
 
 test('a layer sleeps until a window that opens in months', async () => {

@@ -83,6 +83,51 @@ test('a drain needs room in the budget of every app on the host', () => {
   expect(ledger.act(drain(b, 'app')).attempt(drain(c, 'app'))).toMatchObject({ refused: 'budget' })
 })
 
+describe('a new system', () => {
+  const OS = { layer: 'os', maxUnavailable: 3 }
+  const system = (node: NodeId, rest = {}) => grant(node, { app: 'os', apps: ['os', 'db'], ...rest })
+  const rolling = (rest = {}) =>
+    group()
+      .roll('os1', OS)
+      .roll('db1', DB)
+      .start('os2', { ...OS, ...rest })
+
+  test('needs room in the budget of every app on the host', () => {
+    const ledger = rolling().act(system(a))
+    expect(ledger.attempt(system(b))).toMatchObject({ refused: 'budget', reason: expect.stringMatching(/^db: /) })
+    expect(refused(ledger.value, system(b, { apps: ['os'] }))).toBe('allowed')
+  })
+
+  test('waits for a host on which an app fails, even if its own checks fail', () => {
+    const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
+    expect(refused(rolling().value, system(a, { unavailable, failing: true }))).toBe('budget')
+  })
+
+  test('takes turns with the rollout of an app', () => {
+    const ledger = rolling()
+      .start('db2', DB)
+      .act(grant(a, { app: 'db' }))
+    expect([a, b].map(node => refused(ledger.value, system(node)))).toEqual(['turn', 'budget'])
+    ledger.release(a, 'db').act(system(b))
+    expect([b, c].map(node => refused(ledger.value, grant(node, { app: 'db' })))).toEqual(['turn', 'budget'])
+  })
+
+  test("does not fail an app's rollout, which ends when the host is back", () => {
+    const ledger = rolling()
+      .start('db2', { ...DB, maxUnavailable: 2 })
+      .step(a)
+      .act(system(a))
+    expect(ledger.attempt({ type: 'unwell', node: a, generation: 4, reason: 'down' })).toMatchObject({
+      refused: 'turn',
+    })
+    expect(ledger.step(b).step(c).release(a, 'os').app('db').phase).toBe('done')
+  })
+
+  test('replaces all hosts together with at-once', () => {
+    expect(refused(rolling({ strategy: 'at-once' }).act(system(a)).value, system(b))).toBe('allowed')
+  })
+})
+
 test('a request without an app is refused with advice to upgrade', () => {
   expect(apply(group().start('v1').value, grant(a), knownPlans)).toMatchObject({
     reason: expect.stringContaining('upgrade'),

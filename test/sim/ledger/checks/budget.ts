@@ -26,9 +26,9 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  const serving = (asker === undefined ? host.layers : [asker]).filter(
-    each => each.current !== null && !isFailing(each),
-  )
+  // The old format does not know which layer is the system.
+  const isWholeHost = asker === undefined || (asker.isSystem && hasApps(world.watch.newest()))
+  const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>
     isKnownNotToServe(world, other, asker?.isRelease ? [layerOf(other, asker.name)] : other.layers),
   )
@@ -52,9 +52,10 @@ function checkGrant(world: World, before: LedgerValue, value: LedgerValue, permi
     const counts = (host: Host): boolean => [before, value].every(each => includes(appOf(each, name), host))
     const others = known.byApp.get(name)
     if (others === undefined || !counts(hosts.get(permit.node)!)) continue
-    const holders = earlier.filter(({ node, app }) =>
-      app === undefined ? checks.disruption.isDown(layerOf(hosts.get(node)!, name)) : app === name,
-    )
+    const holders = earlier.filter(({ node, app }) => {
+      const layer = layerOf(hosts.get(node)!, name)
+      return app === undefined || app === layer.system?.name ? checks.disruption.isDown(layer) : app === name
+    })
     check(holders, others.filter(counts), k, `serve ${name}`)
   }
 }

@@ -5,11 +5,13 @@ import { hasApps, isCapacity } from './read.ts'
 export function createDisruptionCheck(world: () => World): DisruptionCheck {
   /** Hosts that were written off and have not served since. A recovery from an older value may forget them. */
   const writtenOff = new Set<NodeId>()
-  /** The layers whose app has been placed elsewhere since their host got its drain permit. */
+  /** The layers whose app has been placed elsewhere since their host got its permit for a drain or a new system. */
   const vacated = new Set<Layer>()
   let hasConverted = false
   const found = (text: string): void => void world().watch.violations.push(text)
-  const isDown = (layer: Layer): boolean => layer.disrupted || (layer.drained && !vacated.has(layer))
+  const isHostDown = ({ drained, system, current }: Layer): boolean =>
+    drained || (system?.disrupted === true && current !== null)
+  const isDown = (layer: Layer): boolean => layer.disrupted || (isHostDown(layer) && !vacated.has(layer))
 
   function hasPermits({ node, drained, layers }: Host): boolean {
     const { permits } = world().watch.newest()
@@ -22,11 +24,12 @@ export function createDisruptionCheck(world: () => World): DisruptionCheck {
     committed(before, value) {
       const { all, schedule, now } = world()
       if (hasApps(value) && now < schedule.upgradedAt) found('the format changed while hosts were too old for it')
+      const system = schedule.apps.find(({ isSystem }) => isSystem)?.name
       hasConverted ||= hasApps(value)
       for (const host of all) {
-        const isDrained = value.permits.some(({ node, kind }) => node === host.node && kind === 'drain')
+        const isOut = value.permits.some(({ node, app }) => node === host.node && (app === undefined || app === system))
         for (const layer of host.layers)
-          if (!isDrained) vacated.delete(layer)
+          if (!isOut) vacated.delete(layer)
           else if (!isCapacity(world(), value, layer.name, host)) vacated.add(layer)
       }
       const holders = new Set(value.permits.map(({ node }) => node)).size

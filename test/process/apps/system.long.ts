@@ -1,0 +1,46 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deployOf, running } from './support.ts'
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
+
+let box: Sandbox
+let hosts: [Daemon, ...Daemon[]]
+let trace: string
+beforeAll(async () => {
+  box = await sandbox()
+  trace = join(box.dir, 'trace')
+  const arrivals = join(box.dir, 'arrivals')
+  const layers = {
+    os: { driver: 'exec', switch: `echo down >> ${trace}; sleep 2; echo up >> ${trace}` },
+    // This switch ends only once all three hosts are in it.
+    tools: {
+      driver: 'exec',
+      wholeHost: false,
+      switch: `echo >> ${arrivals}; until [ $(wc -l < ${arrivals}) -ge 3 ]; do sleep 0.1; done`,
+    },
+  }
+  hosts = await webFleet(box, 3, () => ({ layers }))
+  expectExit(await hosts[0].ctl(...deployOf(box, 'database', 'v1', { rollout: { maxUnavailable: 1 } })), 0)
+})
+afterAll(() => box?.close())
+
+async function rollOut(layer: string): Promise<void> {
+  const directory = writeFiles(join(box.dir, layer), { name: layer })
+  expectExit(await hosts[0].ctl('image', 'build', directory, '--name', layer, '--version', '1'), 0)
+  const plan = ['--group', 'web', '--layer', layer, '--image', `${layer}:1`, '--strategy', 'rolling']
+  expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '3', '--min-healthy', '200ms'), 0)
+}
+
+test('a new system keeps the budget of the apps on its hosts', async () => {
+  await rollOut('os')
+  expect(readFileSync(trace, 'utf8')).toBe('down\nup\n'.repeat(3))
+})
+
+test('an exec layer with wholeHost: false keeps only its own budget', async () => {
+  await rollOut('tools')
+  expect(running(hosts, 'database')).toEqual(['v1', 'v1', 'v1'])
+})
