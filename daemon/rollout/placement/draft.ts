@@ -13,19 +13,18 @@ export interface PlacementDraft {
 }
 
 /**
- * Where a plan would put an app. Without `wanted` it stays where it is. Throws `bad-input` for an unusable pattern, and
+ * Where a plan would put an app. Without `asked` it stays where it is. Throws `bad-input` for an unusable pattern, and
  * `refused` for a new placement that cannot be met.
  */
 export async function draftPlacement(
   view: PlacementView,
-  app: App,
-  wanted: Placement | null | undefined,
+  stored: App,
+  asked: Placement | null | undefined,
 ): Promise<PlacementDraft> {
   // An undeployed app returns to where it ran, and so to its data.
-  if (app.undeployedFrom !== null && wanted !== null) {
-    const { placement, assignment } = app.undeployedFrom
-    return draftPlacement(view, { ...app, assignment, undeployedFrom: null }, wanted ?? placement)
-  }
+  const former = asked === null ? null : stored.undeployedFrom
+  const app = former === null ? stored : { ...stored, assignment: former.assignment }
+  const wanted = former === null ? asked : (asked ?? former.placement)
   if (wanted != null) await compileSelector(wanted.tags)
   await compileSelectors([wanted?.tags ?? [], app.placement?.tags ?? []])
   const change = wanted === undefined ? {} : changeTo(view, app, wanted)

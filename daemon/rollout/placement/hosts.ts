@@ -1,9 +1,11 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type Millis, type NodeId, type Placement, RUNS_RELEASES } from '../../../protocol/index.ts'
 import {
   type App,
   appsOf,
   assignReplicas,
+  coversHost,
   type HostLabels,
   isFenced,
   type LedgerValue,
@@ -23,16 +25,17 @@ export interface PlacementView {
 }
 
 /** Every host that has a replica of an app or could get one. */
-export function replicaHosts(view: PlacementView, { layer, assignment }: App, placement: Placement): ReplicaHost[] {
+export function replicaHosts(view: PlacementView, app: App, placement: Placement): ReplicaHost[] {
+  const { layer, assignment } = app
   const { value, members } = view
-  const others = appsOf(value).filter(app => app.layer !== layer)
+  const others = appsOf(value).filter(other => other.layer !== layer)
   const listed = members
     .filter(({ id, group }) => group === value.group || assignment?.includes(id))
     .map((member): ReplicaHost => {
       const { id: node, zone, group, features, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const isServing = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
-      const assigned = others.filter(app => app.assignment?.includes(node))
+      const assigned = others.filter(other => other.assignment?.includes(node))
       return {
         ...{ node, zone, state: stateOf(view, member, placement) },
         matches:
@@ -45,9 +48,12 @@ export function replicaHosts(view: PlacementView, { layer, assignment }: App, pl
     })
   const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
   const unlisted = (assignment ?? []).filter(node => !listed.some(host => host.node === node))
+  // Their names and tags are forgotten, so they are known to match only what they were assigned under.
+  const before = (app.undeployedFrom ?? app).placement
+  const matches = isDeepStrictEqual([before?.tags, before?.hosts], [placement.tags, placement.hosts])
   return [
     ...listed,
-    ...unlisted.map((node): ReplicaHost => ({ node, zone: '', matches: true, state, replica: 'none', load: 0 })),
+    ...unlisted.map((node): ReplicaHost => ({ node, zone: '', matches, state, replica: 'none', load: 0 })),
   ]
 }
 
@@ -61,7 +67,7 @@ function stateOf(
 ): ReplicaHost['state'] {
   if (status === 'left' || isFenced(view.value, id)) return 'lost'
   if (status !== 'alive' && status !== 'suspect') return isOverdue(view, since, placement) ? 'lost' : 'down'
-  const whole = view.value.permits.find(({ node, app }) => node === id && app === undefined)
+  const whole = view.value.permits.find(permit => permit.node === id && coversHost(permit))
   if (drained !== null || whole?.kind === 'drain') return 'vacating'
   return status === 'alive' && whole === undefined ? 'up' : 'down'
 }

@@ -5,11 +5,12 @@ import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { labels } from '../../../rollout/ledger/formats.ts'
 import { group, placedOn } from '../../../rollout/ledger/group.ts'
 
+const MEMBER = { group: 'web', zone: 'z', status: 'alive', drained: null, features: [RUNS_RELEASES], layers: [] }
+
 test('an undeployed app returns to its former host, unless the plan drops the placement', async () => {
   const { placement, assignment } = placedOn(NODES[2]!)
   const ledger = group().roll('v1', placedOn(NODES[2]!)).roll('app:undeployed')
-  const member = { group: 'web', zone: 'z', status: 'alive', drained: null, features: [RUNS_RELEASES], layers: [] }
-  const members = NODES.map(id => ({ ...member, id, name: id }) as never)
+  const members = NODES.map(id => ({ ...MEMBER, id, name: id }) as never)
   const view = { value: ledger.value, members, labelsOf: () => labels, now: NOW, watchingSince: NOW }
   for (const wanted of [undefined, placement])
     expect(await draftPlacement(view, ledger.app(), wanted)).toEqual({
@@ -17,4 +18,17 @@ test('an undeployed app returns to its former host, unless the plan drops the pl
       hosts: new Set(assignment),
     })
   expect(await draftPlacement(view, ledger.app(), null)).toEqual({ change: { placement: null }, hosts: new Set(NODES) })
+})
+
+test('a pinned replica waits for a host that is no longer listed, unless the plan names another', async () => {
+  const [gone, other] = [NODES[0]!, NODES[1]!]
+  const placement = { replicas: 1, tags: [], hosts: ['db1'], failover: null }
+  const ledger = group().roll('v1', { ...placedOn(gone), placement })
+  const members = [{ ...MEMBER, id: other, name: 'db2' } as never]
+  const labelsOf = () => ({ ...labels, name: 'db2' })
+  const view = { value: ledger.value, members, labelsOf, now: NOW, watchingSince: NOW }
+  expect((await draftPlacement(view, ledger.app(), placement)).change).toEqual({})
+  expect((await draftPlacement(view, ledger.app(), { ...placement, hosts: ['db2'] })).change.assignment).toEqual([
+    other,
+  ])
 })
