@@ -1,4 +1,5 @@
-import { NO_HOLDER } from '../../protocol/api/images.ts'
+import { describeMissing, type MissingImage } from '../../protocol/api/explanation.ts'
+import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
 import type { MemberView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { type Check, type Finding, isReachable } from './types.ts'
@@ -7,11 +8,8 @@ import { type Check, type Finding, isReachable } from './types.ts'
 const ASKED_PER_LAYER = 2
 const MAX_ASKED = 16
 
-/** The daemon's sentence: what is missing, who held it last, and the remedy. */
-const MISSING = new RegExp(`(${NO_HOLDER} [^\\s,]+?(?:, last held by (\\S+) [^:]*)?): ([^;]+)`, 'g')
-
-/** What the hosts that are fetching say about it. They may be catching up outside any rollout. Never throws. */
-export async function gatherFetches(client: Context['client'], members: readonly MemberView[]): Promise<string[]> {
+/** The images that fetching hosts find no holder of. They may be catching up outside any rollout. Never throws. */
+export async function gatherFetches(client: Context['client'], members: readonly MemberView[]): Promise<MissingImage[]> {
   const byLayer = new Map<string, MemberView[]>()
   for (const member of members.filter(isReachable))
     for (const { layer } of member.layers.filter(({ state }) => state === 'fetching')) {
@@ -19,27 +17,30 @@ export async function gatherFetches(client: Context['client'], members: readonly
       byLayer.set(key, [...(byLayer.get(key) ?? []), member].slice(0, ASKED_PER_LAYER))
     }
   const asked = [...new Set([...byLayer.values()].flat())].slice(0, MAX_ASKED)
-  return Promise.all(
+  const answers = await Promise.all(
     asked.map(({ group, id }) =>
       client.call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } }).then(
-        ({ reason }) => reason,
-        () => '',
+        ({ reason, parts }) => parts?.flatMap(({ missingImage }) => missingImage ?? []) ?? missingImagesInText(reason),
+        () => [],
       ),
     ),
   )
+  return answers.flat()
 }
 
 export const HOLDERS: Check = {
   name: 'holders',
   inspect({ rollouts, fetches = [], info }) {
-    // A host that lacks the manifest names the image by its digest, so its sentence would repeat that of the rollout.
+    // A host that lacks the manifest names the image by its digest, so its finding would repeat that of the rollout.
     const found = new Map<string, Finding>()
-    for (const text of [...rollouts.map(({ reason }) => reason), ...fetches])
-      for (const [, what, holder, remedy] of text.matchAll(MISSING)) {
-        if (found.has(remedy!)) continue
-        found.set(remedy!, {
+    const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) => cause === undefined ? missingImagesInText(reason) : (missingImage ?? []))
+    for (const missing of [...inRollouts, ...fetches]) {
+      const { problem, remedy } = describeMissing(missing)
+      const holder = missing.holders[0]?.name
+        if (found.has(remedy)) continue
+        found.set(remedy, {
           severity: 'problem',
-          what: `hosts cannot finish fetching: ${what}`,
+          what: `hosts cannot finish fetching: ${problem}`,
           mend: `To let them continue, ${remedy}.`,
           on: holder ?? info.name,
           run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',

@@ -1,3 +1,4 @@
+import { type MissingImage } from '../../protocol/api/explanation.ts'
 import type {
   CheckupResult,
   Divergence,
@@ -28,8 +29,8 @@ export interface Facts {
   readonly promises: readonly HostPromiseView[]
   /** Empty with an older daemon. */
   readonly releases: readonly ReleaseFact[]
-  /** The explanations of some hosts that are fetching an image. */
-  readonly fetches?: readonly string[]
+  /** The images that fetching hosts find no holder of. */
+  readonly fetches?: readonly MissingImage[]
   /** The fleet's invites, or why they could not be read. */
   readonly invites?: readonly InviteView[]
   readonly invitesError?: string

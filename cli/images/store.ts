@@ -1,5 +1,6 @@
 // The `image` commands that need no key.
 
+import { assertFormat1WillDo } from './legacy/bundle-format.ts'
 import { createWriteStream } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
@@ -166,15 +167,10 @@ async function requestBundle({ client }: Context, ref: string, options: ImageExp
   const query = { since, plan: withPlan === true ? 'true' : 'false' } as const
   const request = (more: { format?: '2' | 'auto' }) =>
     client.download('GET /v1/images/:ref/bundle', { params: { ref }, query: { ...query, ...more } })
-  // A 0.1 daemon writes only format 1, which is the route's default, and rejects the parameter.
   if (format === '1') return request({})
   return request({ format: format ?? 'auto' }).catch(error => {
-    if (!(error instanceof FleetError && error.code === 'bad-input' && error.message.includes('format'))) throw error
-    if (format === undefined) return request({})
-    throw new FleetError(
-      'refused',
-      'cannot export in format 2: the daemon runs fleetd 0.1; upgrade it, or omit --bundle-format',
-    )
+    assertFormat1WillDo(error, format)
+    return request({})
   })
 }
 

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../membership/index.ts'
-import { type Digest, NO_HOLDER, type NodeId } from '../../protocol/index.ts'
+import { type Digest, type MissingImage, type NodeId } from '../../protocol/index.ts'
 
 const MAX_NAMED = 3
 
@@ -17,8 +17,8 @@ export interface HoldersInit {
 /** Who has the whole of an image. */
 export interface Holders {
   live(image: Digest): readonly Holder[]
-  /** Says that no live member has the image, who had it, and what to do. Undefined while one has it. */
-  whyMissing(image: Digest, label: string | null): string | undefined
+  /** Undefined while a live member has it. */
+  missing(image: Digest, label: string | null): MissingImage | undefined
 }
 
 export const isLive = ({ status }: Pick<Holder, 'status'>): boolean => status === 'alive' || status === 'suspect'
@@ -32,15 +32,11 @@ export function createHolders({ self, members, isWhole, replicas }: HoldersInit)
   }
   return {
     live: image => all(image).filter(isLive),
-    whyMissing(image, label) {
+    missing(image, label) {
       const holders = all(image)
       if (holders.some(isLive)) return undefined
-      const what = `${NO_HOLDER} ${label ?? image.slice(0, 12)}`
-      const remedy = 'build or import the same image on any member'
-      if (holders.length === 0) return `${what}: ${remedy}`
-      const named = holders.slice(0, MAX_NAMED)
-      const gone = named.map(({ name, status }) => `${name} (${status})`).join(', ')
-      return `${what}, last held by ${gone}: start fleetd on ${named.map(({ name }) => name).join(' or ')}, or ${remedy}`
+      const named = holders.slice(0, MAX_NAMED).map(({ name, status }) => ({ name, status }))
+      return { image: label ?? image.slice(0, 12), holders: named }
     },
   }
 }

@@ -25,9 +25,6 @@ export type Build = z.output<typeof buildSchema>
 export const progressSchema = z.object({ done: counter, total: counter.nullable() })
 export type Progress = z.infer<typeof progressSchema>
 
-/** Begins the sentence with which a rollout or a host reports an image that cannot be fetched from anybody. */
-export const NO_HOLDER = 'no live member has all of image'
-
 export const MAX_PREFERRED_HOLDERS = 64
 export const spareCopyRequestSchema = z.strictObject({
   /** The members that should make the copy, best first. Others are used if none of them can. */

@@ -1,3 +1,4 @@
+import { missingImageSchema } from './explanation.ts'
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { PHASES } from '../phase.ts'
@@ -104,6 +105,8 @@ export const rolloutStatusSchema = z.object({
   repeat: repeatSchema.nullable().optional(),
   /** Set while no host can move because of hosts that do not serve. */
   blocked: blockedSchema.optional(),
+  /** Set while hosts cannot fetch the image from anybody. */
+  missingImage: missingImageSchema.optional(),
   /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, or `host-failed` with the host. */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
@@ -236,9 +239,6 @@ export const draftQuerySchema = z.strictObject({
         ) as Readonly<Record<string, string>>,
     ),
 })
-
-export const explanationSchema = z.object({ node: nodeId, name: z.string(), group: label, reason: z.string() })
-export type Explanation = z.infer<typeof explanationSchema>
 
 const nodeAndName = z.object({ node: nodeId, name: z.string() })
 

@@ -1,3 +1,4 @@
+import { explanationSchema } from './explanation.ts'
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { label } from '../statements/fields.ts'
@@ -256,7 +257,7 @@ export const ROUTES = {
   'GET /v1/rollouts/:group/explain/:node': {
     summary: 'Explain what a node is doing or waiting for in a rollout',
     params: z.strictObject({ group: label, node: nodeRef }),
-    result: rollouts.explanationSchema,
+    result: explanationSchema,
   },
   'POST /v1/marks': {
     summary: 'Deliver a signed order to a node, such as taint, hotfix, extend or clear',

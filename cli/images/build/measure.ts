@@ -14,7 +14,7 @@ import { createMeter } from '../../output/progress.ts'
 import { type BuildCache, openBuildCache } from './cache.ts'
 import type { Content, ContentBlob, ContentFields } from './content.ts'
 import { knownChunks, recordOf } from './known-chunks.ts'
-import { isUnknownRoute } from './unsupported.ts'
+import { isUnknownRoute } from './legacy/unsupported.ts'
 
 const MIN_CACHED_BYTES = 512 * 1024
 

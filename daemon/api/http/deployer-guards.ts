@@ -96,14 +96,3 @@ export async function whileAllowed<R>(
   }
   return stream(guard, AbortSignal.any([signal, revoked.signal])).finally(() => revoked.signal.throwIfAborted())
 }
-
-/** An explanation is `LAYER: text; LAYER: text`, or about the whole host. Drops the parts about other layers. */
-export function ownSentences(text: string, layers: readonly string[], isOwn: (layer: string) => boolean): string {
-  let isShown = true
-  const shown = text.split('; ').filter(sentence => {
-    const layer = layers.find(name => sentence.startsWith(`${name}: `))
-    if (layer !== undefined) isShown = isOwn(layer)
-    return isShown
-  })
-  return shown.join('; ') || 'it runs no app of this deployer key'
-}

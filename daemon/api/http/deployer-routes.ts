@@ -1,3 +1,4 @@
+import { explanationText } from '../../../protocol/index.ts'
 import { ORDER, PLAN } from '../../../protocol/index.ts'
 import {
   assertOwnRelease,
@@ -6,7 +7,6 @@ import {
   type DeployerRoutes,
   guarded,
   ownImage,
-  ownSentences,
   unscoped,
   whileAllowed,
 } from './deployer-guards.ts'
@@ -150,14 +150,10 @@ const ROLLOUTS: DeployerRoutes = {
       scope.demand({ group: received.params.group })
       const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
       // The node is looked up in the whole fleet.
-      const { group, node } = explanation
+      const { group } = explanation
       scope.demand({ group })
-      const { members } = await all['GET /v1/members']({}, signal)
-      const layers = members.find(({ id }) => id === node)?.layers.map(({ layer }) => layer) ?? []
-      return {
-        ...explanation,
-        reason: ownSentences(explanation.reason, layers, layer => scope.allows({ group, layer })),
-      }
+      const parts = (explanation.parts ?? []).filter(({ layer }) => layer === undefined || scope.allows({ group, layer }))
+      return { ...explanation, parts, reason: explanationText(parts) || 'it runs no app of this deployer key' }
     },
 }
 

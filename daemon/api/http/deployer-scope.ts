@@ -49,10 +49,10 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
     demandImage({ name, release }) {
       if (!allows({ app: name, layer: release?.layer ?? name })) throw refusal('this image')
     },
-    status({ cause, ...status }) {
+    status({ cause, missingImage, ...status }) {
       const isOwn = ownsGeneration(status.group, status.generation)
       const visible = cause === undefined ? {} : { cause: { ...cause, detail: reason(cause.detail, isOwn) } }
-      return { ...status, ...visible, reason: reason(status.reason, isOwn) }
+      return { ...status, ...visible, ...(isOwn && missingImage && { missingImage }), reason: reason(status.reason, isOwn) }
     },
     member(member) {
       const { group, layers } = member

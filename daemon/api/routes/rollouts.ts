@@ -1,3 +1,4 @@
+import { explanationText } from '../../../protocol/index.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
 import { isOver } from '../../../rollout/index.ts'
@@ -92,7 +93,8 @@ export function rolloutHandlers(deps: Deps) {
     },
     async 'GET /v1/rollouts/:group/explain/:node'({ params }, signal) {
       const node = find(params.node)
-      return { node: node.id, name: node.name, group: node.group, reason: await rollouts.explain(node.id, signal) }
+      const parts = await rollouts.explain(node.id, signal)
+      return { node: node.id, name: node.name, group: node.group, reason: explanationText(parts), parts }
     },
   } satisfies Partial<ApiHandlers>
 }

@@ -57,6 +57,8 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly changed: boolean
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
+  /** Set if systemd runs the program. */
+  readonly unit?: string
 }
 
 /** The settings of a layer whose configuration applies to every image. */

@@ -35,7 +35,6 @@ export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
-export { unitIn } from './systemd-unit.ts'
 export { releaseWorkload } from './workload.ts'
 
 /** Without `config` the layer runs releases, which bring their own settings. */

@@ -91,9 +91,6 @@ export function unitState(name: string, shown: string): UnitState {
   }
 }
 
-/** The unit that the reason of a `UnitState` is about. Undefined for the reasons of other drivers. */
-export const unitIn = (reason: string): string | undefined => /^unit (\S+) /.exec(reason)?.[1]
-
 function run(program: string, args: readonly string[], timeout: number): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(

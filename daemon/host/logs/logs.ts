@@ -17,7 +17,7 @@ import {
 } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import { type Driver, LOG_FILE, unitIn, withLog } from '../drivers/index.ts'
+import { type Driver, LOG_FILE, withLog } from '../drivers/index.ts'
 import type { LogHost, LogSelection } from './host-reader.ts'
 import { mergeLogs } from './merge.ts'
 import { type LogPage, MIN_PAGE_BYTES, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
@@ -124,7 +124,7 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
 function whyNoLog(driver: Driver): string {
   if (driver.current().digest === undefined) return 'nothing has been started there yet'
   const { reason } = driver.state()
-  const unit = unitIn(reason)
+  const { unit } = driver.settings()
   if (unit !== undefined) return `systemd runs this layer; run "journalctl --unit ${unit}" on that host`
   return `fleetd captures only the output of programs that it runs itself (${reason})`
 }

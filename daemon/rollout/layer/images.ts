@@ -1,3 +1,4 @@
+import { type MissingImage } from '../../../protocol/index.ts'
 import {
   agentImageProblem,
   assertMayRun,
@@ -18,14 +19,14 @@ const HOLDER_CHECK_MS = 2_000
 /** The image operations of one layer. */
 export interface LayerImages {
   /**
-   * Downloads and verifies the whole image, waiting for a holder if there is none. `onMissing` gets the reason while
+   * Downloads and verifies the whole image, waiting for a holder if there is none. `onMissing` gets the details while
    * that is so, and undefined afterwards.
    */
   fetch(
     image: Digest,
     signal: AbortSignal,
     onProgress?: (fraction: number) => void,
-    onMissing?: (reason: string | undefined) => void,
+    onMissing?: (missing: MissingImage | undefined) => void,
   ): Promise<void>
   /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
@@ -39,7 +40,7 @@ export interface LayerImages {
 export function createLayerImages(
   { trust, labels }: NodeContext,
   images: Pick<Images, 'fetch' | 'resolve' | 'unpack' | 'get'>,
-  holders: Pick<Holders, 'whyMissing'>,
+  holders: Pick<Holders, 'missing'>,
   layer: string,
   isAgent: boolean,
 ): LayerImages {
@@ -49,13 +50,13 @@ export function createLayerImages(
   }
   return {
     async fetch(image, signal, onProgress, onMissing) {
-      let missing: string | undefined
-      const setMissing = (reason: string | undefined): void => {
-        if (reason !== missing) onMissing?.(reason)
-        missing = reason
+      let missing: MissingImage | undefined
+      const setMissing = (next: MissingImage | undefined): void => {
+        if (next !== missing) onMissing?.(next)
+        missing = next
       }
       // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
-      const stalled = setInterval(() => setMissing(holders.whyMissing(image, labelOf(image))), HOLDER_CHECK_MS)
+      const stalled = setInterval(() => setMissing(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {
           signal,

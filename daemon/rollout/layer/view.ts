@@ -1,3 +1,4 @@
+import { type MissingImage } from '../../../protocol/index.ts'
 import type { Digest, Health, HostProgress, LayerStatus } from '../../../protocol/index.ts'
 import type { Replacement } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -11,6 +12,7 @@ export interface LayerView {
   health(): { health: Health; reason: string }
   /** What the layer is waiting for, or why it has nothing to do. */
   explain(): string
+  missingImage(): MissingImage | undefined
   /** What the layer has done for its app's newest plan. */
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
   /** The image that it ran before, if a slot still holds it. */
@@ -64,6 +66,7 @@ export function createLayerView(
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     explain: () => progress.report().problem ?? machine.view().waitingFor,
+    missingImage: staging.missing,
     wanted: () => machine.view().wanted,
   }
 }

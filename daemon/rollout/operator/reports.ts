@@ -1,7 +1,9 @@
 import {
   type Blocked,
   FleetError,
-  NO_HOLDER,
+  describeMissing,
+ type ExplanationPart,
+ type MissingImage,
   type NodeId,
   type RolloutHistory,
   type RolloutStatusView,
@@ -39,13 +41,13 @@ export interface RolloutReports {
   /** Starts to follow the ledgers of all groups, and tries to read those that are not cached yet. */
   survey(signal: AbortSignal): Promise<void>
   history(group: string, signal: AbortSignal, app?: string): Promise<RolloutHistory>
-  explain(node: NodeId, signal: AbortSignal): Promise<string>
+  explain(node: NodeId, signal: AbortSignal): Promise<ExplanationPart[]>
   /** The hosts that keep a member from getting a permit for a layer, by the last known ledger value. */
   blockersOf(node: NodeId, layer: string): Blocked | undefined
 }
 
 export interface RolloutReportsInit extends Pick<LedgerObserverInit, 'ledger' | 'layers' | 'drains'> {
-  readonly holders: Pick<Holders, 'whyMissing'>
+  readonly holders: Pick<Holders, 'missing'>
 }
 
 export async function readOrThrow(
@@ -76,20 +78,21 @@ export function createRolloutReports(
   const activeIn = (value: LedgerValue): AppState[] => rolloutsIn(value, plans).filter(({ phase }) => !isOver(phase))
 
   /** A host says so itself while it fetches, but one that lacks even the manifest of a new app has no layer that could. */
-  const whyMissing = ({ phase, pending, image }: RolloutStatusView): string | undefined =>
-    isForward(phase) && pending > 0 && image !== null ? holders.whyMissing(image.digest, image.version) : undefined
+  const missingIn = ({ phase, pending, image }: RolloutStatusView): MissingImage | undefined =>
+    isForward(phase) && pending > 0 && image !== null ? holders.missing(image.digest, image.version) : undefined
 
   function viewOf({ value: whole, plans }: EffectiveLedger, app?: string): RolloutStatusView {
     const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
     const plan = value.plan === null ? undefined : plans(value.plan)
     const status = { ...statusOf(value, plan, nameOf), ...archivedOutcome(value, nameOf) }
     const blocked = plan && rolloutBlockers({ value, plan: plan.body, members, countsAllLayers })
+    const missingImage = missingIn(status)
     const otherActive = activeIn(whole)
       .map(({ layer }) => layer)
       .filter(layer => layer !== value.layer)
     return {
       ...status,
-      reason: joined(status.reason, whyMissing(status)),
+      ...(missingImage && { missingImage, reason: joined(status.reason, describeMissing(missingImage).text) }),
       ...(blocked === undefined ? {} : { blocked }),
       ...(otherActive.length === 0 ? {} : { otherActive }),
     }
@@ -147,10 +150,14 @@ export function createRolloutReports(
       )
     },
     async explain(id, signal) {
-      const text = await explain(id, signal)
+      const parts = await explain(id, signal)
       const value = ledger.known(members.find(id)?.group ?? '')
-      if (value === undefined || text.includes(NO_HOLDER)) return text
-      return joined(text, ...activeIn(value).map(({ layer }) => whyMissing(statusIn(value, layer))))
+      for (const { layer } of value === undefined ? [] : activeIn(value)) {
+        const { missingImage } = statusIn(value!, layer)
+        if (missingImage !== undefined && !parts.some(part => part.layer === layer && part.missingImage !== undefined))
+          parts.push({ layer, missingImage, text: describeMissing(missingImage).text })
+      }
+      return parts
     },
   }
 }

@@ -1,4 +1,4 @@
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError } from '../../../../protocol/index.ts'
 
 /** Whether the daemon is from before uploads existed. */
 export const isUploadUnsupported = (error: unknown): boolean =>
