@@ -202,6 +202,8 @@ const MEANINGS: Readonly<Record<string, string>> = {
   prepare: 'shell command, run in the new slot while the host is still in service',
   switch: 'shell command that activates the new slot, run under a permit after the drain; may be repeated',
   undo: 'the same for a rollback (default: `switch`)',
+  wholeHost:
+    "false if `switch` leaves the host's other apps running, so that their budgets do not apply (default: true)",
   health: 'shell command, run in the current slot every second; passes on exit 0',
   launch: 'shell command that creates the host FLEET_HOST from the new slot; must be idempotent',
   terminate: 'shell command that destroys the host FLEET_HOST; must be idempotent',

@@ -1,6 +1,6 @@
 import { describeMissing, type MissingImage } from '../../protocol/api/explanation.ts'
-import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
 import type { MemberView } from '../../protocol/api/index.ts'
+import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
 import type { Context } from '../context.ts'
 import { type Check, type Finding, isReachable } from './types.ts'
 
@@ -9,7 +9,10 @@ const ASKED_PER_LAYER = 2
 const MAX_ASKED = 16
 
 /** The images that fetching hosts find no holder of. They may be catching up outside any rollout. Never throws. */
-export async function gatherFetches(client: Context['client'], members: readonly MemberView[]): Promise<MissingImage[]> {
+export async function gatherFetches(
+  client: Context['client'],
+  members: readonly MemberView[],
+): Promise<MissingImage[]> {
   const byLayer = new Map<string, MemberView[]>()
   for (const member of members.filter(isReachable))
     for (const { layer } of member.layers.filter(({ state }) => state === 'fetching')) {
@@ -33,19 +36,21 @@ export const HOLDERS: Check = {
   inspect({ rollouts, fetches = [], info }) {
     // A host that lacks the manifest names the image by its digest, so its finding would repeat that of the rollout.
     const found = new Map<string, Finding>()
-    const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) => cause === undefined ? missingImagesInText(reason) : (missingImage ?? []))
+    const inRollouts = rollouts.flatMap(({ cause, reason, missingImage }) =>
+      cause === undefined ? missingImagesInText(reason) : (missingImage ?? []),
+    )
     for (const missing of [...inRollouts, ...fetches]) {
       const { problem, remedy } = describeMissing(missing)
       const holder = missing.holders[0]?.name
-        if (found.has(remedy)) continue
-        found.set(remedy, {
-          severity: 'problem',
-          what: `hosts cannot finish fetching: ${problem}`,
-          mend: `To let them continue, ${remedy}.`,
-          on: holder ?? info.name,
-          run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',
-        })
-      }
+      if (found.has(remedy)) continue
+      found.set(remedy, {
+        severity: 'problem',
+        what: `hosts cannot finish fetching: ${problem}`,
+        mend: `To let them continue, ${remedy}.`,
+        on: holder ?? info.name,
+        run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',
+      })
+    }
     return [...found.values()]
   },
   good: () => 'no host waits for an image that no live member has',

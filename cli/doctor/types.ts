@@ -1,4 +1,4 @@
-import { type MissingImage } from '../../protocol/api/explanation.ts'
+import type { MissingImage } from '../../protocol/api/explanation.ts'
 import type {
   CheckupResult,
   Divergence,

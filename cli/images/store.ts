@@ -1,6 +1,5 @@
 // The `image` commands that need no key.
 
-import { assertFormat1WillDo } from './legacy/bundle-format.ts'
 import { createWriteStream } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
@@ -11,6 +10,7 @@ import type { Context } from '../context.ts'
 import { bar, progressLine } from '../output/progress.ts'
 import { fields, type TableColumn, table } from '../output/table.ts'
 import { plain, plural, short, size } from '../output/text.ts'
+import { assertFormat1WillDo } from './legacy/bundle-format.ts'
 
 const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
   { head: 'IMAGE', cell: image => `${image.name}:${image.version}` },

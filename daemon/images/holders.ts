@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../membership/index.ts'
-import { type Digest, type MissingImage, type NodeId } from '../../protocol/index.ts'
+import type { Digest, MissingImage, NodeId } from '../../protocol/index.ts'
 
 const MAX_NAMED = 3
 

@@ -1,10 +1,10 @@
-import { missingImageSchema } from './explanation.ts'
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { PHASES } from '../phase.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
 import { coordination, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
+import { missingImageSchema } from './explanation.ts'
 import { imageRef, list } from './fields.ts'
 
 const phase = z.enum(PHASES)

@@ -4,7 +4,7 @@
 export type { Content, ContentBlob, ContentFields } from './content.ts'
 export { builtEarlier, measureOnce } from './legacy/earlier-image.ts'
 export { buildOnOldDaemon } from './legacy/old-daemon.ts'
+export { isUploadUnsupported } from './legacy/unsupported.ts'
 export { findImage, type Measured, measure, measureStored } from './measure.ts'
 export { openSource, type SourceOptions } from './source.ts'
-export { isUploadUnsupported } from './legacy/unsupported.ts'
 export { missingBytes, upload } from './upload.ts'

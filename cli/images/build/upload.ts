@@ -15,8 +15,8 @@ import {
 import type { Context } from '../../context.ts'
 import { createMeter } from '../../output/progress.ts'
 import { Batches } from './batches.ts'
-import type { Measured, MeasuredPart } from './measure.ts'
 import { explainUnknownRoute } from './legacy/unsupported.ts'
+import type { Measured, MeasuredPart } from './measure.ts'
 
 type Local = Extract<Measured, { parts: unknown }>
 /** Chunks that the daemon lacks, with their lengths. */

@@ -1,5 +1,4 @@
-import { explanationText } from '../../../protocol/index.ts'
-import { ORDER, PLAN } from '../../../protocol/index.ts'
+import { explanationText, ORDER, PLAN } from '../../../protocol/index.ts'
 import {
   assertOwnRelease,
   assertOwnSource,
@@ -152,7 +151,9 @@ const ROLLOUTS: DeployerRoutes = {
       // The node is looked up in the whole fleet.
       const { group } = explanation
       scope.demand({ group })
-      const parts = (explanation.parts ?? []).filter(({ layer }) => layer === undefined || scope.allows({ group, layer }))
+      const parts = (explanation.parts ?? []).filter(
+        ({ layer }) => layer === undefined || scope.allows({ group, layer }),
+      )
       return { ...explanation, parts, reason: explanationText(parts) || 'it runs no app of this deployer key' }
     },
 }

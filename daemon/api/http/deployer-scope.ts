@@ -52,7 +52,12 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
     status({ cause, missingImage, ...status }) {
       const isOwn = ownsGeneration(status.group, status.generation)
       const visible = cause === undefined ? {} : { cause: { ...cause, detail: reason(cause.detail, isOwn) } }
-      return { ...status, ...visible, ...(isOwn && missingImage && { missingImage }), reason: reason(status.reason, isOwn) }
+      return {
+        ...status,
+        ...visible,
+        ...(isOwn && missingImage && { missingImage }),
+        reason: reason(status.reason, isOwn),
+      }
     },
     member(member) {
       const { group, layers } = member

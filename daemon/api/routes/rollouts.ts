@@ -1,6 +1,5 @@
-import { explanationText } from '../../../protocol/index.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
+import { explanationText, FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
 import { isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'

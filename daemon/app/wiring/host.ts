@@ -99,9 +99,14 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
   const programHost = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
+  const evacuation = createEvacuation(node, {
+    value: () => ledger.known(node.labels().group),
+    layers: layers.all,
+    onChange,
+  })
   const factory = createLayerFactory(node, {
     ...{ config, launched: context.launched, layers, directories, ledger, images, shared, programHost },
-    ...{ consents, hostLock, downtime, holders, onChange, requestStop },
+    ...{ consents, hostLock, downtime, holders, evacuation, onChange, requestStop },
   })
   for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
   const agent = builtInAgent(config, process.env.FLEET_LAUNCHER, [...layers.drivers.keys()])
@@ -149,7 +154,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
   })
 
-  const maintenance = await createMaintenance(context, { ledger, layers, hostLock, downtime, shared, onChange })
+  const maintenance = await createMaintenance(context, {
+    ledger,
+    layers,
+    hostLock,
+    downtime,
+    evacuation,
+    shared,
+    onChange,
+  })
   drains = maintenance.drains
   const { replicator } = imageServices
   health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
@@ -219,12 +232,13 @@ async function createMaintenance(
     layers: LayerSet
     hostLock: HostLock
     downtime: Downtime
+    evacuation: Evacuation
     shared: HostServices
     onChange(): void
   },
 ): Promise<Pick<HostParts, 'drains' | 'evacuation' | 'reboots'>> {
   const { dataDir: store, directory, now, random, log } = node
-  const { ledger: groups, hostLock, shared, onChange } = init
+  const { ledger: groups, hostLock, evacuation, shared, onChange } = init
   const { self } = node.network
   const { note } = node.audit
   const layers = init.layers.all
@@ -243,7 +257,6 @@ async function createMaintenance(
     log,
   })
   const common = { node: self, store, permits, hostLock, layers, now }
-  const evacuation = createEvacuation(node, { value: () => groups.known(group()), layers, onChange })
   return {
     evacuation,
     drains: await createDrains({ ...common, evacuation, quiesce, onChange, note, random, log }),

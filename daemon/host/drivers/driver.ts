@@ -58,13 +58,18 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
   /** Set if systemd runs the program. */
-  readonly unit?: string
+  readonly unit?: string | undefined
 }
 
 /** The settings of a layer whose configuration applies to every image. */
-export const fixedSettings = ({ drift, maxAge }: Pick<RunSettings, 'drift' | 'maxAge'>): ActiveSettings => ({
+export const fixedSettings = ({
   drift,
   maxAge,
+  unit,
+}: Pick<ActiveSettings, 'drift' | 'maxAge' | 'unit'>): ActiveSettings => ({
+  drift,
+  maxAge,
+  unit,
   services: {},
   shell: undefined,
   fromRelease: false,

@@ -2,7 +2,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { AppHost, AppView, Digest, Health, LayerStatus } from '../../../protocol/index.ts'
 import { isUndeployment, type RolloutStatusView } from '../../../protocol/index.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
-import { type AppState, appsOf, isDenied, isOver } from '../../../rollout/index.ts'
+import { type AppState, appState, appsOf, isDenied, isOver } from '../../../rollout/index.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import { type AppPeers, isReachable } from './peers.ts'
@@ -25,6 +25,8 @@ export async function appStatuses(
       .map(({ layer }) => layer),
     ...members.flatMap(member => member.layers.map(({ layer }) => layer)),
   ])
+  // Hosts keep the data of an app that the ledger has dropped, until it is purged.
+  if (filter.undeployed && filter.app !== undefined && appState(value, filter.app).isRemoved) names.add(filter.app)
   const wanted = [...names].filter(name => name === (filter.app ?? name)).sort()
   const apps = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))
   return apps.filter(app => filter.undeployed || app.hosts.length > 0 || isActive(app) || app.placement !== undefined)

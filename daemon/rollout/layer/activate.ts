@@ -1,6 +1,6 @@
 import { type Digest, type Millis, toFleetError } from '../../../protocol/index.ts'
 import type { ReplacementInput } from '../../../rollout/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -21,6 +21,8 @@ export interface Activation {
   remove(reason: string): Promise<ReplacementInput>
   /** Asks peers whether they see this host, or its successor, healthy. */
   confirm(): Promise<ReplacementInput>
+  /** Moves the replicas of a host that is about to hand over to its successor, once for each permit. */
+  evacuate(token: number | null): Promise<void>
   /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
   retire(): Promise<ReplacementInput | undefined>
 }
@@ -36,7 +38,12 @@ export function createActivation(
   const { layer, node, driver, now, steady = now, log } = init
   /** The permit under which the services were last withdrawn. */
   let quiescedUnder: number | null | undefined
+  let evacuatedUnder: number | null | undefined
   return {
+    async evacuate(token) {
+      if (token !== evacuatedUnder) await unlessAborted(init.host.beforeLeave(), signal)
+      evacuatedUnder = token
+    },
     async drain(image, token) {
       if (token !== quiescedUnder) await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
       log.info({ layer, token, event: 'disrupt-begin' }, `layer ${layer}: going out of service`)
@@ -47,6 +54,7 @@ export function createActivation(
       return { type: 'drained', ...forced(await driver.drain(image, signal), driver, shared) }
     },
     async undrain() {
+      if (evacuatedUnder !== undefined) init.host.stay()
       try {
         const { intent } = shared
         if (intent?.act === 'replace' && intent.reconfigures === true && intent.failure !== null)

@@ -8,6 +8,7 @@ import type { Ledger } from '../../ledger/index.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
 import { appsOn } from '../maintenance/host-permits.ts'
+import type { Evacuation } from '../placement/evacuation.ts'
 import type { Consents } from './consents.ts'
 import type { LayerDirectories } from './directories.ts'
 import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
@@ -52,6 +53,7 @@ export interface LayerFactoryInit {
   readonly hostLock: HostLock
   readonly downtime: Downtime
   readonly holders: Holders
+  readonly evacuation: Evacuation
   onChange(): void
   requestStop(request: StopRequest): void
 }
@@ -115,6 +117,8 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
           watchForDrift(name)
           layers.flipped(name)
         },
+        beforeLeave: init.evacuation.beforeLeave,
+        stay: init.evacuation.stay,
         onRetired: () => requestStop({ leave: true }),
       },
       note: audit.note,

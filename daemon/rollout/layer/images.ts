@@ -1,10 +1,10 @@
-import { type MissingImage } from '../../../protocol/index.ts'
 import {
   agentImageProblem,
   assertMayRun,
   type Digest,
   FleetError,
   type Millis,
+  type MissingImage,
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'

@@ -52,6 +52,9 @@ export interface LayerHost {
   onChange(): void
   /** The layer runs another image now, which other layers may have been waiting for. */
   onFlip(): void
+  /** Resolves when the host's replicas run elsewhere, or could not be moved. */
+  beforeLeave(): Promise<void>
+  stay(): void
   /** A successor has replaced this host, which is about to be terminated. */
   onRetired(): void
 }

@@ -75,7 +75,8 @@ export function createLayerSet(): LayerSet {
     },
     siblingsOf: name => Object.fromEntries(others(name).map(layer => [layer.name, layer.status().digest])),
     flipped(name) {
-      for (const layer of others(name)) layer.siblingsChanged()
+      // An idle layer looks at its siblings once it has staged an image.
+      for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
     holdsPermit: () => all.some(layer => layer.holdsPermit()),
     imagesInUse: () => (isLoaded ? imagesInUse() : undefined),

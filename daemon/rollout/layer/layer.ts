@@ -129,7 +129,7 @@ export function createLayer(init: LayerInit): Layer {
       }
       default:
         if (effect.type === 'ask-permit') asking = true
-        return spawn(() => steps.perform(effect, machine.view().token))
+        return spawn(() => steps.perform(effect, machine.view()))
     }
   }
 

@@ -1,5 +1,11 @@
-import { describeMissing, type MissingImage } from '../../../protocol/index.ts'
-import { type Digest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  describeMissing,
+  type MissingImage,
+  type Plan,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import type { ReplacementInput } from '../../../rollout/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit } from './init.ts'
@@ -44,9 +50,9 @@ export function createStaging(
           init.host.onChange()
         }
         await init.images.fetch(image, either, onProgress, found => {
- missing = found
- parts.progress.blocked(found && describeMissing(found).text)
-})
+          missing = found
+          parts.progress.blocked(found && describeMissing(found).text)
+        })
         step = 'unpack'
         init.images.authorize(image, plan)
         parts.progress.unpacking()

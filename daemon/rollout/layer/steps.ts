@@ -1,5 +1,5 @@
 import { toFleetError } from '../../../protocol/index.ts'
-import type { Intent, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
+import type { Intent, Replacement, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
 import { type Activation, createActivation, forced } from './activate.ts'
 import { createLayerAudit, type LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -16,8 +16,8 @@ export interface LayerSteps {
   readonly progress: LayerProgress
   readonly staging: LayerStaging
   readonly activation: Activation
-  /** `token` is that of the layer's permit. Resolves with the machine's next input, if there is one. */
-  perform(step: Step, token: number | null): Promise<ReplacementInput | undefined>
+  /** Resolves with the machine's next input, if there is one. */
+  perform(step: Step, machine: ReturnType<Replacement['view']>): Promise<ReplacementInput | undefined>
 }
 
 export function createLayerSteps(
@@ -48,7 +48,7 @@ export function createLayerSteps(
     }
   }
 
-  const perform: LayerSteps['perform'] = async (step, token) => {
+  const perform: LayerSteps['perform'] = async (step, { token, stage }) => {
     switch (step.type) {
       case 'stage': {
         const result = await staging.stage(step.image, step.plan === null ? undefined : shared.planOf(step.plan))
@@ -67,6 +67,8 @@ export function createLayerSteps(
       case 'undrain':
         return activation.undrain()
       case 'reread':
+        // This comes before the drain, which withdraws all of the host's services.
+        if (stage === 'handing-over') await activation.evacuate(token)
         return ledger.reread(token, step.asked)
       case 'flip':
         await progress.flipping()

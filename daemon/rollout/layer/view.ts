@@ -1,5 +1,4 @@
-import { type MissingImage } from '../../../protocol/index.ts'
-import type { Digest, Health, HostProgress, LayerStatus } from '../../../protocol/index.ts'
+import type { Digest, Health, HostProgress, LayerStatus, MissingImage } from '../../../protocol/index.ts'
 import type { Replacement } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import type { LayerProgress } from './progress.ts'

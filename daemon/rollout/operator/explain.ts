@@ -1,12 +1,22 @@
 import * as z from 'zod'
-import { partsOfText } from '../legacy/explanation-text.ts'
-import { check, type ExplanationPart, explanationPartSchema, explanationText } from '../../../protocol/index.ts'
-import { type Blocked, decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import {
+  type Blocked,
+  check,
+  decode,
+  type ExplanationPart,
+  encode,
+  explanationPartSchema,
+  explanationText,
+  FleetError,
+  LIMITS,
+  type NodeId,
+} from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { partsOfText } from '../legacy/explanation-text.ts'
 import { type Drains, drainText } from '../maintenance/drains.ts'
 
 const SERVICE = 'explain'
@@ -31,10 +41,12 @@ export function createExplanations(init: {
   const explainSelf = (): ExplanationPart[] => {
     const drain = drains.report()
     if (drain !== null) return [{ text: drainText(drain) }]
-    const parts = layers.filter(layer => !layer.isGone()).map(layer => {
-      const missingImage = layer.missingImage()
-      return { layer: layer.name, text: layer.explain(), ...(missingImage && { missingImage }) }
-    })
+    const parts = layers
+      .filter(layer => !layer.isGone())
+      .map(layer => {
+        const missingImage = layer.missingImage()
+        return { layer: layer.name, text: layer.explain(), ...(missingImage && { missingImage }) }
+      })
     return parts.length === 0 ? [{ text: 'it has no layers to replace' }] : parts
   }
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
@@ -62,7 +74,9 @@ export function createExplanations(init: {
     if (member.status !== 'alive' && member.status !== 'suspect')
       return [{ text: `it is ${member.status}${ran === '' ? '' : `; when it was last seen, ${ran}`}${holding}` }]
     try {
-      const bytes = await network.request(node, SERVICE, ASK_FOR_PARTS, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
+      const bytes = await network.request(node, SERVICE, ASK_FOR_PARTS, {
+        signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
+      })
       const answer = check(answerSchema, decode(bytes, LIMITS.rpcMessage))
       if (!answer.success) throw new FleetError('corrupt', 'invalid explain response')
       return withBlockers(node, typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data)
@@ -74,6 +88,8 @@ export function createExplanations(init: {
   return async (node, signal) => {
     const parts = await explain(node, signal)
     const need = members.find(node)?.needsUpgrade
-    return need === undefined ? parts : [{ text: `its fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]
+    return need === undefined
+      ? parts
+      : [{ text: `its fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]
   }
 }

@@ -1,9 +1,9 @@
 import {
   type Blocked,
-  FleetError,
   describeMissing,
- type ExplanationPart,
- type MissingImage,
+  type ExplanationPart,
+  FleetError,
+  type MissingImage,
   type NodeId,
   type RolloutHistory,
   type RolloutStatusView,

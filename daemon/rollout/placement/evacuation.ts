@@ -20,6 +20,8 @@ export interface Evacuation {
   beforeDrain(signal: AbortSignal): Promise<void>
   /** Asks for the moves through `reason`, and waits for them for a limited time. */
   beforeLeave(): Promise<void>
+  /** Calls off `beforeLeave`. */
+  stay(): void
   /** The health report carries this as the reason of a drain. Every release reads that, and it withdraws no service. */
   reason(): string | undefined
 }
@@ -86,6 +88,7 @@ export function createEvacuation(
       // While a replica is still here, the voters would take the end of the announcement for a return to service.
       if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
     },
+    stay: () => announce(undefined),
     reason: () => reason,
   }
 }

@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { MembersResult, RolloutStatusView } from '../../../protocol/index.ts'
+import { deployOf, POLL, running } from '../../process/apps/support.ts'
+import { expectExit } from '../../process/deploy/fleet.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { createWorld, NAMESPACES, type World } from '../../support/netns.ts'
@@ -135,6 +137,22 @@ test.skipIf(skip)(
     expect(cloud.hosts.has(name)).toBe(false)
     expect(cloud.made).toHaveLength(count + HOSTS.length)
     expect(fewest()).toBe(HOSTS.length)
+  },
+  1_800_000,
+)
+
+test.skipIf(skip)(
+  'a replica moves to another host before its own hands over',
+  async () => {
+    expectExit(await office.ctl(...deployOf(box, 'worker', 'v1', { placement: { replicas: 1, failover: '1h' } })), 0)
+    const daemons = (): Daemon[] => [...cloud.hosts.values()].map(({ daemon }) => daemon!)
+    const first = daemons().find(daemon => running([daemon], 'worker').length > 0)!
+    const logged = first.log().length
+    await build('v5')
+    expect(await start('v5', '--max-unavailable', '3')).toMatchObject({ code: 0 })
+    await allRun('v5')
+    expect(first.log().slice(logged)).toMatch(/layer worker: the app is stopped.*layer host: going out of service/s)
+    await expect.poll(() => running(daemons(), 'worker'), POLL).toEqual(['v1'])
   },
   1_800_000,
 )

@@ -4,8 +4,10 @@ import pLimit from 'p-limit'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Terminal } from '../../../cli/context.ts'
 import { run } from '../../../cli/run.ts'
+import type { LedgerView } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
-import { deployOf, running } from './support.ts'
+import { deployOf, running, startsOf } from './support.ts'
 
 let box: Sandbox
 let host: Daemon
@@ -33,6 +35,17 @@ test('rollback finds the earlier release after 30 deploys of other apps', async 
   await ctl('image', 'gc')
   await ctl('rollback', 'shop')
   await expect.poll(() => running([host], 'shop')).toEqual(['v1'])
+}, 300_000)
+
+test('the data of an undeployed app can be purged after the ledger has dropped it', async () => {
+  for (let at = 0; at < 10; at++) {
+    await deploy(`trial-${at}`, 'v1')
+    await ctl('undeploy', `trial-${at}`)
+  }
+  expect((await getJson<LedgerView>(host, '/v1/ledger/web')).targets).not.toHaveProperty('trial-0')
+  expect(startsOf(host, 'trial-0')).toHaveLength(1)
+  await ctl('undeploy', 'trial-0', '--purge')
+  expect(startsOf(host, 'trial-0')).toEqual([])
 }, 300_000)
 
 test('a group takes a 257th app name once the others are undeployed', async () => {

@@ -130,6 +130,12 @@ test("a host that changes its group stops the old group's app, keeps its data an
   expect(dataOn(2)).toBe('row\n')
 })
 
+test("a purge deletes the data of a replica that has moved, and none outside the app's group", async () => {
+  await ctl('undeploy', 'database', '--purge')
+  expect(() => dataOn(1)).toThrow(/ENOENT/)
+  expect(dataOn(2)).toBe('row\n')
+})
+
 test('a host that leaves serves until its replica has moved, and one with nowhere to move it does not wait', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
   const [from] = (await worker.settlesOn(1)) as [number]

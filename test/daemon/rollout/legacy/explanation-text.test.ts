@@ -9,14 +9,19 @@ test("splits an old daemon's explanation by layer", () => {
   const parts = partsOfText(text, layers)
   expect(parts.map(({ layer }) => layer)).toEqual(['shop', 'db'])
   expect(explanationText(parts)).toBe(text)
-  expect(partsOfText('the host is drained: disk; rollouts skip it', layers)).toEqual([{ text: 'the host is drained: disk; rollouts skip it' }])
+  expect(partsOfText('the host is drained: disk; rollouts skip it', layers)).toEqual([
+    { text: 'the host is drained: disk; rollouts skip it' },
+  ])
 })
 
 test.each([
   ['no live member has all of image shop:v2: build or import the same image on any member', []],
   [
     'no live member has all of image shop:v2, last held by n1 (left), n2 (failed): start fleetd on n1 or n2, or build or import the same image on any member',
-    [{ name: 'n1', status: 'left' }, { name: 'n2', status: 'failed' }],
+    [
+      { name: 'n1', status: 'left' },
+      { name: 'n2', status: 'failed' },
+    ],
   ],
 ])('reads and writes the sentence of 0.2: %s', (text, holders) => {
   const missingImage = { image: 'shop:v2', holders }
