@@ -51,7 +51,7 @@ describe('whether others can dial this node', () => {
     expect(asked).toHaveLength(3)
   })
 
-  test('is needsConfirming once, and denied when the same peer fails again', async () => {
+  test('a node counts as unreachable only when the same peer fails to dial it twice', async () => {
     const { told, asked, reachability } = world(new Map([[peer(), () => false]]))
     reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(2_500)

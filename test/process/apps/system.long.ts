@@ -16,11 +16,11 @@ beforeAll(async () => {
   const arrivals = join(box.dir, 'arrivals')
   const layers = {
     os: { driver: 'exec', switch: `echo down >> ${trace}; sleep 2; echo up >> ${trace}` },
-    // This switch ends only once all three hosts are in it.
+    // This switch ends only once a second host has begun its own.
     tools: {
       driver: 'exec',
       wholeHost: false,
-      switch: `echo >> ${arrivals}; until [ $(wc -l < ${arrivals}) -ge 3 ]; do sleep 0.1; done`,
+      switch: `echo >> ${arrivals}; until [ $(wc -l < ${arrivals}) -ge 2 ]; do sleep 0.1; done`,
     },
   }
   hosts = await webFleet(box, 3, () => ({ layers }))
@@ -32,7 +32,7 @@ async function rollOut(layer: string): Promise<void> {
   const directory = writeFiles(join(box.dir, layer), { name: layer })
   expectExit(await hosts[0].ctl('image', 'build', directory, '--name', layer, '--version', '1'), 0)
   const plan = ['--group', 'web', '--layer', layer, '--image', `${layer}:1`, '--strategy', 'rolling']
-  expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '3', '--min-healthy', '200ms'), 0)
+  expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '2', '--min-healthy', '200ms'), 0)
 }
 
 test('a new system keeps the budget of the apps on its hosts', async () => {

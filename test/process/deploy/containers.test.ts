@@ -84,7 +84,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     return port
   }
 
-  test('from an oci-archive is upgraded, rolled back, adopted after a restart and undeployed', async () => {
+  test('from an oci-archive is upgraded, rolled back, adopted after a restart, scaled and undeployed', async () => {
     const port = await deployUpgradeAndFail('archive', async version => {
       await writeFiles(join(box.dir, 'apps'), { 'image.tar': await tarOf(await imageOf(version)) })
       return 'oci-archive:image.tar'
@@ -100,6 +100,9 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     )
     await untilAlive(hosts[0], 2)
     expect(await containersOf('archive')).toBe(before)
+
+    expectExit(await hosts[0].ctl('scale', 'archive', '1'), 0)
+    await eventually('one container to be left', async () => /^\w+\s*$/.test(await containersOf('archive')))
 
     expectExit(await hosts[0].ctl('undeploy', 'archive'), 0)
     expect(await containersOf('archive')).toBe('')

@@ -84,6 +84,11 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
     expect(invocation()).not.toBe(before)
   }, 120_000)
 
+  test('has its output in the journal, which logs points to', () => {
+    const { output } = debian.attempt('fleetctl', '--api', 'unix:/run/agent.sock', 'logs', 'app', '--node', 'n0')
+    expect(output).toContain('journalctl --unit shop.service')
+  })
+
   test('goes back when the new image does not serve', () => {
     image('v3', 'process.exit(1)')
     const { code, output } = rollout('v3')
