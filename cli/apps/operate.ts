@@ -160,8 +160,10 @@ export async function undeploy(
   const manifest = releaseManifest(name, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
   const asked = await preflight(context, { group, layer: name }, manifest)
   const holders = asked.filter(({ hasLayer }) => hasLayer)
-  // After a failed first release no host may have the layer, while the ledger still lists the app.
-  const hosts = (holders.length > 0 ? holders : asked).map(({ node }) => node)
+  const isUp = ({ node }: { readonly node: string }): boolean =>
+    app.hosts.find(host => host.node === node)?.reachable !== false
+  // A plan needs a host to run on, even if the app's own are all gone or never started it.
+  const hosts = (holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]).map(({ node }) => node)
   const image = await publish(context, signer, measured, manifest)
   announce(
     context,

@@ -5,7 +5,7 @@
 export { planRefused } from './audit-entries.ts'
 export type { GroupLedgers } from './group-ledgers.ts'
 export { createLedger, type Ledger } from './ledger.ts'
-export { hostsTooOld, mayConvert, readsAppLedger } from './legacy/format.ts'
+export { assertCanPlace, mayConvert, readsAppLedger } from './legacy/format.ts'
 export type { EffectiveLedger, HostLedger } from './local.ts'
 export { createPlans, type Plans } from './plans.ts'
 export type { Recoveries } from './recovery.ts'

@@ -1,4 +1,5 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
+import { budgetOf } from '../../protocol/index.ts'
 import { type AppState, isOver, type LedgerValue, type Presence, rolloutsIn, skippable } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -30,6 +31,15 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
   function runsTimers({ group, voters }: LedgerValue): boolean {
     const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
     return voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
+  }
+
+  /** A new system, and every app under the policy's cap, may wait for other rollouts. It is not stalled while they move. */
+  function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
+    const [first] = ledger.plans.get(app.plan!)?.body.roster ?? []
+    const isSystem =
+      first && members.find(first)?.layers.some(({ layer, wholeHost }) => layer === app.layer && wholeHost)
+    const isCapped = budgetOf(node.trust.demand().policy, group, 1) !== undefined
+    return isSystem || isCapped ? { ...app, progressAt } : app
   }
 
   function runTimers(group: string, rollouts: readonly AppState[]): void {
@@ -76,7 +86,10 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
       if (isStopped || !runsTimers(value)) return stopTimers(value.group)
       const active = rolloutsIn(value, ledger.plans.get).filter(({ phase }) => !isOver(phase))
       if (value.voters.includes(network.self)) active.forEach(skipAbsent)
-      runTimers(value.group, active)
+      runTimers(
+        value.group,
+        active.map(app => withSharedProgress(app, value)),
+      )
       failover.observe(value)
     },
     stop() {

@@ -107,7 +107,7 @@ export const rolloutStatusSchema = z.object({
   blocked: blockedSchema.optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
-  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, or `host-failed` with the host. */
+  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, or `host-failed` with the host. */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
     .optional(),

@@ -90,13 +90,3 @@ export function overAppBudget(
 export function zoneIn(plan: Plan | undefined, node: NodeId): string | undefined {
   return plan?.zones?.names[plan.zones.of[plan.roster.indexOf(node)] ?? -1]
 }
-
-/** The zones with more permits than the plan allows. Always empty if every permit was granted under this plan. */
-export function crowdedZones(value: Pick<Register, 'permits'>, plan: Plan): string[] {
-  const counts = new Map<string, number>()
-  for (const { node, zone } of value.permits) {
-    const where = zoneIn(plan, node) ?? zone
-    counts.set(where, (counts.get(where) ?? 0) + 1)
-  }
-  return plan.zones === null ? [] : [...counts].filter(([, count]) => count > plan.zones!.cap).map(([zone]) => zone)
-}

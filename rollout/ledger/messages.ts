@@ -2,7 +2,7 @@ import * as z from 'zod'
 import type { Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, issueText, LIMITS } from '../../protocol/index.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
-import { appNames, assignment, holder, planSummaries, valueSchema, voters } from './value-schema.ts'
+import { appNames, assignment, holder, placed, planSummaries, valueSchema, voters } from './value-schema.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -108,7 +108,7 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
   z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
-  z.object({ type: z.literal('assign'), app: label, generation: count, from: assignment, to: assignment }),
+  z.object({ type: z.literal('assign'), app: label, placement: placed.placement, from: assignment, to: assignment }),
   ordered('pause'),
   ordered('resume'),
   ordered('promote'),

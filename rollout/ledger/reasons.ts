@@ -14,6 +14,7 @@ export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
 
 export function describeReason({ code, node, detail }: Reason, nameOf: NameOf = UNNAMED): string {
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
+  if (code === 'no-host') return 'no host of the new placement became healthy'
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }
 

@@ -21,7 +21,7 @@ export const activePhase = ({ phase, resumeTo }: Pick<Progress, 'phase' | 'resum
   phase === 'paused' && resumeTo !== null ? resumeTo : phase
 
 /** Whether the phase belongs to a rollout that goes towards its plan's image. */
-export const isForward = (phase: RolloutPhase): boolean =>
+export const isForward = (phase: RolloutPhase): phase is 'canary' | 'rolling' | 'soaking' =>
   phase === 'canary' || phase === 'rolling' || phase === 'soaking'
 
 /** The roster index of the first node that a stage adds. */
@@ -68,8 +68,9 @@ function drained({ permits }: RolloutState, { roster }: Plan): ReadonlySet<numbe
   return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? roster.indexOf(node) : [])))
 }
 
-/** Whether any permit other than a drain is held. */
-const isUnderWay = ({ permits }: RolloutState): boolean => permits.some(({ kind }) => kind !== 'drain')
+/** Whether any permit is held other than for a drain or another layer's new system. */
+const isUnderWay = ({ permits }: RolloutState): boolean =>
+  permits.some(({ kind, app }) => kind !== 'drain' && (kind !== 'reboot' || app === undefined))
 
 /**
  * Whether a node was skipped while drained and must still catch up with a finished rollout. It does not move forward

@@ -93,7 +93,7 @@ export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fen
 
 /** Why a rollout is in its phase. `detail` is an operator's or a host's own text, and decides nothing. */
 export interface Reason {
-  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed'
+  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'no-host'
   readonly node?: NodeId | undefined
   readonly detail: string
 }

@@ -110,12 +110,12 @@ const target = z.looseObject({
 })
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
-  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed'])),
+  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'no-host'])),
   node: node.optional(),
   detail: text,
 })
 export const assignment = z.array(node).max(2 * LIMITS.replicas)
-const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
+export const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
 
 const app = z
   .looseObject({

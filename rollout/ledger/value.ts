@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Placement, Plan, Statement } from '../../protocol/index.ts'
 import type { LegacyValue, PlanSummary } from './legacy/value.ts'
 import type { AppLedger } from './state.ts'
 
@@ -126,11 +126,11 @@ export type LedgerAction =
   | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
   /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
   | { readonly type: 'stall'; readonly generation?: number | undefined; readonly reason: string; readonly now: Millis }
-  /** Moves an app's replicas. Voters propose it. It is refused unless `generation` and `from` are still current. */
+  /** Moves an app's replicas. Voters propose it. It is refused unless `placement` and `from` are still current. */
   | {
       readonly type: 'assign'
       readonly app: string
-      readonly generation: number
+      readonly placement: Placement | null
       readonly from: readonly NodeId[]
       readonly to: readonly NodeId[]
     }

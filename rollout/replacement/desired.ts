@@ -1,8 +1,17 @@
-import type { Digest, Millis, NodeId, Plan, Selector, Statement } from '../../protocol/index.ts'
+import {
+  type Digest,
+  isUndeployment,
+  type Millis,
+  type NodeId,
+  type Plan,
+  type Selector,
+  type Statement,
+} from '../../protocol/index.ts'
 import { settled } from '../ledger/apps/target.ts'
+import { hasBit } from '../ledger/bits.ts'
 import { isDenied } from '../ledger/exclusions.ts'
 import { activePhase, hasFailed, isForward, isOver } from '../ledger/stages.ts'
-import type { AppState, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
+import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
 import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
 
 /** One layer of one host. */
@@ -62,11 +71,23 @@ export function desiredImage(given: DesiredInput): Desired {
 function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
   if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
   // A host that missed the end of an earlier attempt still runs that one's image.
-  if (value.stopped && (current === null || isDenied(value, current)))
+  const wasStopped = ({ image, end }: HistoryEntry): boolean =>
+    image === current && (end ?? value).reason.code === 'host-failed'
+  if (value.stopped && (current === null || value.history.some(wasStopped)))
     return { type: 'stop', cause: 'failed', reason: 'its first release failed' }
-  // A rollout that changes the placement starts the app on its new hosts first.
-  if (isPlaced(value, node, host) || (isForward(activePhase(value)) && active?.roster.includes(node))) return undefined
+  if (isPlaced(value, node, host) || (active !== undefined && isNeededBy(active, value, node))) return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
+}
+
+/**
+ * A rollout that changes the placement starts the app on its new hosts first. Any other needs a host whose replica has
+ * moved only for its step.
+ */
+function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
+  const index = plan.roster.indexOf(node)
+  if (index < 0 || !isForward(activePhase(value))) return false
+  if (plan.placement !== undefined || isUndeployment(plan.version)) return true
+  return value.phase !== 'paused' && ![value.ok, value.failed, value.writtenOff].some(bits => hasBit(bits, index))
 }
 
 /** A serving host waits for the outcome. A failing one has nothing to lose, and would use up the rollout's budget. */

@@ -1,6 +1,6 @@
 import type { Health, Millis } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
-import { activePhase } from '../ledger/stages.ts'
+import { activePhase, isForward } from '../ledger/stages.ts'
 import { reconcile } from './acquire-permit.ts'
 import { holdsNothing, type ReplacementState, setStatus } from './state.ts'
 import { checkVerification, recover, staysHealthy } from './verify-health.ts'
@@ -32,8 +32,7 @@ export function reportIfUnhealthy(m: ReplacementState): void {
   if (m.stage.at !== 'idle' || m.ledger === null || m.plan === undefined) return
   if (m.health.state !== 'failing' || m.current !== m.plan.body.image) return
   const index = m.plan.body.roster.indexOf(m.seat)
-  const phase = activePhase(m.ledger)
-  if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return
+  if (!isForward(activePhase(m.ledger))) return
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
   // A drain, a reboot or the convergence of another layer is not the image's fault.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return

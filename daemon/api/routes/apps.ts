@@ -10,6 +10,7 @@ import {
   type NodeId,
   type Preflight,
   type RolloutHost,
+  RUNS_RELEASES,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
@@ -123,7 +124,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       // A host does not report a layer that was undeployed, and may still have its data.
       const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
-        (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
+        (member.layers.some(each => each.layer === layer) || (isUndeploy && mayRunReleases(member)))
       const value =
         (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
         groups.known(params.group)
@@ -165,6 +166,10 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
     },
   }
 }
+
+/** fleetd 0.2 does not announce whether it accepts releases. */
+const mayRunReleases = (member: MemberSnapshot): boolean =>
+  canBeAsked(member) && (member.features.includes(RUNS_RELEASES) || !readsAppLedger(member))
 
 /** Hosts that run the same images nearly always have the same users, so a large group need not be asked in full. */
 function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {

@@ -81,10 +81,8 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       return roster.notServing(group, asker).map(({ node, zone }) => {
         const member = roster.find(node)!
         const isOut = !isUp(member) || member.drained !== null
-        const apps = isOut
-          ? member.layers.map(({ layer }) => layer)
-          : failingLayers(member).filter(layer => !exempt.includes(layer))
-        return { node, zone, apps }
+        const apps = isOut ? member.layers.map(({ layer }) => layer) : failingLayers(member)
+        return { node, zone, apps: apps.filter(layer => !exempt.includes(layer)) }
       })
     },
     async spread(kind, statement) {

@@ -109,10 +109,13 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.runtimes.of(this.desired(image))?.load(image, directory, signal)
   }
 
-  flip(image: Digest, _signal: AbortSignal, { keepSettings = false }: FlipOptions): Promise<void> {
+  flip(image: Digest, _signal: AbortSignal, { keepSettings = false, within }: FlipOptions): Promise<void> {
     const pin = this.pins.get(image)
     const had = this.pinned(image)
-    const workload = keepSettings && had !== undefined ? had : this.desired(image)
+    const wanted = keepSettings && had !== undefined ? had : this.desired(image)
+    // Data that was put here after a purge must survive a return to it, and its install on a host that is new to the app.
+    const sparesData = keepSettings || (within === undefined && this.pins.isEmpty())
+    const workload = wanted.purge === true && sparesData ? { ...wanted, purge: false } : wanted
     const isSame = pin !== undefined && had !== undefined && isSameWorkload(had, workload)
     return this.switchTo(image, isSame ? pin : { workload, proven: false, before: had })
   }
@@ -134,10 +137,15 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
 
   async settle(): Promise<void> {
     // An emptied layer keeps its pinned settings, by which the next daemon finds the layer with its data and logs.
-    if (this.context.slots.current().digest === undefined) return
+    const { digest } = this.context.slots.current()
+    if (digest === undefined) return
     const workload = this.current()
     if (workload?.runtime === 'nothing') await this.context.slots.clearOthers()
-    if (workload?.purge === true) await erase(this.init.host.dataDirectory(this.init.layer))
+    if (workload?.purge === true) {
+      await erase(this.init.host.dataDirectory(this.init.layer))
+      // Only once: the operator may restore a backup before the next deploy.
+      await this.pins.set(digest, { workload: { ...workload, purge: false }, proven: true })
+    }
     const held = this.context.slots.list().flatMap(({ digest }) => digest ?? [])
     for (const [image, pin] of await this.pins.retain(held)) await this.runtimes.of(pin.workload)?.unload(image)
   }
@@ -157,7 +165,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const logError = (error: unknown): void => this.init.log.error({ err: error }, 'cannot update the run settings')
     if (health === 'passing')
       this.proving ??= setTimeout(
-        () => this.pins.set(digest, { ...pin, proven: true }).catch(logError),
+        () => this.pins.get(digest) === pin && this.pins.set(digest, { ...pin, proven: true }).catch(logError),
         PROVEN_AFTER_MS,
       ).unref()
     const { state } = this.program.state()

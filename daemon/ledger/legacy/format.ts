@@ -1,8 +1,10 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { AGENT_LAYER } from '../../../protocol/index.ts'
-import { isFenced, type LedgerValue } from '../../../rollout/index.ts'
+import { AGENT_LAYER, FleetError } from '../../../protocol/index.ts'
+import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
 
 // When a group's ledger leaves the format of fleetd 0.1 and 0.2.
+
+const MAX_NAMED = 10
 
 type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features' | 'layers'> & { readonly status: string }
 
@@ -36,3 +38,19 @@ export const mayBeReplacingSystem = (
 /** An upgrade of fleetd itself never converts, so that it can go back. */
 export const mayConvert = (value: LedgerValue, layer: string, members: readonly Member[]): boolean =>
   layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0 && !mayBeReplacingSystem(value, members)
+
+/** Throws unless the ledger has the per-app format, or can get it with the next plan. */
+export function assertCanPlace(value: LedgerValue, members: readonly Member[]): void {
+  if (isPerApp(value)) return
+  const old = hostsTooOld(value, members)
+  if (old.length > 0)
+    throw new FleetError(
+      'refused',
+      `placement needs a newer fleetd on ${old.slice(0, MAX_NAMED).join(', ')}${old.length > MAX_NAMED ? ' and others' : ''}; upgrade those hosts first`,
+    )
+  if (mayBeReplacingSystem(value, members))
+    throw new FleetError(
+      'conflict',
+      `placement needs the ledger's per-app format, which waits for a permit to be released; see "fleetctl ledger show ${value.group}", and write off a holder that is gone`,
+    )
+}

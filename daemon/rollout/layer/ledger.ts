@@ -40,9 +40,11 @@ export function createLayerLedger(
       const mode = init.lockMode ?? lockModeFor(shared.value, node)
       const reason = init.hostLock.take(layer, mode)
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
+      // A host that does not run the app yet takes nothing down, and may be replacing the one that is.
+      const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
       const grant: LedgerAction = {
         ...{ type: 'grant', node, zone, app: layer, now: now() },
-        unavailable: failing && mode !== 'system' ? [] : init.members.unavailable(driver, mode !== 'exclusive'),
+        unavailable: servesNobody ? [] : init.members.unavailable(driver, mode !== 'exclusive'),
         ...(mode === 'system' ? { apps: init.host.apps() } : {}),
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),

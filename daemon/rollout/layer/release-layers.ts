@@ -37,6 +37,8 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   /** By layer, the image that the ledger wants in it, and the retry loop that creates the layer. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
+  /** The layers whose roster or assignment names this host, so that the group waits for it. */
+  const named = new Set<string>()
   let isStopped = false
 
   /** True once there is nothing more to do for this image. A host that is not selected retries: its tags may change. */
@@ -47,8 +49,8 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
     if (isAgent(layer)) {
       if (agentImageProblem(manifest, process.arch) !== undefined) return true
     } else {
-      if (release?.layer !== layer || release.undeploy !== undefined) return true
-      if (!(await selectorOf(release))(tags())) return false
+      if (release?.layer !== layer) return true
+      if (!named.has(layer) && (release.undeploy !== undefined || !(await selectorOf(release))(tags()))) return false
     }
     await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
     return true
@@ -82,8 +84,10 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   return {
     observe({ value, plans, host }) {
       const images = new Map<string, Digest>()
+      named.clear()
       for (const app of appsOf(value, plans)) {
         const plan = isOver(app.phase) ? undefined : plans(app.plan!)?.body
+        if (plan?.roster.includes(node) || app.assignment?.includes(node)) named.add(app.layer)
         if (plan?.roster.includes(node)) images.set(app.layer, plan.image)
         else if (app.target !== null && (host === undefined || isPlaced(app, node, host)))
           images.set(app.layer, app.target.image)

@@ -1,4 +1,5 @@
 import type { Blocked, LayerState, NodeId, Plan } from '../../../protocol/index.ts'
+import { AGENT_LAYER } from '../../../protocol/index.ts'
 import {
   type AppState,
   activePhase,
@@ -26,6 +27,8 @@ export interface BlockerScope {
   readonly members: BlockerLookup
   /** Whether hosts that fail the checks of other layers count too. If that is unknown here, none is blamed. */
   readonly countsAllLayers?: (layer: string) => boolean
+  /** The state of another app, whose budget may hold up a new system. */
+  readonly appOf?: (layer: string) => AppState
 }
 
 /** The states of a layer on its way to a permit. */
@@ -47,7 +50,11 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
   const live = waiting.filter(node => isLive(members, node) && !value.permits.some(permit => permit.node === node))
-  if (live.length > 0) return budgetBlockers(scope, live, plan.maxUnavailable)
+  if (live.length > 0)
+    return (
+      budgetBlockers(scope, live, plan.maxUnavailable) ??
+      (plan.strategy === 'at-once' ? undefined : systemBlockers(scope, live))
+    )
   // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
   const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
   return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
@@ -58,7 +65,7 @@ export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | und
   const { value, members } = scope
   if (!isOver(value.phase)) return rolloutBlockers(scope)
   if (value.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
-  return budgetBlockers(scope, [node], value.budget.hosts)
+  return budgetBlockers(scope, [node], value.budget.hosts) ?? systemBlockers(scope, [node])
 }
 
 /** Undefined if the ledger would give a permit to one of `candidates`, or to a failing host that goes before them. */
@@ -80,7 +87,9 @@ function budgetBlockers(
     ).filter(other => !isFenced(value, other.node) && disrupts(value, other))
   const goesFirst = (node: NodeId): boolean => {
     const member = members.find(node)
-    if (member === undefined || !isLive(members, node) || !failingLayers(member).includes(layer)) return false
+    if (member === undefined || !isLive(members, node)) return false
+    const isEmpty = !member.layers.some(each => each.layer === layer && (each.digest !== null || each.wholeHost))
+    if (!(isEmpty && value.hasOwnBudget) && !failingLayers(member).includes(layer)) return false
     if (value.permits.some(permit => permit.node === node) || refusalOf(node, []) !== undefined) return false
     return (
       candidates.includes(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
@@ -99,7 +108,32 @@ function budgetBlockers(
     ...value.permits.filter(permit => disrupts(value, permit)).map(({ node }) => node),
     ...unavailable,
   ])
-  return describe(`${limit} is used up`, [...blockers], value, members)
+  return describe(
+    `${limit}${layer === plan.layer || !value.hasOwnBudget ? '' : ` for ${layer}`} is used up`,
+    [...blockers],
+    value,
+    members,
+  )
+}
+
+/** Undefined unless the layer is the system, and each candidate has an app without room in its budget. */
+function systemBlockers(scope: BlockerScope, candidates: readonly NodeId[]): Blocked | undefined {
+  const { value, members, appOf } = scope
+  if (appOf === undefined || !value.hasOwnBudget) return undefined
+  let blocked: Blocked | undefined
+  for (const node of candidates.slice(0, MAX_LISTED)) {
+    const layers = members.find(node)?.layers ?? []
+    if (!layers.some(({ layer, wholeHost, health }) => layer === value.layer && wholeHost && health !== 'failing'))
+      return undefined
+    blocked = layers
+      .filter(({ layer, digest }) => digest !== null && layer !== value.layer && layer !== AGENT_LAYER)
+      .map(({ layer }) => appOf(layer))
+      .filter(app => !app.permits.some(permit => isBusy(members, permit)))
+      .map(app => budgetBlockers({ ...scope, value: app }, [node], app.budget.hosts))
+      .find(each => each !== undefined)
+    if (blocked === undefined) break
+  }
+  return blocked
 }
 
 function describe(lead: string, nodes: readonly NodeId[], value: AppState, members: BlockerLookup) {

@@ -152,6 +152,7 @@ export function draftOf(
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
       .filter(member => !isFenced(value, member.id) && (!perApp || (hasLayer(member) && placed.hosts.has(member.id))))
+      .filter(() => !perApp || roster.some(({ digest }) => digest !== null))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }

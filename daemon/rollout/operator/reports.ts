@@ -85,7 +85,15 @@ export function createRolloutReports(
     const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
     const plan = value.plan === null ? undefined : plans(value.plan)
     const status = { ...statusOf(value, plan, nameOf), ...archivedOutcome(value, nameOf) }
-    const blocked = plan && rolloutBlockers({ value, plan: plan.body, members, countsAllLayers })
+    const blocked =
+      plan &&
+      rolloutBlockers({
+        value,
+        plan: plan.body,
+        members,
+        countsAllLayers,
+        appOf: layer => appState(whole, layer, plans),
+      })
     const missingImage = missingIn(status)
     const otherActive = activeIn(whole)
       .map(({ layer }) => layer)
@@ -113,7 +121,11 @@ export function createRolloutReports(
     const value = whole && appState(whole, layer, plans)
     const last = value?.history.at(-1)?.plan ?? whole?.plan
     const plan = last == null ? undefined : plans(last)?.body
-    return value && plan && memberBlockers({ value, plan, members, countsAllLayers }, id)
+    return (
+      value &&
+      plan &&
+      memberBlockers({ value, plan, members, countsAllLayers, appOf: other => appState(whole!, other, plans) }, id)
+    )
   }
 
   const explain = createExplanations({ network, groups: ledger, blockersOf, members, layers: layers.all, drains })

@@ -17,7 +17,6 @@ import {
   type AppState,
   appState,
   isOver,
-  isPerApp,
   type LedgerAction,
   type LedgerValue,
   newestRollout,
@@ -31,7 +30,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../../ledger/audit-entries.ts'
-import { hostsTooOld, refusalError } from '../../ledger/index.ts'
+import { assertCanPlace, refusalError } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
@@ -48,7 +47,6 @@ import { repeatOf } from './status.ts'
 
 /** A plan that arrives expired is audited only if it was signed this recently. */
 const RECENT_MS = 60 * 60_000
-const MAX_NAMED = 10
 
 /** What operators do with rollouts: submit plans and orders, and ask for their status. */
 export interface Rollouts extends RolloutReports {
@@ -111,12 +109,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 
   const place: Rollouts['place'] = async (value, layer, placement) => {
     const all = members.all()
-    const old = placement == null || isPerApp(value) ? [] : hostsTooOld(value, all)
-    if (old.length > 0)
-      throw new FleetError(
-        'refused',
-        `placement needs a newer fleetd on ${old.slice(0, MAX_NAMED).join(', ')}${old.length > MAX_NAMED ? ' and others' : ''}; upgrade those hosts first`,
-      )
+    if (placement != null) assertCanPlace(value, all)
     const now = node.now()
     return draftPlacement(
       { value, members: all, labelsOf, now, watchingSince: now },

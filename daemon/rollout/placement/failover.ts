@@ -40,7 +40,7 @@ export function createFailover(
     await compileSelectors(appsOf(value).map(({ placement }) => placement?.tags ?? []))
     let latest = value
     for (const app of appsOf(value)) {
-      const { layer, generation, assignment: from } = app
+      const { layer, placement, assignment: from } = app
       const to = reassignment({ value: latest, members: directory.all(), labelsOf, now: now(), watchingSince }, app)
       if (to === undefined || from === null) {
         dueSince.delete(layer)
@@ -51,7 +51,7 @@ export function createFailover(
       dueSince.delete(layer)
       const outcome = await ledger.propose(
         group,
-        { type: 'assign', app: layer, generation, from, to },
+        { type: 'assign', app: layer, placement, from, to },
         timeLimit(PROPOSE_TIMEOUT_MS, signal),
       )
       if (outcome.type !== 'committed') continue

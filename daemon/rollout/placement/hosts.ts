@@ -62,13 +62,14 @@ const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failo
 
 function stateOf(
   view: PlacementView,
-  { id, status, since, drained }: MemberSnapshot,
+  { id, status, since, drained, layers }: MemberSnapshot,
   placement: Placement,
 ): ReplicaHost['state'] {
   if (status === 'left' || isFenced(view.value, id)) return 'lost'
   if (status !== 'alive' && status !== 'suspect') return isOverdue(view, since, placement) ? 'lost' : 'down'
   const whole = view.value.permits.find(permit => permit.node === id && coversHost(permit))
-  if (drained !== null || whole?.kind === 'drain') return 'vacating'
+  const handsOver = layers.some(({ surges, state }) => surges === true && state === 'draining')
+  if (drained !== null || handsOver || whole?.kind === 'drain') return 'vacating'
   return status === 'alive' && whole === undefined ? 'up' : 'down'
 }
 

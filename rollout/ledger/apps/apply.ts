@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { type Digest, encode, isUndeployment, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { fence, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
@@ -53,6 +54,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
       return rollouts.filter(({ layer, phase }) => (isForHost(action) ? !isOver(phase) : layer === action.app))
     case 'release': {
       const permit = ledger.permits.find(({ token }) => token === action.token) ?? { app: undefined }
+      // The other rollouts may have been waiting for the host, so its return is progress for them too.
       return rollouts.filter(({ layer, phase }) => layer === permit.app || (coversHost(permit) && !isOver(phase)))
     }
     case 'write-off':
@@ -146,9 +148,9 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
   }
 }
 
-function assign(ledger: AppLedger, { app: layer, generation, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
+function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
   const app = stateOf(ledger, layer)
-  if (app.generation !== generation || app.assignment?.join() !== from.join())
+  if (!isDeepStrictEqual(app.placement, placement) || app.assignment?.join() !== from.join())
     return refuse('stale', `the replicas of ${layer} have changed meanwhile`)
   const isUnfit = (node: (typeof to)[number]): boolean =>
     isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))

@@ -21,8 +21,7 @@ const already = ({ generation, phase }: AppState): Refusal =>
 
 export function pause(app: AppState, reason: Reason): AppState | Refusal {
   const { phase } = app
-  if (phase === 'canary' || phase === 'rolling' || phase === 'soaking' || phase === 'reversing')
-    return { ...app, phase: 'paused', resumeTo: phase, reason }
+  if (isForward(phase) || phase === 'reversing') return { ...app, phase: 'paused', resumeTo: phase, reason }
   return phase === 'paused' ? already(app) : wrongPhase(app)
 }
 

@@ -6,6 +6,7 @@ import { refuse } from '../refusal.ts'
 import { seatOf } from '../seat.ts'
 import {
   activePhase,
+  countSettled,
   hasFailed,
   isBehind,
   isForward,
@@ -17,7 +18,7 @@ import {
 } from '../stages.ts'
 import { type ActionOf, type AppState, isHostPermit, type Permit, type Refusal } from '../value.ts'
 import { operatorReason } from './app.ts'
-import { completed, rolledBack } from './target.ts'
+import { completed, held, rolledBack } from './target.ts'
 
 // How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
 
@@ -39,6 +40,13 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
+  // The old hosts must not stop if every new one was skipped or has failed.
+  if (plan.placement !== undefined && plan.previous !== null && countSettled(app).ok === 0) {
+    const reason = { code: 'no-host', detail: '' } as const
+    return plan.reversible
+      ? advance({ ...going, reason, phase: 'reversing' }, plan)
+      : { ...going, reason, phase: 'aborted', target: held(app.target, 'aborted', app.terms!) }
+  }
   const { placement, assignment } = app
   const undeployedFrom = isUndeployment(plan.version) ? (app.undeployedFrom ?? { placement, assignment }) : null
   return {
@@ -69,8 +77,7 @@ export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
 function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, detail: string): AppState {
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
   const phase = activePhase(failed)
-  if ((phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') || !hasFailed(failed, plan))
-    return advance(failed, plan)
+  if (!isForward(phase) || !hasFailed(failed, plan)) return advance(failed, plan)
   // An image that goes on serving on its old hosts is not denied because a new one could not run it.
   const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
   const ended: AppState = {

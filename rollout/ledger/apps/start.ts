@@ -10,8 +10,8 @@ import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
-/** How many undeployed apps stay listed, so that they can be rolled back and late hosts purge their data. */
-const KEPT_UNDEPLOYED = 8
+/** How many undeployed apps stay listed, so that late hosts purge their data and pinned replicas return to theirs. */
+const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
 /** How many more are remembered by name, so that a host that was away stops them. */
 export const MAX_REMOVED = 1024
 /** Beyond this size the apps give up history, so that there is room for permits and for the next plan. */
@@ -84,19 +84,24 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
 function compacted(before: AppLedger, layer: string): AppLedger {
   let ledger = withoutUndeployed(before, layer, KEPT_UNDEPLOYED)
   for (let length = MAX_APP_HISTORY / 2; encode(ledger.apps).byteLength > APPS_BYTES; length /= 2) {
-    if (length < 2) return withoutUndeployed(ledger, layer, 0)
+    if (length < 2) return withoutUndeployed(ledger, layer, { any: 0, pinned: 0 })
     ledger = { ...ledger, apps: ledger.apps.map(app => ({ ...app, history: trimmed(app.history, length) })) }
   }
   return ledger
 }
 
 /** Forgets the undeployed apps that are oldest, or that take the place which `layer` needs. */
-function withoutUndeployed(ledger: AppLedger, layer: string, kept: number): AppLedger {
+function withoutUndeployed(ledger: AppLedger, layer: string, kept: typeof KEPT_UNDEPLOYED): AppLedger {
   const others = ledger.apps.filter(app => app.layer !== layer)
   const gone = others
     .filter(app => isGone(app) && !ledger.permits.some(permit => permit.app === app.layer))
-    .sort((a, b) => a.generation - b.generation)
-  const dropped = gone.slice(0, Math.max(0, gone.length - kept, others.length + 1 - LIMITS.apps))
+    .sort((a, b) => b.generation - a.generation)
+  const pinned = gone.filter(
+    ({ undeployedFrom: from }) => from?.assignment != null && from.placement?.failover === null,
+  )
+  const room = Math.max(0, LIMITS.apps - 1 - (others.length - gone.length))
+  const staying = [...new Set([...pinned.slice(0, kept.pinned), ...gone.slice(0, kept.any)])].slice(0, room)
+  const dropped = gone.filter(app => !staying.includes(app))
   return {
     ...ledger,
     apps: ledger.apps.filter(app => !dropped.includes(app)),

@@ -48,7 +48,13 @@ const RULES = { cap: () => 2, mayConvert: () => true }
 const convert = withRules(granted, { type: 'start', plan: placed, now: NOW }, RULES, knownPlans)
 const converted = applied(granted, convert)
 const deployed = applied(converted, { type: 'already', node: NODES[1]!, generation: 2, image: image('db'), now: NOW })
-const assign: LedgerAction = { type: 'assign', app: 'db', generation: 2, from: [NODES[1]!], to: [NODES[2]!] }
+const assign: LedgerAction = {
+  type: 'assign',
+  app: 'db',
+  placement: placed.body.placement!,
+  from: [NODES[1]!],
+  to: [NODES[2]!],
+}
 const drain: LedgerAction = { ...grant, node: NODES[1]!, drain: true, apps: ['app', 'db'], cap: 2 }
 const accept = (from: LedgerValue, action: LedgerAction): VoterRequest => ({
   type: 'accept',

@@ -1,9 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import type { RolloutStatusView } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
-import { deployOf, running } from './support.ts'
+import { deployOf, POLL, running } from './support.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -28,19 +30,28 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-async function rollOut(layer: string): Promise<void> {
-  const directory = writeFiles(join(box.dir, layer), { name: layer })
-  expectExit(await hosts[0].ctl('image', 'build', directory, '--name', layer, '--version', '1'), 0)
-  const plan = ['--group', 'web', '--layer', layer, '--image', `${layer}:1`, '--strategy', 'rolling']
+async function rollOut(layer: string, version: string, ...flags: string[]): Promise<void> {
+  const directory = writeFiles(join(box.dir, layer), { version })
+  expectExit(await hosts[0].ctl('image', 'build', directory, '--name', layer, '--version', version), 0)
+  const plan = ['--group', 'web', '--layer', layer, '--image', `${layer}:${version}`, '--strategy', 'rolling', ...flags]
   expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '2', '--min-healthy', '200ms'), 0)
 }
 
 test('a new system keeps the budget of the apps on its hosts', async () => {
-  await rollOut('os')
+  await rollOut('os', '1')
   expect(readFileSync(trace, 'utf8')).toBe('down\nup\n'.repeat(3))
 })
 
 test('an exec layer with wholeHost: false keeps only its own budget', async () => {
-  await rollOut('tools')
+  await rollOut('tools', '1')
   expect(running(hosts, 'database')).toEqual(['v1', 'v1', 'v1'])
+})
+
+test('status names the app and the host that hold up a new system', async () => {
+  const status = (): Promise<RolloutStatusView> => getJson(hosts[0], '/v1/rollouts/web?app=os')
+  expectExit(await hosts[0].ctl('node', 'drain', 'n2', '--reason', 'new disk'), 0)
+  await rollOut('os', '2', '--detach')
+  expect((await status()).blocked?.message).toContain('the budget of 1 for database is used up: n2 is drained')
+  expectExit(await hosts[0].ctl('node', 'undrain', 'n2'), 0)
+  await expect.poll(status, POLL).toMatchObject({ phase: 'done', ok: 3 })
 })

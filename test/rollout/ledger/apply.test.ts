@@ -1,16 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import {
-  hasBit,
-  invariants,
-  isRefusal,
-  type LedgerAction,
-  type LedgerValue,
-  successor,
-} from '../../../rollout/index.ts'
+import { hasBit, isRefusal, type LedgerAction, type LedgerValue, successor } from '../../../rollout/index.ts'
 import { image, later, NODES, NOW, plan } from './fixtures.ts'
 import { applied, attempt, FORMAT, ledgerWith, refused, view, withRollout } from './formats.ts'
+import { invariants } from './invariants.ts'
 
 const [a, b, c] = NODES as [NodeId, NodeId, NodeId]
 const first = ledgerWith()

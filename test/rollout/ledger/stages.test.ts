@@ -3,9 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { type Millis, NO_GATES, type Plan, type Statement } from '../../../protocol/index.ts'
 import {
   type AppState,
-  crowdedZones,
   hasBit,
-  invariants,
   isRefusal,
   type LedgerAction,
   type LedgerValue,
@@ -14,6 +12,7 @@ import {
 } from '../../../rollout/index.ts'
 import { image, later, NODES, NOW, plan } from './fixtures.ts'
 import { attempt, ledgerWith, view } from './formats.ts'
+import { crowdedZones, invariants } from './invariants.ts'
 
 // Canaries, waves, soaks, the watch at the end and the cap on zones: what a plan's gates make of the same reducer.
 

@@ -7,12 +7,24 @@ import { stepper } from './stepper.ts'
 
 const [a, b] = NODES as [NodeId, NodeId]
 const moved = () => group().roll('v1', placedOn(a)).roll('v1', placedOn(b))
-const movedBack = () => moved().act({ type: 'assign', app: 'app', generation: 2, from: [b], to: [a] })
+const movedBack = () =>
+  moved().act({ type: 'assign', app: 'app', placement: placedOn(a).placement!, from: [b], to: [a] })
+const failedOver = (ledger: Group) =>
+  ledger.act({ type: 'assign', app: 'app', placement: ledger.app().placement, from: [a], to: [b] })
 const failed = () => group().start('v1', { onFailure: 'stop' }).step(a).step(b, 'rolledback')
 const read = (ledger: Group | null): ReplacementInput => ({ type: 'reread', asked: NOW, value: ledger?.value ?? null })
 
 test.each([
   ['is placed elsewhere', moved()],
+  [
+    'failed over during a rollout that is paused',
+    failedOver(
+      group()
+        .roll('v1', placedOn(a))
+        .start('v2', { roster: [a] })
+        .order('pause'),
+    ),
+  ],
   ['failed in its first rollout', failed()],
   ['failed again with another image', failed().start('v2', { onFailure: 'stop' }).step(b, 'rolledback')],
 ])('an app that %s stops after a quorum read, with no permit', (_, ledger) => {
@@ -21,6 +33,11 @@ test.each([
   expect(step(read(ledger))).toEqual(['remove'])
   expect(step({ type: 'removed' })).toEqual([])
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
+})
+
+test('a failed release does not stop one that an operator left running', () => {
+  const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
+  expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
 
 test('an app goes on running until the plan that moves it is done', () => {
@@ -77,5 +94,7 @@ test('an assigned host installs the target even if its plan selected other hosts
   step({ type: 'removed' })
   const ledger = group().roll('v1', { ...placedOn(b), select: [['rack', 'b']] })
   expect(observe(ledger)).toEqual([])
-  expect(observe(ledger.act({ type: 'assign', app: 'app', generation: 1, from: [b], to: [a] }))).toEqual(['stage'])
+  expect(
+    observe(ledger.act({ type: 'assign', app: 'app', placement: placedOn(a).placement!, from: [b], to: [a] })),
+  ).toEqual(['stage'])
 })

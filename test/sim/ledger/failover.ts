@@ -44,13 +44,13 @@ export function keepReplicas(world: World, host: Host): void {
 
   function move(value: LedgerValue, [app, ...others]: readonly App[], delayMs: number): void {
     if (app === undefined) return again()
-    const { layer, generation, assignment: from } = app
+    const { layer, placement, assignment: from } = app
     const to = from && reassignment(placementView(world, host, value, watchingSince), asPlanted(world, app))
     if (!to) dueSince.delete(layer)
     else if (!dueSince.has(layer)) dueSince.set(layer, world.now)
     if (!from || !to || world.now - dueSince.get(layer)! < delayMs) return move(value, others, delayMs)
     dueSince.delete(layer)
-    propose(world, host, { type: 'assign', app: layer, generation, from, to }, outcome =>
+    propose(world, host, { type: 'assign', app: layer, placement, from, to }, outcome =>
       move(outcome.type === 'committed' ? outcome.value : value, others, delayMs),
     )
   }

@@ -98,7 +98,7 @@ function asVoter(world: World): LedgerAction {
   return random.pick<LedgerAction>([
     { type: 'reconfigure', voters: [rogue!.node] },
     { type: 'skip', nodes: [random.pick(world.all)!.node], generation, now },
-    { type: 'assign', app, generation, from: [], to: [rogue!.node] },
+    { type: 'assign', app, placement: null, from: [], to: [rogue!.node] },
     { type: 'stall', reason: '', now },
     { type: 'soaked', now },
   ])!

@@ -223,7 +223,10 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
     ...(layer.isSystem && world.broken !== 'system-as-app'
       ? { apps: reportedLayers(host).map(({ name }) => name) }
       : {}),
-    unavailable: failing && !layer.isSystem ? [] : unavailableTo(world, host, mode === 'exclusive' ? layer : undefined),
+    unavailable:
+      failing || (mode === 'shared' && layer.current === null)
+        ? []
+        : unavailableTo(world, host, mode === 'exclusive' ? layer : undefined),
     ...(converges ? { converge: layer.name } : layer.position),
     ...(failing ? { failing } : {}),
   }

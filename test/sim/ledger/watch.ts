@@ -1,5 +1,6 @@
 import { type Digest, eraOf, type NodeId, type Plan } from '../../../protocol/index.ts'
-import { countBits, invariants, type LedgerValue, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
+import { countBits, type LedgerValue, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
+import { invariants } from '../../rollout/ledger/invariants.ts'
 import { lateViolation } from './checks/independence.ts'
 import {
   appOf,

@@ -20,6 +20,7 @@ export interface Pin {
 export interface PinnedSettings {
   load(): Promise<void>
   get(image: Digest): Pin | undefined
+  isEmpty(): boolean
   /** On disk when it resolves. */
   set(image: Digest, pin: Pin): Promise<void>
   /** Forgets all other images, and returns what they had. */
@@ -36,6 +37,7 @@ export function createPinnedSettings(file: string, files: SparedFiles = PLAIN_FI
       pins = await readPins(file, files)
     },
     get: image => pins.get(image),
+    isEmpty: () => pins.size === 0,
     set(image, pin) {
       pins.set(image, pin)
       return save()

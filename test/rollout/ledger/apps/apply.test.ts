@@ -98,9 +98,9 @@ describe('a new system', () => {
     expect(refused(ledger.value, system(b, { apps: ['os'] }))).toBe('allowed')
   })
 
-  test('waits for a host on which an app fails, even if its own checks fail', () => {
+  test('waits for a host on which an app fails', () => {
     const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
-    expect(refused(rolling().value, system(a, { unavailable, failing: true }))).toBe('budget')
+    expect(refused(rolling().value, system(a, { unavailable }))).toBe('budget')
   })
 
   test('takes turns with the rollout of an app', () => {
@@ -112,7 +112,7 @@ describe('a new system', () => {
     expect([b, c].map(node => refused(ledger.value, grant(node, { app: 'db' })))).toEqual(['turn', 'budget'])
   })
 
-  test("does not fail an app's rollout, which ends when the host is back", () => {
+  test("neither fails an app's rollout nor keeps it from ending", () => {
     const ledger = rolling()
       .start('db2', { ...DB, maxUnavailable: 2 })
       .step(a)
@@ -120,7 +120,7 @@ describe('a new system', () => {
     expect(ledger.attempt({ type: 'unwell', node: a, generation: 4, reason: 'down' })).toMatchObject({
       refused: 'turn',
     })
-    expect(ledger.step(b).step(c).release(a, 'os').app('db').phase).toBe('done')
+    expect(ledger.step(b).step(c).app('db').phase).toBe('done')
   })
 
   test('replaces all hosts together with at-once', () => {
@@ -194,8 +194,8 @@ describe('a placement', () => {
     const ledger = group()
       .roll('v1', placedOn(a))
       .act(grant(c, { drain: true }))
-    const move = { type: 'assign', app: 'app', generation: 1, from: [a], to: [b] } as const
-    expect(refused(ledger.value, { ...move, generation: 0 })).toBe('stale')
+    const move = { type: 'assign', app: 'app', placement: ledger.app().placement, from: [a], to: [b] } as const
+    expect(refused(ledger.value, { ...move, placement: null })).toBe('stale')
     for (const to of [[c], [b, b]]) expect(refused(ledger.value, { ...move, to })).toBe('conflict')
     expect(ledger.act(move).app().assignment).toEqual([b])
     expect(refused(ledger.value, move)).toBe('stale')
@@ -215,5 +215,37 @@ describe('a placement', () => {
     })
     expect(findRecoveryDefect(draft, ledger.value, [])).toBeUndefined()
     expect(findRecoveryDefect({ ...draft, apps: undefined }, ledger.value, [])).toContain('placement')
+  })
+})
+
+describe('a move to another host', () => {
+  const moving = (rest = {}) =>
+    group()
+      .roll('v1', placedOn(a))
+      .start('v1', { ...placedOn(b), ...rest })
+
+  test.each([
+    ['is skipped', () => moving().act({ type: 'skip', nodes: [b], generation: 2 })],
+    ['is written off', () => moving().act({ type: 'write-off', node: b, reason: 'gone' })],
+    ['fails within the limit', () => moving({ maxFailed: 2 }).step(b, 'rolledback')],
+  ])('keeps the old host if the new one %s', (_, ended) => {
+    expect(ended().app()).toMatchObject({ phase: 'rolled-back', assignment: [a], reason: { code: 'no-host' } })
+  })
+
+  test('is aborted instead if its image is irreversible', () => {
+    expect(moving({ maxFailed: 2, reversible: false }).step(b, 'rolledback').app()).toMatchObject({
+      phase: 'aborted',
+      assignment: [a],
+    })
+  })
+})
+
+test('a failover that was decided before a replica was pinned is refused', () => {
+  const placement = placedOn(a).placement!
+  const ledger = group()
+    .roll('v1', placedOn(a))
+    .roll('v2', { ...placedOn(a), placement: { ...placement, failover: null } })
+  expect(ledger.attempt({ type: 'assign', app: 'app', placement, from: [a], to: [b] })).toMatchObject({
+    refused: 'stale',
   })
 })

@@ -3,7 +3,7 @@ import { LIMITS, type NodeId, nodeIdOf, type PublicKey } from '../../../../proto
 import { appsOf, decodeValue, encodeValue } from '../../../../rollout/index.ts'
 import { image, NODES } from '../fixtures.ts'
 import { ledgerWith } from '../formats.ts'
-import { type Group, grant, group } from '../group.ts'
+import { type Group, grant, group, placedOn } from '../group.ts'
 
 const node = NODES[0]!
 const host = (at: number): NodeId => nodeIdOf(image(`host ${at}`) as string as PublicKey)
@@ -30,6 +30,15 @@ test('undeployed apps free their names, and are remembered as removed until they
   expect(['app-0', 'app-256', 'other'].map(layer => ledger.app(layer).isRemoved)).toEqual([true, false, false])
   deploy(ledger, 'app-0', '2')
   expect(ledger.app('app-0')).toMatchObject({ isRemoved: false, phase: 'done' })
+})
+
+test('the host of an undeployed database is remembered while other apps come and go', () => {
+  const placement = { ...placedOn(node).placement!, failover: null }
+  const ledger = group()
+    .roll('v1', { ...placedOn(node), placement })
+    .roll('app:undeployed')
+  for (let at = 0; at < 20; at++) for (const tag of ['1', 'undeployed']) deploy(ledger, `app-${at}`, tag)
+  expect(ledger.app().undeployedFrom).toEqual({ placement, assignment: [node] })
 })
 
 test('the 257th app is refused until another is undeployed', () => {

@@ -4,7 +4,6 @@ import { type NodeId, type Plan, type Random, seededRandom } from '../../../../p
 import {
   decodeValue,
   encodeValue,
-  invariants,
   isOver,
   isPerApp,
   isRefusal,
@@ -14,6 +13,7 @@ import {
 import { image, knownPlans, later, NODES } from '../fixtures.ts'
 import { attempt, view } from '../formats.ts'
 import { type Group, grant, group, placedOn } from '../group.ts'
+import { invariants } from '../invariants.ts'
 
 const HOSTS = NODES.slice(0, 4)
 const zoneOf = (node: NodeId): string => (HOSTS.indexOf(node) < 2 ? 'y' : 'z')
@@ -31,7 +31,7 @@ const pick = <T>(random: Random, from: readonly T[]): T => from[random.int(from.
 
 /** An action for one app. Most are steps of hosts, so that rollouts come to an end. */
 function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<Plan>[], second: number): LedgerAction {
-  const { generation, wave, permits, terms, phase, assignment } = ledger.app(app)
+  const { generation, wave, permits, terms, phase, placement, assignment } = ledger.app(app)
   const [node, now, reason] = [pick(random, HOSTS), later(second * 1_000), 'because']
   const zone = zoneOf(node)
   const roll = random.int(100)
@@ -65,7 +65,7 @@ function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<P
     { type: 'unwell', node, generation, reason, now },
     { type: 'skip', nodes: [node], generation, now },
     { type: 'soaked', generation, now },
-    { type: 'assign', app, generation, from: assignment ?? [], to: [node] },
+    { type: 'assign', app, placement, from: assignment ?? [], to: [node] },
   ])
 }
 

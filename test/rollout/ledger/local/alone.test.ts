@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { millis } from '../../../../protocol/index.ts'
-import { invariants } from '../../../../rollout/ledger/index.ts'
 import { createWorld, image, planFor } from '../../replacement/world.ts'
+import { invariants } from '../invariants.ts'
 
 // The replacement machine of a host that goes by its own ledger, with a disk that refuses, a daemon that is killed and flips that fail.
 

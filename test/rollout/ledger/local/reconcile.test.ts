@@ -6,7 +6,6 @@ import {
   appState,
   decodeLocal,
   encodeLocal,
-  invariants,
   isRefusal,
   type LedgerAction,
   type LedgerValue,
@@ -19,6 +18,7 @@ import {
 } from '../../../../rollout/index.ts'
 import { image, knownPlans, later, NODES, NOW, plan } from '../fixtures.ts'
 import { attempt, ledgerWith, view } from '../formats.ts'
+import { invariants } from '../invariants.ts'
 
 // A device and the ledger of its group, which it reaches from time to time, while operators go on giving plans and orders.
 

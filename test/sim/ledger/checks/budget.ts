@@ -26,8 +26,8 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  // The old format does not know which layer is the system.
-  const isWholeHost = asker === undefined || (asker.isSystem && hasApps(world.watch.newest()))
+  // The old format does not know which layer is the system. A host whose system fails does not count as serving.
+  const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>
     isKnownNotToServe(world, other, asker?.isRelease ? [layerOf(other, asker.name)] : other.layers),

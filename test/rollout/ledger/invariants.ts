@@ -1,7 +1,9 @@
-import { isFenced } from './exclusions.ts'
-import { appsOf } from './read.ts'
-import { coversHost } from './state.ts'
-import type { LedgerValue } from './value.ts'
+import type { Plan } from '../../../protocol/index.ts'
+import { zoneIn } from '../../../rollout/ledger/budget.ts'
+import { isFenced } from '../../../rollout/ledger/exclusions.ts'
+import { appsOf } from '../../../rollout/ledger/read.ts'
+import { coversHost } from '../../../rollout/ledger/state.ts'
+import type { LedgerValue } from '../../../rollout/ledger/value.ts'
 
 /** Describes each invariant that the value violates. Empty for a valid value. */
 export function invariants(value: LedgerValue): string[] {
@@ -27,4 +29,14 @@ export function invariants(value: LedgerValue): string[] {
       broken.push('a rolled-back generation still has replace permits')
   }
   return broken
+}
+
+/** The zones with more permits than the plan allows. Always empty if every permit was granted under this plan. */
+export function crowdedZones(value: Pick<LedgerValue, 'permits'>, plan: Plan): string[] {
+  const counts = new Map<string, number>()
+  for (const { node, zone } of value.permits) {
+    const where = zoneIn(plan, node) ?? zone
+    counts.set(where, (counts.get(where) ?? 0) + 1)
+  }
+  return plan.zones === null ? [] : [...counts].filter(([, count]) => count > plan.zones!.cap).map(([zone]) => zone)
 }

@@ -1,0 +1,23 @@
+import { expect, test, vi } from 'vitest'
+import { createReleaseLayers } from '../../../../daemon/rollout/index.ts'
+import { knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
+import { labels } from '../../../rollout/ledger/formats.ts'
+import { group, placedOn } from '../../../rollout/ledger/group.ts'
+import { quiet } from '../../network/support.ts'
+
+test("an assigned host creates the app's layer even if the release selects other hosts", async () => {
+  const node = NODES[0]!
+  const create = vi.fn(async () => undefined)
+  const layers = createReleaseLayers({
+    node,
+    peers: { manifest: async () => ({ release: { layer: 'app', select: { rack: 'b' } } }) as never },
+    tags: () => ({ rack: 'a' }),
+    acceptsReleases: true,
+    hasAgent: false,
+    has: () => false,
+    create,
+    log: quiet,
+  })
+  layers.observe({ value: group().roll('v1', placedOn(node)).value, plans: knownPlans, host: labels })
+  await vi.waitFor(() => expect(create).toHaveBeenCalledWith('app'), 20_000).finally(layers.stop)
+})

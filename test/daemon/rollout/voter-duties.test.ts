@@ -1,0 +1,39 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createVoterDuties } from '../../../daemon/rollout/voter-duties.ts'
+import { millis, seededRandom } from '../../../protocol/index.ts'
+import { knownPlans, NODES, NOW } from '../../rollout/ledger/fixtures.ts'
+import { group } from '../../rollout/ledger/group.ts'
+import { quiet } from '../network/support.ts'
+
+const MINUTE = 60_000
+
+beforeEach(() => void vi.useFakeTimers({ now: NOW }))
+afterEach(() => void vi.useRealTimers())
+
+test.each([
+  ['an app is paused as stalled', {}, {}, true],
+  ['a new system waits', { wholeHost: true }, {}, false],
+  ["an app under the policy's cap waits", {}, { maxUnavailable: 1 }, false],
+])('while other rollouts move, %s', async (_, layer, policy, stalls) => {
+  const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
+  const none = () => []
+  const find = () => ({ name: 'n0', status: 'alive', layers: [{ layer: 'app', ...layer }] })
+  const node = {
+    network: { self: NODES[0] },
+    directory: { find, all: none, notServingByApp: none },
+    trust: { demand: () => ({ policy: { groups: { web: policy } } }) },
+    random: seededRandom(1),
+    log: quiet,
+  }
+  const propose = vi.fn(async () => ({ type: 'no-quorum' }))
+  const presence = () => ({ isGone: () => false, canStandIn: () => true })
+  const duties = createVoterDuties(node as never, { plans: { get: knownPlans }, propose } as never, presence)
+  for (let minute = 0; minute < 10; minute++) {
+    duties.observe({ ...value, progressAt: millis(Date.now()) })
+    await vi.advanceTimersByTimeAsync(MINUTE)
+  }
+  expect(propose.mock.calls.length > 0).toBe(stalls)
+  await vi.advanceTimersByTimeAsync(5 * MINUTE)
+  expect(propose).toHaveBeenCalledWith('web', expect.objectContaining({ type: 'stall' }), expect.anything())
+  duties.stop()
+})

@@ -1,0 +1,51 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { isRunning } from '../../compat/support.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit, IMPATIENT, untilAlive, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deployOf, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
+
+let box: Sandbox
+let hosts: [Daemon, ...Daemon[]]
+beforeAll(async () => {
+  box = await sandbox()
+  hosts = await webFleet(box, 3)
+})
+afterAll(() => box?.close())
+
+const ctl = (...args: string[]) => hosts[0].ctl(...args)
+const deploy = (app: string, version: string, options: ReleaseOptions) => ctl(...deployOf(box, app, version, options))
+
+test('a backup that is restored after a purge survives a restart of fleetd and a failed deploy', async () => {
+  expectExit(await deploy('db', 'v1', { placement: { hosts: ['n1'] } }), 0)
+  expectExit(await ctl('undeploy', 'db', '--purge'), 0)
+  const backups = hosts.map(({ dir }) => join(writeFiles(join(dir, 'data/db'), { backup: 'rows' }), 'backup'))
+
+  hosts[1] = await hosts[1]!.restart()
+  await untilAlive(hosts[0], 3)
+  expectExit(await deploy('db', 'v2', { check: 'false', rollout: IMPATIENT }), 3)
+  await expect.poll(async () => (await ctl('status')).stdout, POLL).not.toContain('db')
+  expectExit(await deploy('db', 'v3', {}), 0)
+  expect(backups.filter(existsSync)).toEqual(backups)
+
+  expectExit(await ctl('undeploy', 'db', '--purge'), 0)
+  expect(backups.filter(existsSync)).toEqual([])
+})
+
+test('apps are moved and undeployed while their only host is down, which catches up when it returns', async () => {
+  for (const app of ['queue', 'cache']) expectExit(await deploy(app, 'v1', { placement: { hosts: ['n2'] } }), 0)
+  const [{ pid }] = startsOf(hosts[2]!, 'queue') as [{ pid: number; version: string }]
+  hosts[2]!.kill('SIGKILL')
+  await hosts[2]!.exited()
+  await expect.poll(async () => (await ctl('members', '--status', 'failed')).stdout, POLL).toContain('n2')
+  expectExit(await deploy('cache', 'v1', { placement: { hosts: ['n1'] } }), 0)
+  expectExit(await ctl('undeploy', 'queue', '--purge'), 0)
+
+  hosts[2] = await hosts[2]!.restart()
+  await expect.poll(() => existsSync(join(hosts[2]!.dir, 'data/queue')), POLL).toBe(false)
+  expect(isRunning(pid)).toBe(false)
+  await expect.poll(() => hosts.map(host => running([host], 'cache')), POLL).toEqual([[], ['v1'], []])
+})
