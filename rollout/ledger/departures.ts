@@ -41,7 +41,9 @@ export function vacantSeat(
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  if (held !== undefined || !isUntested(value, plan)) return held?.seat
+  // Voters refuse requests for the entry of a host that is back, so a permit whose answer was lost could not be claimed.
+  if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
+  if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)
   if (waiting.length === 0 || !waiting.every(node => node !== self.node && isGone(node))) return undefined
   if (value.permits.some(({ kind }) => kind === 'replace')) return undefined

@@ -110,7 +110,8 @@ function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Tar
   const scope = scopes.findLast(({ select }) => selects(host, select))
   const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
   const newest = back ?? scope
-  if (hold !== null && hold.generation > (newest?.generation ?? 0)) {
+  // An undo that was aborted has the generation of the plan that it undid.
+  if (hold !== null && hold.generation >= (newest?.generation ?? 0)) {
     const later = scopes.findLast(({ generation }) => generation > hold.generation)
     if (!hold.lifted.some(select => selects(host, select)))
       return later === undefined ? heldBy(hold) : excludedBy(later)

@@ -88,7 +88,12 @@ function reasonNotToConverge(
 ): string | undefined {
   const move = moveOf(m, now, value)
   if (move.type === 'nothing') return move.reason
-  if (move.type !== 'replace' || !move.wanted.converges || move.wanted.image !== intent.to)
+  if (
+    move.type !== 'replace' ||
+    !move.wanted.converges ||
+    move.wanted.image !== intent.to ||
+    move.wanted.kind !== intent.kind
+  )
     return `generation ${value.generation} has changed what this node should run`
   return move.wanted.open ? undefined : move.wanted.waitingFor
 }

@@ -77,3 +77,11 @@ test('a host that was written off is passed over as a stand-in, though it still 
   const ledger = group().roll('v1').start('v2', { canary: 1 }).act({ type: 'write-off', node: b, reason: 'gone' })
   expect(seatFor(ledger, c, [a])).toBe(a)
 })
+
+test('a stand-in with a permit stops asking for the entry of a host that has returned', () => {
+  const ledger = group()
+    .roll('v1')
+    .start('v2', { canary: 1 })
+    .act(grant(b, { seat: a }))
+  expect([seatFor(ledger, b, [a]), seatFor(ledger, b, [])]).toEqual([a, undefined])
+})

@@ -170,3 +170,20 @@ describe('a permit that is granted after its request timed out', () => {
     expect(host.pending).toEqual([])
   })
 })
+
+test('a host does not converge to an image whose undo was aborted', () => {
+  const host = straggler()
+  host.ledger.order('undo').order('abort')
+  host.input({ type: 'ledger', value: host.ledger.value, plans: knownPlans, host: labels })
+  host.run(MINUTE)
+  expect(host.all('flip')).toEqual([])
+})
+
+test('a step forward is called off when its rollout reverses, even towards the same image', () => {
+  const host = straggler()
+  host.input({ type: 'health', health: 'failing', reason: 'http 500' })
+  host.run(MINUTE, 'reread')
+  host.ledger.start('v2').order('undo')
+  host.run(0)
+  expect([host.all('flip').length, host.all('undrain').length]).toEqual([0, 1])
+})

@@ -248,6 +248,8 @@ export interface TargetCheck {
   countOffTarget(): number
   /** The plan made its image the target, whatever was ordered afterwards. */
   hadCompleted(plan: Plan): boolean
+  /** A host reports its result under another's roster entry, which needs no permit. */
+  reportsFor(seat: NodeId, generation: number): void
   /** Another host has taken this one's place in the rollout. */
   wasStoodInFor(host: Host, rollout: Rollout): boolean
 }

@@ -108,6 +108,7 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
 export function createTargetCheck(world: () => World): TargetCheck {
   /** The committed values, each with the time at which the next one was learned. */
   const values: { readonly value: LedgerValue; until: number }[] = []
+  const reported = new Set<string>()
 
   function offTarget(app?: string): { host: Host; layer: Layer; target: Digest | null }[] {
     const value = world().watch.newest()
@@ -144,7 +145,9 @@ export function createTargetCheck(world: () => World): TargetCheck {
       }
       return undefined
     },
+    reportsFor: (seat, generation) => void reported.add(`${seat} ${generation}`),
     wasStoodInFor({ node }, { generation }) {
+      if (reported.has(`${node} ${generation}`)) return true
       return values.some(({ value }) =>
         value.permits.some(held => held.seat === node && held.generation === generation),
       )
