@@ -9,7 +9,7 @@ import { bootstrap } from '../cluster/bootstrap.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Config } from '../config/index.ts'
 import { createLedger } from '../ledger/index.ts'
-import { createLayerSet, isBeingRolledOut, type StopRequest } from '../rollout/index.ts'
+import { createLayerSet, imagesBeingRolledOut, type StopRequest } from '../rollout/index.ts'
 import {
   createCluster,
   createDaemonContext,
@@ -58,7 +58,7 @@ export async function startFleetd(
   const imageServices = await createImageServices(context, {
     // Nothing may be collected until the registry has claimed the chunks of blobs that await their manifest.
     inUse: () => servers && layers.imagesInUse(),
-    isBeingRolledOut: image => isBeingRolledOut(ledger, image, wallClock()),
+    beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })

@@ -10,7 +10,7 @@ type Needed = Iterable<readonly [Digest, RetentionReason]>
 export interface ImageDemand {
   /** Undefined until every layer has found what it runs. */
   inUse(): Needed | undefined
-  isBeingRolledOut(image: Digest): boolean
+  beingRolledOut(): readonly Digest[]
 }
 
 /** The images that must not be garbage-collected, and why. Undefined while that is not known yet. */
@@ -21,7 +21,7 @@ export function neededImages(
 ): Needed | undefined {
   function* all(inUse: Needed): Needed {
     yield* inUse
-    for (const { digest } of store.images()) if (demand.isBeingRolledOut(digest)) yield [digest, 'wanted']
+    for (const digest of demand.beingRolledOut()) if (store.image(digest) !== undefined) yield [digest, 'wanted']
     for (const image of replicas()) yield [image, 'copy']
   }
   const inUse = demand.inUse()

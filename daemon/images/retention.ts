@@ -29,8 +29,8 @@ export interface CollectionReport extends Collection {
 
 /** Decides which images stay in the store, and garbage-collects the rest. */
 export interface Retention {
-  /** The reasons to keep an image. Empty if it may be collected when space is needed. */
-  why(image: Digest): readonly RetentionReason[]
+  /** A snapshot of the reasons to keep each image. There are none if it may be collected when space is needed. */
+  whyKept(): (image: Digest) => readonly RetentionReason[]
   isPinned(image: Digest): boolean
   pin(image: Digest, pinned: boolean): Promise<void>
   /** Removes an image and returns the bytes freed. Throws `refused`, with the reasons, if it is in use. */
@@ -95,7 +95,10 @@ export function createRetention(init: RetentionInit): Retention {
       if (images.length > 0) init.onRemoved(images)
     },
   })
-  const why = (image: Digest): readonly RetentionReason[] => [...(reasons()?.get(image) ?? [])]
+  const whyKept: Retention['whyKept'] = () => {
+    const all = reasons()
+    return image => [...(all?.get(image) ?? [])]
+  }
   const collectInBackground = (): void => {
     space
       .collect({})
@@ -109,7 +112,7 @@ export function createRetention(init: RetentionInit): Retention {
   }
 
   return {
-    why,
+    whyKept,
     isPinned: image => pins.has(image),
     pin: (image, pinned) => pins.set(image, pinned),
     async remove(image) {
@@ -118,7 +121,7 @@ export function createRetention(init: RetentionInit): Retention {
       const { name, version } = stored.manifest
       if (init.needed() === undefined)
         throw new FleetError('unavailable', 'the daemon is still starting; try again in a moment')
-      const kept = why(image)
+      const kept = whyKept()(image)
       if (kept.length > 0)
         throw new FleetError(
           'refused',

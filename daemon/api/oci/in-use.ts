@@ -21,7 +21,10 @@ export async function imagesInUse(
   if (members === undefined) return undefined
   const plans = rollouts.plans.newest().map(({ body }) => body)
   const groups = new Set([...members, ...plans].map(({ group }) => group))
-  const isKeptHere = (image: Digest): boolean => images.retention.why(image).some(reason => reason !== 'copy')
+  const isKeptHere = (image: Digest): boolean =>
+    images.retention
+      .whyKept()(image)
+      .some(reason => reason !== 'copy')
   const all = new Set([
     ...members.flatMap(({ layers }) => layers.map(({ digest }) => digest)),
     ...[...groups]

@@ -28,7 +28,7 @@ export function imageHandlers(deps: Deps) {
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
   const { members } = memberFinder(deps.cluster)
-  const imageView = (image: StoredImage) => ({
+  const imageView = (image: StoredImage, why = retention.whyKept()) => ({
     digest: image.digest,
     name: image.manifest.name,
     version: image.manifest.version,
@@ -38,7 +38,7 @@ export function imageHandlers(deps: Deps) {
     held: images.heldChunks(image),
     endorsed: image.endorsement !== undefined,
     pinned: retention.isPinned(image.digest),
-    kept: retention.why(image.digest),
+    kept: why(image.digest),
     copies: copiesOf(deps, image.digest),
   })
   const setPinned = async (reference: string, pinned: boolean) => {
@@ -48,7 +48,10 @@ export function imageHandlers(deps: Deps) {
   }
 
   return {
-    'GET /v1/images': () => ({ images: images.list().map(imageView) }),
+    'GET /v1/images'() {
+      const why = retention.whyKept()
+      return { images: images.list().map(image => imageView(image, why)) }
+    },
     'GET /v1/images/:ref'({ params }) {
       const image = images.resolve(params.ref)
       const endorsers =

@@ -94,16 +94,16 @@ const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
 const installs = (plan: Plan, image: Digest): boolean =>
   image === plan.image || (image !== plan.previous && isBarrier(plan, image))
 
-/** Whether an unfinished rollout of any group needs this image. This node may have the only copy. */
-export function isBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, image: Digest, now: Millis): boolean {
+/** The images that unfinished rollouts of any group need. This node may have the only copy. */
+export function imagesBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, now: Millis): Digest[] {
   // A host may run a local plan at any time until it expires, so such a plan is never finished.
   const isFinished = ({ id, body }: Statement<Plan>): boolean => {
     const value = ledger.known(body.group)
     if (body.coordination === 'local' || value === undefined || value.generation < body.generation) return false
     return isOver(phaseOfPlan(value, id) ?? 'aborted')
   }
-  return ledger.plans.newest().some(plan => {
-    const { body } = plan
-    return (body.image === image || isBarrier(body, image)) && now <= body.notAfter && !isFinished(plan)
-  })
+  return ledger.plans
+    .newest()
+    .filter(plan => now <= plan.body.notAfter && !isFinished(plan))
+    .flatMap(({ body }) => [body, ...body.lineage.filter(({ barrier }) => barrier)].map(({ image }) => image))
 }
