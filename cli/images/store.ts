@@ -10,7 +10,6 @@ import type { Context } from '../context.ts'
 import { bar, progressLine } from '../output/progress.ts'
 import { fields, type TableColumn, table } from '../output/table.ts'
 import { plain, plural, short, size } from '../output/text.ts'
-import { assertFormat1WillDo } from './legacy/bundle-format.ts'
 
 const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
   { head: 'IMAGE', cell: image => `${image.name}:${image.version}` },
@@ -168,7 +167,8 @@ async function requestBundle({ client }: Context, ref: string, options: ImageExp
   const request = (more: { format?: '2' | 'auto' }) =>
     client.download('GET /v1/images/:ref/bundle', { params: { ref }, query: { ...query, ...more } })
   if (format === '1') return request({})
-  return request({ format: format ?? 'auto' }).catch(error => {
+  return request({ format: format ?? 'auto' }).catch(async error => {
+    const { assertFormat1WillDo } = await import('./legacy/bundle-format.ts')
     assertFormat1WillDo(error, format)
     return request({})
   })

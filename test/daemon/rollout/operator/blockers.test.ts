@@ -7,7 +7,8 @@ import { appState, type LedgerAction } from '../../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
-const FAILED = { status: 'failed', layers: [{ layer: 'app', health: 'passing', state: 'running' }] }
+const SERVING = [{ layer: 'app', health: 'passing', state: 'running' }]
+const FAILED = { status: 'failed' }
 const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'a', unavailable: [], now: NOW })
 
@@ -16,7 +17,8 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
   const value = appState(applied(ledgerWith(), { type: 'start', plan: signed, now: NOW }, ...actions), 'app')
   const all = NODES.slice(0, 4).map((id, at) => ({
-    ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', layers: [], replaces: null },
+    ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', replaces: null },
+    layers: SERVING,
     drained: null,
     ...changes[at],
   }))
@@ -33,6 +35,7 @@ test('nobody is blamed while a host can move', () => {
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2 }).message).toBeUndefined()
   expect(rollout({ 3: FAILED }, [grant(0)], { maxUnavailable: 2 }).message).toBeUndefined()
   expect(rollout({ 0: FAILING, 3: FAILED }).message).toBeUndefined()
+  expect(rollout({ 0: { layers: [] }, 3: FAILED }).message).toBeUndefined()
 })
 
 test('a failing host that the rollout will not repair is named', () => {
