@@ -108,7 +108,7 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/rollouts/:group/watch': rollout,
   'GET /v1/rollouts/:group/history': ({ group, generations }) => ({ group, generations: generations.map(generation) }),
   'GET /v1/rollouts/:group/hosts': ({ generation, hosts }) => ({ generation, hosts: hosts.map(rolloutHost) }),
-  'GET /v1/rollouts/:group/explain/:node': withoutReason,
+  'GET /v1/rollouts/:group/explain/:node': ({ parts: _, ...explanation }) => withoutReason(explanation),
   'GET /v1/ledger/:group': withoutReason,
   'GET /v1/divergence': ({ layers, unknown }) => ({
     layers: layers.map(layer => ({ ...layer, stragglers: layer.stragglers.map(withoutReason) })),

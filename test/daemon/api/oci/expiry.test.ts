@@ -56,7 +56,7 @@ test('an image is in use if a member, a ledger, a plan, an order or this host ne
     cluster: { members: () => ({ members: () => [{ group: 'web', layers: [{ digest: 'running' }] }] }) },
     images: {
       images: { get: (image: string) => ({ manifest: { index: `index of ${image}` } }) },
-      retention: { why: (image: string) => reasons[image] ?? [] },
+      retention: { whyKept: () => (image: string) => reasons[image] ?? [] },
       copyOrders: {
         all: () => [{ body: { image: 'ordered', copies: 2 } }, { body: { image: 'withdrawn', copies: 0 } }],
       },

@@ -30,8 +30,8 @@ function pathsOfText(value: unknown, path: string): string[] {
 /** Fields that hold a name, an address or a code. */
 const NAMES =
   /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
-/** The daemon describes the hosts that hold up a rollout by their names and states alone. */
-const BLOCKERS = /\.blocked\./
+/** The daemon describes the hosts and images that hold up a rollout by their names and states alone. */
+const BLOCKERS = /\.(blocked|missingImage)\./
 
 test('lets no text through that has not been judged to be harmless', () => {
   const shown = Object.entries(WEB_ROUTES).flatMap(([name, view]) => {
