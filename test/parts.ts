@@ -32,8 +32,6 @@ const LONG_IN_CI = [
   'packaging/self-contained',
   'docs/readme',
   'process/recovery',
-  'process/placement/placement',
-  'process/apps/independence',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
