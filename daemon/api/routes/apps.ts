@@ -65,11 +65,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
     if (perApp && !readsAppLedger(member))
       return { problem: null, hasLayer, notes: ["its fleetd is too old for the group's ledger, so it is left out"] }
     if (canBeAsked(member))
-      return askHost(member, question, signal).catch(error => ({
-        problem: `it did not answer: ${toFleetError(error).message}`,
-        hasLayer,
-        notes: [],
-      }))
+      return askHost(member, question, signal).catch(error => ({ ...withoutAnswer(toFleetError(error)), hasLayer }))
     if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
     return {
       problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
@@ -165,6 +161,13 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       return { generation: value.generation, hosts: await Promise.all(hosts.map(withProgress)) }
     },
   }
+}
+
+/** A host that has just died still counts as alive. It must not stop a deploy that would start a few seconds later. */
+function withoutAnswer({ code, message }: FleetError): Pick<HostVerdict, 'problem' | 'notes'> {
+  return code === 'unavailable' || code === 'timeout'
+    ? { problem: null, notes: ['it did not answer, so it was not checked; if it is down, it catches up later'] }
+    : { problem: `it could not be checked: ${message}`, notes: [] }
 }
 
 /** fleetd 0.2 does not announce whether it accepts releases. */

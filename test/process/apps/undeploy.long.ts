@@ -49,3 +49,12 @@ test('apps are moved and undeployed while their only host is down, which catches
   expect(isRunning(pid)).toBe(false)
   await expect.poll(() => hosts.map(host => running([host], 'cache')), POLL).toEqual([[], ['v1'], []])
 })
+
+test('a host that has just stopped answering does not stop a deploy, and catches up when it returns', async () => {
+  hosts[2]!.kill('SIGSTOP')
+  const result = await deploy('shop', 'v1', {})
+  expectExit(result, 0)
+  expect(result.stderr).toContain('warning: n2: ')
+  hosts[2]!.kill('SIGCONT')
+  await expect.poll(() => running(hosts, 'shop'), POLL).toEqual(['v1', 'v1', 'v1'])
+})

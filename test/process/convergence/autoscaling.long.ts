@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import type { AppView, RolloutStatusView } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { disruptions, mostAtOnce } from '../../support/disruptions.ts'
 import { terminate } from '../../support/voters.ts'
@@ -70,7 +71,7 @@ test('a group whose hosts are all replaced twice takes a release, a broken relea
     const { phase, reason } = await eventually(
       `"${args.join(' ')}" to end`,
       async () => {
-        const now = await status().catch(() => undefined)
+        const now = await getJson<RolloutStatusView>(newest(), '/v1/rollouts/web').catch(() => undefined)
         return now !== undefined && ['done', 'rolled-back', 'paused', 'aborted'].includes(now.phase) && now
       },
       { seconds: 420, everyMs: 1_000 },
