@@ -35,9 +35,11 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
 
   /** A new system, and every app under the policy's cap, may wait for other rollouts. It is not stalled while they move. */
   function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
-    const [first] = ledger.plans.get(app.plan!)?.body.roster ?? []
-    const isSystem =
-      first && members.find(first)?.layers.some(({ layer, wholeHost }) => layer === app.layer && wholeHost)
+    const isSystem = members
+      .all()
+      .some(
+        each => each.group === group && each.layers.some(({ layer, wholeHost }) => layer === app.layer && wholeHost),
+      )
     const isCapped = budgetOf(node.trust.demand().policy, group, 1) !== undefined
     return isSystem || isCapped ? { ...app, progressAt } : app
   }

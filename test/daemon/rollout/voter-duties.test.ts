@@ -17,10 +17,12 @@ test.each([
 ])('while other rollouts move, %s', async (_, layer, policy, stalls) => {
   const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
   const none = () => []
-  const find = () => ({ name: 'n0', status: 'alive', layers: [{ layer: 'app', ...layer }] })
+  // The first host of the roster is gone.
+  const member = { name: 'n1', group: 'web', status: 'alive', layers: [{ layer: 'app', ...layer }] }
+  const find = (id: string) => (id === NODES[0] ? undefined : member)
   const node = {
     network: { self: NODES[0] },
-    directory: { find, all: none, notServingByApp: none },
+    directory: { find, all: () => [member], notServingByApp: none },
     trust: { demand: () => ({ policy: { groups: { web: policy } } }) },
     random: seededRandom(1),
     log: quiet,
