@@ -21,10 +21,6 @@ export async function imagesInUse(
   if (members === undefined) return undefined
   const plans = rollouts.plans.newest().map(({ body }) => body)
   const groups = new Set([...members, ...plans].map(({ group }) => group))
-  const isKeptHere = (image: Digest): boolean =>
-    images.retention
-      .whyKept()(image)
-      .some(reason => reason !== 'copy')
   const all = new Set([
     ...members.flatMap(({ layers }) => layers.map(({ digest }) => digest)),
     ...[...groups]
@@ -40,6 +36,12 @@ export async function imagesInUse(
   const isReleased = (image: Digest): boolean => {
     const manifest = images.images.get(image)?.manifest
     return manifest !== undefined && released.has(manifest.index)
+  }
+  let whyKept: ReturnType<typeof images.retention.whyKept> | undefined
+  const isKeptHere = (image: Digest): boolean => {
+    // The caller may wait for its turn first, so the reasons are read at its first question.
+    whyKept ??= images.retention.whyKept()
+    return whyKept(image).some(reason => reason !== 'copy')
   }
   return image => all.has(image) || isKeptHere(image) || isReleased(image)
 }

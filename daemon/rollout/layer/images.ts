@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import {
   agentImageProblem,
   assertMayRun,
@@ -52,7 +53,7 @@ export function createLayerImages(
     async fetch(image, signal, onProgress, onMissing) {
       let missing: MissingImage | undefined
       const setMissing = (next: MissingImage | undefined): void => {
-        if (next !== missing) onMissing?.(next)
+        if (!isDeepStrictEqual(next, missing)) onMissing?.(next)
         missing = next
       }
       // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.

@@ -135,6 +135,9 @@ export function draftOf(
   const stopping = members
     .filter(member => member.status !== 'left' && hasLayer(member) && !placed.hosts.has(member.id))
     .map(({ id, name }) => ({ node: id, name }))
+  const replacesAny = roster.some(({ digest }) => digest !== null)
+  const usesBudget = (member: Member): boolean =>
+    !perApp || (replacesAny && hasLayer(member) && placed.hosts.has(member.id))
   return {
     group,
     layer,
@@ -151,8 +154,7 @@ export function draftOf(
     unselected,
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
-      .filter(member => !isFenced(value, member.id) && (!perApp || (hasLayer(member) && placed.hosts.has(member.id))))
-      .filter(() => !perApp || roster.some(({ digest }) => digest !== null))
+      .filter(member => !isFenced(value, member.id) && usesBudget(member))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }
