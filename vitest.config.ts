@@ -2,6 +2,7 @@ import { relative } from 'node:path'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vitest/node'
 import { CI_FILES, filesOf, PART_NAMES, SLOW_FILES } from './test/parts.ts'
+import { failureList } from './test/support/failure-list.ts'
 
 /** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
 const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
@@ -12,6 +13,8 @@ const BOTH_FORMATS = [
   'replacement/{consent,converge,head-start,in-flight,permit,replacement,target,upgrade-path}',
   'host/drift/divergence',
 ].map(files => `test/rollout/${files}.test.ts`)
+
+const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
 const setupFiles = ['test/support/seed-properties.ts']
 
@@ -30,8 +33,9 @@ class LongFirst extends BaseSequencer {
 }
 
 export default defineConfig(({ mode }) => ({
-  test:
-    mode === 'ci'
+  test: {
+    ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
+    ...(mode === 'ci'
       ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { include: [...CI_FILES] })] }
       : {
           projects: [
@@ -45,5 +49,6 @@ export default defineConfig(({ mode }) => ({
             project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...SLOW_FILES], setupFiles }),
             ...PART_NAMES.map(part => project(part, 2, { include: filesOf(part) })),
           ],
-        },
+        }),
+  },
 }))
