@@ -1,5 +1,6 @@
 // A container image with one large layer, pushed with skopeo to one of three nodes and pulled from another after the
 // first was killed. Beside it runs docker-registry (the Debian package), which is one process with one copy.
+
 import { execFile, spawnSync } from 'node:child_process'
 import { createHash, randomFillSync } from 'node:crypto'
 import { once } from 'node:events'
@@ -10,7 +11,8 @@ import { finished } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { startRegistry } from '../test/support/containers.ts'
-import { type Daemon, freePort, sandbox } from '../test/support/daemons.ts'
+import { type Daemon, sandbox } from '../test/support/daemons.ts'
+import { freePort } from '../test/support/ports.ts'
 import { eventually } from '../test/support/wait.ts'
 import { type Figure, median, report } from './report.ts'
 

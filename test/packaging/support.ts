@@ -3,7 +3,8 @@ import { cpSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { ROOT } from '../../packaging/project.ts'
-import { freePort, sandbox } from '../support/daemons.ts'
+import { sandbox } from '../support/daemons.ts'
+import { freePort } from '../support/ports.ts'
 
 /**
  * Starts the `fleetd` in `bin` and deploys examples/hello, on a free port, with the `fleetctl` beside it. Returns the

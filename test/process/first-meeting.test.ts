@@ -1,5 +1,6 @@
 import { test } from 'vitest'
-import { freePort, sandbox } from '../support/daemons.ts'
+import { sandbox } from '../support/daemons.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
 test('a host that was restarted before it met anybody still finds those whom its token names', async () => {

@@ -6,9 +6,10 @@ import { type Content, measure, measureStored, missingBytes, openSource, upload 
 import { type Built, type Manifest, sha256 } from '../../protocol/index.ts'
 import { sh, signal, workspace } from '../cli/images/build/support.ts'
 import { noise } from '../rollout/images/support.ts'
-import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { manifestOf } from '../support/manifest.ts'
 import { lacks } from '../support/needs.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
 let box: Sandbox

@@ -6,8 +6,9 @@ import { gzipSync } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { PODMAN_NEEDS, privatePodman } from '../support/containers.ts'
-import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { lacks } from '../support/needs.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
 // The registry as container tools see it: what is pushed to one node is pulled from others, after the first was killed.

@@ -5,7 +5,8 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ROOT } from '../../packaging/project.ts'
 import { copyCheckout } from '../support/checkout.ts'
-import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
+import { freePort } from '../support/ports.ts'
 import { writeFiles } from './deploy/fleet.ts'
 
 describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, () => {

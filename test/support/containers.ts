@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
 import tar from 'tar-stream'
 import { sha256 } from '../../protocol/index.ts'
-import { freePort } from './daemons.ts'
+import { freePort } from './ports.ts'
 import { eventually } from './wait.ts'
 
 /** Container images made from scratch, a podman with a store of its own, and Debian's docker-registry. */

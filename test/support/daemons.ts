@@ -1,12 +1,12 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { createWriteStream, mkdirSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
 import { chmod, mkdtemp, rm } from 'node:fs/promises'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { stringify } from 'yaml'
 import { unseal } from '../../rollout/images/slot/seal.ts'
 import { unpinAll } from './pins.ts'
+import { freePort } from './ports.ts'
 import { eventually } from './wait.ts'
 
 /** Real fleetd and fleetctl processes from dist/ on loopback, in a temporary directory of their own. */
@@ -196,18 +196,6 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
         done({ code: error === null ? 0 : typeof error.code === 'number' ? error.code : 1, stdout, stderr })
       },
     )
-  })
-}
-
-/** A TCP port on loopback that nobody listens on at this moment. */
-export function freePort(): Promise<number> {
-  return new Promise((done, fail) => {
-    const server = createServer()
-    server.once('error', fail)
-    server.listen(0, '127.0.0.1', () => {
-      const { port } = server.address() as { port: number }
-      server.close(() => done(port))
-    })
   })
 }
 

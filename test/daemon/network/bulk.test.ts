@@ -16,7 +16,7 @@ import { unpooledMemory } from '../../../daemon/network/frame-memory.ts'
 import type { Frames } from '../../../daemon/network/frames.ts'
 import { type Channel, createLibp2pNetwork, type Network } from '../../../daemon/network/index.ts'
 import { type Address, FleetError, generateKeyPair, nodeIdOf } from '../../../protocol/index.ts'
-import { freePort } from '../../support/daemons.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { admissionOf, bytes, quiet, recorder, soon, text } from './support.ts'
 

@@ -2,8 +2,9 @@ import { chmodSync, existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
-import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import {
   addressOf,

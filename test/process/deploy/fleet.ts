@@ -2,7 +2,8 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect } from 'vitest'
 import { stringify } from 'yaml'
-import { type Daemon, type DaemonOptions, freePort, type Sandbox } from '../../support/daemons.ts'
+import type { Daemon, DaemonOptions, Sandbox } from '../../support/daemons.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 
 /** Each host has a loopback address of its own, so that one release can use the same port on all. */

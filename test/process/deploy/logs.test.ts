@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LogLine } from '../../../protocol/index.ts'
 import { ask } from '../../daemon/host/drivers/support.ts'
-import { type Daemon, FLEETCTL, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 
 /** Prints what it is asked to, and answers with its version. */

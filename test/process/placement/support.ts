@@ -3,8 +3,9 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
-import { type Daemon, freePort, type Sandbox } from '../../support/daemons.ts'
+import type { Daemon, Sandbox } from '../../support/daemons.ts'
 import { fetchFrom } from '../../support/http.ts'
+import { freePort } from '../../support/ports.ts'
 import { bodyAt, deploy, httpCheck, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 export const SOON = { timeout: 40_000, interval: 100 }

@@ -2,7 +2,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Shops, shops } from '../../../process/shops.ts'
-import { freePort } from '../../../support/daemons.ts'
+import { freePort } from '../../../support/ports.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, seriousIn, startBrowser, watchFor } from './support.ts'
 

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type Driver, stopOrphanedPrograms } from '../../../../daemon/host/drivers/index.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
-import { freePort } from '../../../support/daemons.ts'
+import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import {
   ask,

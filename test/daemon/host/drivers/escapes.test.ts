@@ -11,8 +11,8 @@ import {
   type ProgramSpec,
 } from '../../../../daemon/host/drivers/process/program.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
-import { freePort } from '../../../support/daemons.ts'
 import { lacks } from '../../../support/needs.ts'
+import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, type Lab, lab, quiet, runningIn, textOf } from './support.ts'
 

@@ -2,7 +2,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
-import { freePort } from '../../../support/daemons.ts'
+import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, driverOf, image, type Lab, lab, never, runningIn, server, serverConfig, textOf } from './support.ts'
 

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
-import { freePort } from '../../../support/daemons.ts'
+import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, driverOf, image, type Lab, lab, never, runningIn, server, serverConfig } from './support.ts'
 

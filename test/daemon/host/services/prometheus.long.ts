@@ -3,8 +3,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { freePort, sandbox } from '../../../support/daemons.ts'
+import { sandbox } from '../../../support/daemons.ts'
 import { lacks } from '../../../support/needs.ts'
+import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 
 // Debian's prometheus as a client: it finds its targets by GET /v1/sd/prometheus, and scrapes what it found.

@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer as createTcpServer, type Server
 import { tmpdir } from 'node:os'
 import { afterEach, describe, expect, it } from 'vitest'
 import { probe } from '../../../../../daemon/host/drivers/checks/probes.ts'
-import { freePort } from '../../../../support/daemons.ts'
+import { freePort } from '../../../../support/ports.ts'
 import { never, parse } from '../support.ts'
 
 const open: (Server | TcpServer)[] = []
