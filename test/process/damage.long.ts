@@ -3,9 +3,10 @@ import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, wr
 import { connect, type Socket } from 'node:net'
 import { join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { DAMAGES, type Damage } from '../support/damage.ts'
 import { lacks } from '../support/needs.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { bodyAt, deploy, expectExit, httpCheck, untilAlive, webFleet, writeFiles } from './deploy/fleet.ts'
 
@@ -146,7 +147,6 @@ describe('a voter with a well-used data directory', () => {
     const after = await infoOf(victim)
     expect(after.id).toBe(before.id)
     expect(after.epoch).toBeGreaterThan(before.epoch)
-    await serves()
     await until(`${returning} to be back`, () => returning.every(file => existsSync(join(victim.dir, file))))
     // An event with a sequence number that was used before would never arrive.
     const event = `event-${++events}`
@@ -174,6 +174,7 @@ describe('a voter with a well-used data directory', () => {
       spared = ofKind('spared')
       damage(ofKind('spared', 'replaceable', 'disposable'), how)
     })
+    await serves()
     await votesAgain()
     expect(await bodyAt(1, port, '/pid')).toBe(pid)
     expect(readFileSync(join(victim.dir, 'state/pins'))).toEqual(pins)
@@ -195,12 +196,17 @@ describe('a voter with a well-used data directory', () => {
     await votesAgain()
     for (const file of ['state/ledger/web', 'state/time', 'state/voted']) expect(victim.log()).toContain(`${file} was `)
     expect(await doctor(victim)).toContain('state/ledger/web')
+    await until('the drain to be known again', async () => /n1.*drained/.test(await run(victim, 'members')))
+    expect(await run(peer, '--format', 'json', 'ledger', 'show', 'web')).toContain('"drain"')
+
+    // The layer has to be installed again, and a drained host starts no app.
+    await run(peer, 'node', 'undrain', 'n1')
+    await serves()
     await until('the app that answers to be the supervised one', async () => {
       const record = JSON.parse(readFileSync(join(victim.dir, 'layers/shop/program.json'), 'utf8'))
       return String(record.process.pid) === (await bodyAt(1, port, '/pid'))
     })
-    await until('the drain to be known again', async () => /n1.*drained/.test(await run(victim, 'members')))
-    expect(await run(peer, '--format', 'json', 'ledger', 'show', 'web')).toContain('"drain"')
+    await run(peer, 'node', 'drain', 'n1', '--reason', 'maintenance')
   })
 
   test('reinstalls a slot whose files are damaged', SLOW, async () => {
@@ -217,6 +223,7 @@ describe('a voter with a well-used data directory', () => {
         how(join(slot(), `asset${index}`))
       }
     })
+    await serves()
     await run(peer, 'node', 'undrain', 'n1')
     await victim.ctl('drift', 'n1', '--scan')
     await until('the files to be back', () =>
