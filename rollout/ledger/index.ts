@@ -17,6 +17,7 @@ export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusion
 export { fastReject } from './fast-reject.ts'
 export { KnownEpoch } from './known-epoch.ts'
 export { mayCloseEpoch, nextLeaveStep, type SeenEpoch, seeEpoch } from './leaving.ts'
+export { isForwardableToAll } from './legacy/actions.ts'
 export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export {
   type Ballot,
@@ -31,7 +32,6 @@ export {
   encodeReply,
   encodeRequest,
   encodeValue,
-  isForwardableToAll,
   type Proposal,
   type ProposerOutcome,
   type VoterReply,

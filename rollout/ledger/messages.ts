@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, issueText, LIMITS } from '../../protocol/index.ts'
+import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 import { appNames, assignment, holder, placed, planSummaries, valueSchema, voters } from './value-schema.ts'
 
@@ -118,20 +119,6 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('reconfigure'), voters, of: count.optional() }),
   z.object({ type: z.literal('close-epoch'), of: count }),
 ])
-
-/**
- * Whether the reducer of fleetd 0.1 would misread the action. It then travels in a field that 0.1 does not know. A 0.1
- * voter takes the result for a value that is written again, which it stores unchecked, and declines to propose it.
- */
-export const isExtended = (action: LedgerAction): boolean =>
-  action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))
-
-/** Whether a voter of fleetd 0.1 proposes this action for another host. A newer one proposes any, and reads too. */
-export const isForwardableToAll = (action: LedgerAction | null): boolean =>
-  action !== null &&
-  ['grant', 'already', 'unwell', 'soaked', 'stall'].includes(action.type) &&
-  !isExtended(action) &&
-  !(action.type === 'grant' && (action.drain === true || action.reboot !== undefined))
 
 const proposalSchema = z.union([
   z.object({ group: label, action: actionSchema }),

@@ -53,7 +53,7 @@ export function retire(m: ReplacementState, intent: ReleaseIntent): void {
   setStatus(m, 'draining', 'the new host has taken over; leaving the fleet and terminating this host')
 }
 
-export function clearIntent(m: ReplacementState, now: Millis): void {
+function clearIntent(m: ReplacementState, now: Millis): void {
   m.effects.push({ type: 'persist-intent', intent: null })
   becomeIdle(m)
   reconcile(m, now)
