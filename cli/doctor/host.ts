@@ -1,3 +1,4 @@
+import { isReachable } from '../../protocol/member-status.ts'
 import { span as inWords, plural, size } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
@@ -170,9 +171,7 @@ const LOAD: Check = {
 const HEALTH: Check = {
   name: 'health',
   inspect({ members, info }) {
-    const failing = members.filter(
-      ({ health, status }) => health === 'failing' && (status === 'alive' || status === 'suspect'),
-    )
+    const failing = members.filter(member => member.health === 'failing' && isReachable(member))
     const here = failing.find(({ id }) => id === info.id)
     const others = failing.filter(({ id }) => id !== info.id)
     return [

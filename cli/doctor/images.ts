@@ -1,8 +1,9 @@
 import { describeMissing, type MissingImage } from '../../protocol/api/explanation.ts'
 import type { MemberView } from '../../protocol/api/index.ts'
 import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
-import { type Check, type Finding, isReachable } from './types.ts'
+import type { Check, Finding } from './types.ts'
 
 /** Hosts that fetch the same image give the same answer, so a few of each layer are enough. */
 const ASKED_PER_LAYER = 2

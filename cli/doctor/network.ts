@@ -1,10 +1,10 @@
 import type { PeerCheck } from '../../protocol/api/index.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../output/text.ts'
 import { IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 
-const isLive = ({ status }: Pick<PeerCheck, 'status'>): boolean => status === 'alive' || status === 'suspect'
 /** The peers that should answer. Suspects are excluded, since the failure detector will decide about them. */
 const alivePeers = ({ checkup }: Facts): PeerCheck[] => checkup.peers.filter(({ status }) => status === 'alive')
 const nameOf = ({ name }: { readonly name: string }): string => name
@@ -184,7 +184,7 @@ const MEMBERS: Check = {
   },
   good: ({ members }) => {
     const away = members.filter(({ status }) => status === 'away').length
-    return `${members.filter(isLive).length} alive${away === 0 ? '' : `, ${away} away as agreed`}, none failed`
+    return `${members.filter(isReachable).length} alive${away === 0 ? '' : `, ${away} away as agreed`}, none failed`
   },
 }
 

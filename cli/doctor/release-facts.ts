@@ -1,9 +1,10 @@
 import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import { leftRunning, missingReplicas } from '../apps/misplaced.ts'
 import type { Context } from '../context.ts'
-import { type Facts, isReachable, type ReleaseFact } from './types.ts'
+import type { Facts, ReleaseFact } from './types.ts'
 
 const CONCURRENCY = 8
 

@@ -1,7 +1,8 @@
 import type { MemberView } from '../../protocol/api/index.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import { USE_PLACEMENT } from '../apps/misplaced.ts'
 import { plural } from '../output/text.ts'
-import { type Check, type Facts, type Finding, isReachable, names, type ReleaseFact } from './types.ts'
+import { type Check, type Facts, type Finding, names, type ReleaseFact } from './types.ts'
 
 /** One finding for each reason, however many hosts give it. */
 function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {

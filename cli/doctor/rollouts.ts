@@ -1,4 +1,5 @@
 import type { NodeId, RolloutStatusView } from '../../protocol/index.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import { plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
@@ -78,7 +79,7 @@ const VERSIONS: Check = {
     const found = [...upgradesNeeded(facts), ...tooOldForLedger(facts), ...fleetctlMismatch(facts)]
     const counts = new Map<string, string[]>()
     for (const { version, name, status } of members)
-      if (status === 'alive' || status === 'suspect') counts.set(version, [...(counts.get(version) ?? []), name])
+      if (isReachable({ status })) counts.set(version, [...(counts.get(version) ?? []), name])
     if (counts.size > 1) {
       const [most, ...others] = [...counts].sort(([, a], [, b]) => b.length - a.length)
       found.push({

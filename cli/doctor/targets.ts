@@ -1,8 +1,9 @@
 import type { Divergence, Standing } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
-import { type Check, type Facts, type Finding, isReachable, names } from './types.ts'
+import { type Check, type Facts, type Finding, names } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 

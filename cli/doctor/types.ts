@@ -91,7 +91,4 @@ export function names(all: readonly string[], most = 5): string {
   return rest > 0 ? `${all.slice(0, most).join(', ')} and ${rest} more` : all.join(', ')
 }
 
-export const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean =>
-  status === 'alive' || status === 'suspect'
-
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')

@@ -1,6 +1,7 @@
 import { AGENT_LAYER } from '../../protocol/agent.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import { isOlder } from '../version.ts'
-import { type Facts, type Finding, isReachable, names } from './types.ts'
+import { type Facts, type Finding, names } from './types.ts'
 
 /** Members that have refused a plan, a policy or another document of a newer release. */
 export function upgradesNeeded({ members }: Facts): Finding[] {

@@ -1,7 +1,9 @@
 // User events, queries and the daemon's live log. This index has their commands, and is loaded on demand.
-import type { EventView, LogLevel, MemberView, MonitorItem } from '../../protocol/api/index.ts'
+
+import type { EventView, LogLevel, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { LIMITS } from '../../protocol/limits.ts'
+import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { readUpTo } from '../input/read-input.ts'
 import { block } from '../output/fit.ts'
@@ -177,14 +179,11 @@ interface ReachabilityOptions {
 /** A built-in query that every daemon acknowledges. */
 const PING = '_ping'
 
-/** A suspect member has not failed yet, so it is expected to respond. */
-const isLive = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
-
 /** Pings all members and compares the acks with the member list. Exits with 1 if a live member did not respond. */
 export async function reachability(context: Context, { verbose, timeout }: ReachabilityOptions): Promise<number> {
   const { client, json } = context
   const { members } = await client.call('GET /v1/members')
-  const missing = new Map(members.filter(isLive).map(({ id, name }) => [id, name]))
+  const missing = new Map(members.filter(isReachable).map(({ id, name }) => [id, name]))
   const expected = missing.size
   const unexpected: string[] = []
   const progress = (text: string): void => {

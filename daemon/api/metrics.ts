@@ -1,6 +1,12 @@
 import { readdir } from 'node:fs/promises'
 import { Counter, Gauge, Registry } from 'prom-client'
-import { knownHealth, type MemberStatus, type PromiseVitals, type RolloutStatusView } from '../../protocol/index.ts'
+import {
+  isReachable,
+  knownHealth,
+  type MemberStatus,
+  type PromiseVitals,
+  type RolloutStatusView,
+} from '../../protocol/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
 import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
@@ -73,7 +79,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     set => {
       for (const state of knownHealth.options) set.set({ health: state }, 0)
       for (const member of cluster.members()?.members() ?? [])
-        if (member.status === 'alive' || member.status === 'suspect') set.inc({ health: member.health })
+        if (isReachable(member)) set.inc({ health: member.health })
     },
     ['health'],
   )

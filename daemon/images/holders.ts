@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../membership/index.ts'
-import type { Digest, MissingImage, NodeId } from '../../protocol/index.ts'
+import { type Digest, isReachable, type MissingImage, type NodeId } from '../../protocol/index.ts'
 
 const MAX_NAMED = 3
 
@@ -21,8 +21,6 @@ export interface Holders {
   missing(image: Digest, label: string | null): MissingImage | undefined
 }
 
-export const isLive = ({ status }: Pick<Holder, 'status'>): boolean => status === 'alive' || status === 'suspect'
-
 export function createHolders({ self, members, isWhole, replicas }: HoldersInit): Holders {
   const all = (image: Digest): Holder[] => {
     const holders = replicas(image)
@@ -31,10 +29,10 @@ export function createHolders({ self, members, isWhole, replicas }: HoldersInit)
     )
   }
   return {
-    live: image => all(image).filter(isLive),
+    live: image => all(image).filter(isReachable),
     missing(image, label) {
       const holders = all(image)
-      if (holders.some(isLive)) return undefined
+      if (holders.some(isReachable)) return undefined
       const named = holders.slice(0, MAX_NAMED).map(({ name, status }) => ({ name, status }))
       return { image: label ?? image.slice(0, 12), holders: named }
     },

@@ -1,4 +1,4 @@
-import type { Digest, NodeId } from '../../protocol/index.ts'
+import { type Digest, isReachable, type NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 
 /** What image transfer needs to know about other members. */
@@ -21,7 +21,7 @@ export const imagePeersOf = (
     const holders = replicaHolders(image)
     return directory
       .all()
-      .filter(({ id, status }) => id !== network.self && (status === 'alive' || status === 'suspect'))
+      .filter(member => member.id !== network.self && isReachable(member))
       .filter(member => member.images.includes(image) || holders.includes(member.id))
       .map(member => member.id)
   },

@@ -7,6 +7,7 @@ import {
   encode,
   FleetError,
   fields,
+  isReachable,
   issueText,
   LIMITS,
   type NodeId,
@@ -16,7 +17,7 @@ import {
 } from '../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
-import { type Holders, isLive } from './holders.ts'
+import type { Holders } from './holders.ts'
 import type { ImageFetcher } from './types.ts'
 
 const SERVICE = 'spare-copy'
@@ -114,7 +115,7 @@ function candidates(members: readonly MemberSnapshot[], holder: NodeId, prefer: 
     return tier * (prefer.length + 1) + Math.max(0, place)
   }
   return members
-    .filter(member => member.id !== holder && isLive(member) && member.class !== 'intermittent' && !member.full)
+    .filter(member => member.id !== holder && isReachable(member) && member.class !== 'intermittent' && !member.full)
     .filter(({ features }) => features.includes('releases'))
     .sort((a, b) => rank(a) - rank(b))
     .slice(0, MAX_CANDIDATES)

@@ -1,6 +1,16 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, type Recovery } from '../../protocol/index.ts'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  isReachable,
+  LIMITS,
+  type NodeId,
+  type Recovery,
+} from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -17,7 +27,7 @@ type Members = Recovery['members']
 export const mayBeOut = (all: ReturnType<MemberLookup['all']>, group: string): Members =>
   all
     .filter(member => member.group === group && member.layers.length > 0)
-    .filter(({ status }) => status === 'alive' || status === 'suspect' || status === 'failed')
+    .filter(member => isReachable(member) || member.status === 'failed')
     .map(({ id, zone }) => ({ node: id, zone }))
 
 /** Serves this node's list. The returned function gives the union of the lists of all live members. */

@@ -1,5 +1,4 @@
-import type { MemberSnapshot } from '../../membership/index.ts'
-import type { Millis, NodeId, Plan } from '../../protocol/index.ts'
+import { isReachable, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
 import type { Presence } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { predecessors } from '../cluster/members/predecessors.ts'
@@ -8,8 +7,6 @@ import { predecessors } from '../cluster/members/predecessors.ts'
 const SYNC_MS = 10_000
 /** How long a rollout waits for a failed host, at most. It may only be restarting. */
 const MAX_FAILED_MS = 60_000
-
-const isUp = (member: MemberSnapshot | undefined): boolean => member?.status === 'alive' || member?.status === 'suspect'
 
 /** Tells which of a plan's roster members are gone, as this node sees it. */
 export function createPresence(
@@ -32,13 +29,13 @@ export function createPresence(
   const hasSuccessor = (node: NodeId): boolean =>
     members
       .all()
-      .some(each => each.replaces !== null && isUp(each) && [...predecessors(each.id, members)].includes(node))
+      .some(each => each.replaces !== null && isReachable(each) && [...predecessors(each.id, members)].includes(node))
 
   return plan => ({
     isGone: node => isAbsent(node, plan) && !hasSuccessor(node),
     canStandIn(node) {
       const member = members.find(node)
-      return isUp(member) && member?.drained === null && member.features.includes('converge')
+      return isReachable(member) && member?.drained === null && member.features.includes('converge')
     },
   })
 }

@@ -1,6 +1,6 @@
 import type { Answer, Question } from 'dns-packet'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { Random } from '../../../protocol/index.ts'
+import { isReachable, type Random } from '../../../protocol/index.ts'
 import { hostsOf, instancesOf } from '../../host/services/index.ts'
 
 export const ZONE = 'fleet'
@@ -57,7 +57,7 @@ export function answer({ name: asked, type }: Question, members: readonly Member
 }
 
 function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberSnapshot[]): DnsResult {
-  const present = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+  const present = members.filter(isReachable)
   const found = present.filter(({ name, id }) => name.toLowerCase() === node || id.toLowerCase() === node)
   // A member named `web.eu` makes `eu.node.fleet` a name with children.
   if (found.length === 0)

@@ -6,6 +6,7 @@ import {
   type HostProgress,
   type HostSharedUser,
   type HostVerdict,
+  isReachable,
   LIMITS,
   type NodeId,
   type Preflight,
@@ -17,7 +18,7 @@ import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { type AppState, appState, hasBit, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
-import { appStatuses, canBeAsked, isReachable, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
+import { appStatuses, canBeAsked, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'

@@ -1,8 +1,8 @@
-import { type AuditEntryView, type NodeId, toDocument } from '../../../protocol/index.ts'
+import { type AuditEntryView, isReachable, type NodeId, toDocument } from '../../../protocol/index.ts'
 import { causesOf } from '../../../rollout/index.ts'
 import type { ClusterDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
-import { isAlive, memberFinder } from './member-finder.ts'
+import { memberFinder } from './member-finder.ts'
 
 const DEFAULT_LIMIT = 50
 
@@ -19,7 +19,7 @@ export function auditHandlers({ cluster }: Deps) {
   const reachable = (): NodeId[] =>
     members()
       .members()
-      .filter(member => member.id === self || isAlive(member.status))
+      .filter(member => member.id === self || isReachable(member))
       .map(member => member.id)
 
   return {

@@ -1,9 +1,9 @@
-import type { DriftReport, DriftReportView, NodeId } from '../../../protocol/index.ts'
+import { type DriftReport, type DriftReportView, isReachable, type NodeId } from '../../../protocol/index.ts'
 import { divergenceOf, type LayerDivergence, type LedgerValue, targetsOf } from '../../../rollout/index.ts'
 import { observeLayer } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
-import { isAlive, memberFinder } from './member-finder.ts'
+import { memberFinder } from './member-finder.ts'
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
@@ -69,7 +69,7 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
       const nodes = finder
         .members()
         .members()
-        .filter(member => member.taint.includes('hotfix') && (member.id === self || isAlive(member.status)))
+        .filter(member => member.taint.includes('hotfix') && (member.id === self || isReachable(member)))
         .map(member => member.id)
       const answers = await Promise.allSettled(nodes.map(node => orders.report(node, signal)))
       const named = (node: NodeId) => ({ node, name: nameOf(node) })

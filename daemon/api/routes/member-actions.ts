@@ -6,6 +6,7 @@ import {
   FleetError,
   type InviteToken,
   isLiving,
+  isReachable,
   isToken,
   type Join,
   type Joined,
@@ -18,7 +19,7 @@ import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { DialError, parseAddress, RefusedError } from '../../network/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
-import { isAlive, memberFinder } from './member-finder.ts'
+import { memberFinder } from './member-finder.ts'
 
 const JOIN_TIMEOUT_MS = 5_000
 
@@ -91,7 +92,8 @@ export function forceLeave({ cluster }: MemberActionDeps, reference: string, pru
 
 function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: MemberSnapshot, prune: boolean): void {
   const revoke = `revoke it permanently ("fleetctl revoke ${name} --reason ...")`
-  if (isAlive(status)) throw new FleetError('refused', `${name} is alive; run "fleetctl leave" on it, or ${revoke}`)
+  if (isReachable({ status }))
+    throw new FleetError('refused', `${name} is alive; run "fleetctl leave" on it, or ${revoke}`)
   if (status === 'away')
     throw new FleetError(
       'refused',

@@ -35,5 +35,3 @@ export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
   }
   return { members, find, nameOf: node => cluster.members()?.find(node)?.name ?? node }
 }
-
-export const isAlive = (status: string): boolean => status === 'alive' || status === 'suspect'

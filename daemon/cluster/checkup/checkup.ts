@@ -1,10 +1,11 @@
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
-import type { CheckupResult } from '../../../protocol/index.ts'
 import {
   type Address,
   type CheckupResult as CheckupReport,
+  type CheckupResult,
+  isReachable,
   type MemberStatus,
   type Millis,
   type NodeId,
@@ -97,7 +98,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
     const waitMs = Math.min(CACHE_MS, answeredAt + CACHE_MS - now())
     if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs))
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))
-    const there = others.filter(({ status }) => status === 'alive' || status === 'suspect')
+    const there = others.filter(isReachable)
     const gone = others.filter(({ status }) => status === 'failed' || status === 'overdue')
     const sample = [...there.slice(0, MAX_LIVE_PEERS), ...gone.slice(0, MAX_FAILED_PEERS)]
     return (await Promise.all(sample.map(checkPeer))).sort((a, b) => (a.name < b.name ? -1 : 1))

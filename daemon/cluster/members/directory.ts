@@ -3,6 +3,7 @@ import {
   type DocumentKind,
   encodeDocument,
   FleetError,
+  isReachable,
   LIMITS,
   type NodeId,
   type Random,
@@ -37,8 +38,6 @@ export interface MemberDirectory {
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
-const isUp = ({ status }: MemberSnapshot): boolean => status === 'alive' || status === 'suspect'
-
 /** fleetd 0.1 reports only the health of the whole host. */
 export const failingLayers = ({ layers, health }: Pick<MemberSnapshot, 'layers' | 'health'>): string[] =>
   layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
@@ -52,7 +51,8 @@ export function createMemberDirectory(random: Random): MemberDirectory {
     roster.all().filter(member => member.group === group && !roster.isSpare(member))
   /** A host that was rebuilt under its old name has taken the place of the failed one. */
   const isDown = ({ status, name, group }: MemberSnapshot): boolean =>
-    status === 'failed' && !roster.all().some(other => other.name === name && other.group === group && isUp(other))
+    status === 'failed' &&
+    !roster.all().some(other => other.name === name && other.group === group && isReachable(other))
   const roster: MemberDirectory = {
     members: () => members,
     attach(running) {
@@ -62,10 +62,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
     find: node => members?.find(node),
     knows: node => members?.knows(node) ?? false,
     alivePeers: () => random.shuffle((members?.links() ?? []).filter(node => roster.find(node)?.status === 'alive')),
-    isSpare({ replaces }) {
-      const status = replaces === null ? undefined : roster.find(replaces.node)?.status
-      return status === 'alive' || status === 'suspect'
-    },
+    isSpare: ({ replaces }) => replaces !== null && isReachable(roster.find(replaces.node)),
     down: group => unavailable(membersOf(group).filter(isDown)),
     notServing(group, asker, app) {
       const self = roster.find(asker)
@@ -73,14 +70,14 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
       const isOut = (member: MemberSnapshot): boolean =>
         (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
-      return unavailable(membersOf(group).filter(member => isDown(member) || (isUp(member) && isOut(member))))
+      return unavailable(membersOf(group).filter(member => isDown(member) || (isReachable(member) && isOut(member))))
     },
     notServingByApp(group, asker) {
       const self = roster.find(asker)
       const exempt = self === undefined ? [] : failingLayers(self)
       return roster.notServing(group, asker).map(({ node, zone }) => {
         const member = roster.find(node)!
-        const isOut = !isUp(member) || member.drained !== null
+        const isOut = !isReachable(member) || member.drained !== null
         const apps = isOut ? member.layers.map(({ layer }) => layer) : failingLayers(member)
         return { node, zone, apps: apps.filter(layer => !exempt.includes(layer)) }
       })

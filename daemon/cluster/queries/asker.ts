@@ -4,6 +4,7 @@ import {
   type Answer,
   type Digest,
   FleetError,
+  isReachable,
   LIMITS,
   type Millis,
   type NodeId,
@@ -78,7 +79,7 @@ export function createAsker(init: AskerInit): Asker {
       .members()
       .filter(member => member.id === reference || member.name === reference)
     // A reinstalled host shares its name with its dead predecessor, so prefer the live member.
-    const here = found.filter(({ status }) => status === 'alive' || status === 'suspect')
+    const here = found.filter(isReachable)
     if (here.length === 1) return here[0]!.id
     if (found.length === 0)
       throw new FleetError('not-found', `no member ${JSON.stringify(reference)}; see "fleetctl members"`)
@@ -118,9 +119,7 @@ export function createAsker(init: AskerInit): Asker {
   }
 
   async function recipientsOf(query: Query, matches: Matcher, signal: AbortSignal): Promise<NodeId[]> {
-    const live = members()
-      .members()
-      .filter(({ status }) => status === 'alive' || status === 'suspect')
+    const live = members().members().filter(isReachable)
     return (await filterInTurns(live, member => passes(query, member, matches), signal)).map(({ id }) => id)
   }
 

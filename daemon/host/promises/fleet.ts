@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { HostPromiseView } from '../../../protocol/index.ts'
+import { type HostPromiseView, isReachable } from '../../../protocol/index.ts'
 
 /** The host promises of all members that have not left, as last reported. Those of a failed member are `unknown`. */
 export function promisesOf(members: readonly MemberSnapshot[]): HostPromiseView[] {
@@ -7,10 +7,9 @@ export function promisesOf(members: readonly MemberSnapshot[]): HostPromiseView[
     .filter(({ status }) => status !== 'left')
     .flatMap(({ id, name: nodeName, status, promises }) =>
       promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): HostPromiseView => {
-        const isReachable = status === 'alive' || status === 'suspect'
         return {
           ...{ promise: name, node: id, nodeName, status },
-          ...(isReachable ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
+          ...(isReachable({ status }) ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
           kept: kept === undefined ? null : kept / 1000,
           brokenAt: brokenAt ?? null,
           repairedAt: repairedAt ?? null,

@@ -1,8 +1,17 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, LIMITS, type NodeId, open, SECRET, type Secret, type Statement } from '../../../protocol/index.ts'
+import {
+  FleetError,
+  isReachable,
+  LIMITS,
+  type NodeId,
+  open,
+  SECRET,
+  type Secret,
+  type Statement,
+} from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAuthorized } from './entry.ts'
-import { isReachable, knowsSecrets, type PeersInit, type SecretPeers } from './peers.ts'
+import { knowsSecrets, type PeersInit, type SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { isNewer, newestOf } from './versions.ts'
 import { PAGE_ITEMS, pageOf, type RequestOf, type ResponseOf } from './wire.ts'

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import type * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { encode, FleetError, type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import { encode, FleetError, isReachable, type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import type { Network } from '../../network/index.ts'
@@ -19,7 +19,6 @@ export interface PeersInit {
   readonly now: () => Millis
 }
 
-export const isReachable = ({ status }: MemberSnapshot): boolean => status === 'alive' || status === 'suspect'
 export const knowsSecrets = ({ features }: MemberSnapshot): boolean => features.includes('releases')
 
 /** The other hosts: who can be asked about secrets, how, and what each may hold. */

@@ -1,10 +1,10 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, LIMITS, type SecretDelivery, toFleetError } from '../../../protocol/index.ts'
+import { FleetError, isReachable, LIMITS, type SecretDelivery, toFleetError } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { SecretEntry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
-import { isReachable, knowsSecrets, type SecretPeers } from './peers.ts'
+import { knowsSecrets, type SecretPeers } from './peers.ts'
 
 const CONCURRENCY = 32
 /** Hosts that were not reached in this time get the entry from the others. */

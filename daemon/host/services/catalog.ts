@@ -1,6 +1,12 @@
 import { isIPv4 } from 'node:net'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { type Address, FleetError, type ServiceInstance, withoutSuperseded } from '../../../protocol/index.ts'
+import {
+  type Address,
+  FleetError,
+  isReachable,
+  type ServiceInstance,
+  withoutSuperseded,
+} from '../../../protocol/index.ts'
 import { endpointOf } from '../../network/index.ts'
 
 /** The first IPv4 and the first IPv6 address that a member advertises. */
@@ -29,7 +35,7 @@ export const isAvailable = ({
   health,
   weight,
 }: Pick<ServiceInstance, 'status' | 'health' | 'weight'>): boolean =>
-  (status === 'alive' || status === 'suspect') && health === 'passing' && weight > 0
+  isReachable({ status }) && health === 'passing' && weight > 0
 
 /**
  * All service instances, available or not, of members that have neither left nor lost their name to a living member.

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { type Digest, type Inventory, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { type Digest, type Inventory, isReachable, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import {
   createAssignment,
   inventoryOf,
@@ -63,8 +63,6 @@ export interface LocalReplicas {
   /** Whether this node lacks space for its replicas, so that others must take them. */
   isFull(): boolean
 }
-
-const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean => status === 'alive' || status === 'suspect'
 
 interface Survey {
   readonly at: number

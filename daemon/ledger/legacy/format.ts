@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { AGENT_LAYER, FleetError } from '../../../protocol/index.ts'
+import { AGENT_LAYER, FleetError, isReachable } from '../../../protocol/index.ts'
 import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
 
 // When a group's ledger leaves the format of fleetd 0.1 and 0.2.
@@ -17,8 +17,7 @@ export const readsAppLedger = ({ features }: Pick<Member, 'features'>): boolean 
 export function hostsTooOld(value: LedgerValue, members: readonly Member[]): string[] {
   const needsLedger = ({ id, group, status }: Member): boolean =>
     value.voters.includes(id) ||
-    (!isFenced(value, id) &&
-      (status === 'alive' || status === 'suspect' || (group === value.group && status !== 'left')))
+    (!isFenced(value, id) && (isReachable({ status }) || (group === value.group && status !== 'left')))
   const unlisted = value.voters.filter(voter => !members.some(({ id }) => id === voter))
   return [
     ...members.filter(member => !readsAppLedger(member) && needsLedger(member)).map(({ name }) => name),

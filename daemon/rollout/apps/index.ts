@@ -1,6 +1,6 @@
 // What hosts report about their apps, and the status that is made of it. Nothing here starts or stops a program.
 export { observeLayer } from './observe.ts'
-export { type AppPeers, canBeAsked, createAppPeers, isReachable } from './peers.ts'
+export { type AppPeers, canBeAsked, createAppPeers } from './peers.ts'
 export { createPreflight } from './preflight.ts'
 export { createProgramHost } from './program-host.ts'
 export { createProgramUsers } from './program-users.ts'

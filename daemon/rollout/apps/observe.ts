@@ -1,15 +1,16 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type {
-  Blocked,
-  Digest,
-  LayerStatus,
-  Manifest,
-  Millis,
-  NodeId,
-  Plan,
-  Standing,
-  Statement,
+import {
+  type Blocked,
+  type Digest,
+  isReachable,
+  type LayerStatus,
+  type Manifest,
+  type Millis,
+  type NodeId,
+  type Plan,
+  type Standing,
+  type Statement,
 } from '../../../protocol/index.ts'
 import {
   type AppState,
@@ -22,7 +23,7 @@ import {
   selectorsOf,
 } from '../../../rollout/index.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
-import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
+import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import { selectorOf, type TagMatcher } from './selector.ts'
 
 /** How many hosts of one layer are asked directly. The status of the others comes from gossip. */

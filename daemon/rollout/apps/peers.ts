@@ -10,6 +10,7 @@ import {
   type HostVerdict,
   hostProgressSchema,
   hostVerdictSchema,
+  isReachable,
   issueText,
   LIMITS,
   layerStatusSchema,
@@ -152,9 +153,6 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
     },
   }
 }
-
-export const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean =>
-  status === 'alive' || status === 'suspect'
 
 /** Whether a member is reachable and new enough to serve the `AppPeers` RPCs. */
 export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>): boolean =>

@@ -1,11 +1,19 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { AppHost, AppView, Digest, Health, LayerStatus } from '../../../protocol/index.ts'
-import { isUndeployment, type RolloutStatusView } from '../../../protocol/index.ts'
+import {
+  type AppHost,
+  type AppView,
+  type Digest,
+  type Health,
+  isReachable,
+  isUndeployment,
+  type LayerStatus,
+  type RolloutStatusView,
+} from '../../../protocol/index.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
 import { type AppState, appState, appsOf, isDenied, isOver } from '../../../rollout/index.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
-import { type AppPeers, isReachable } from './peers.ts'
+import type { AppPeers } from './peers.ts'
 
 export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked'>

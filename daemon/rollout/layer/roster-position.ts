@@ -1,4 +1,4 @@
-import type { LaunchToken, NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import { isReachable, type LaunchToken, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { predecessors } from '../../cluster/members/predecessors.ts'
 
@@ -21,9 +21,8 @@ export function createRosterPosition(
     const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
     if (launched === undefined || isInRoster(self)) return undefined
     const { node, seat } = launched.launch.body
-    const status = members.find(node)?.status
     // The position passes on only when the predecessor is gone.
-    if (status === 'alive' || status === 'suspect') return undefined
+    if (isReachable(members.find(node))) return undefined
     // The plan may be older than the predecessor, and name an earlier one.
     return [node, seat, ...predecessors(node, members)].find(isInRoster)
   }

@@ -1,5 +1,11 @@
-import type { Blocked, LayerState, NodeId, Plan } from '../../../protocol/index.ts'
-import { AGENT_LAYER } from '../../../protocol/index.ts'
+import {
+  AGENT_LAYER,
+  type Blocked,
+  isReachable,
+  type LayerState,
+  type NodeId,
+  type Plan,
+} from '../../../protocol/index.ts'
 import {
   type AppState,
   activePhase,
@@ -34,14 +40,9 @@ export interface BlockerScope {
 /** The states of a layer on its way to a permit. */
 const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
 
-function isLive(members: BlockerLookup, node: NodeId): boolean {
-  const status = members.find(node)?.status
-  return status === 'alive' || status === 'suspect'
-}
-
 /** Whether a permit will be released without an operator's help. */
 const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
-  (permit.app !== undefined || !isHostPermit(permit)) && isLive(members, permit.node)
+  (permit.app !== undefined || !isHostPermit(permit)) && isReachable(members.find(permit.node))
 
 /** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
@@ -49,7 +50,9 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
-  const live = waiting.filter(node => isLive(members, node) && !value.permits.some(permit => permit.node === node))
+  const live = waiting.filter(
+    node => isReachable(members.find(node)) && !value.permits.some(permit => permit.node === node),
+  )
   if (live.length > 0)
     return (
       budgetBlockers(scope, live, plan.maxUnavailable) ??
@@ -87,7 +90,7 @@ function budgetBlockers(
     ).filter(other => !isFenced(value, other.node) && disrupts(value, other))
   const goesFirst = (node: NodeId): boolean => {
     const member = members.find(node)
-    if (member === undefined || !isLive(members, node)) return false
+    if (member === undefined || !isReachable(member)) return false
     const isEmpty = !member.layers.some(each => each.layer === layer && (each.digest !== null || each.wholeHost))
     if (!(isEmpty && value.hasOwnBudget) && !failingLayers(member).includes(layer)) return false
     if (value.permits.some(permit => permit.node === node) || refusalOf(node, []) !== undefined) return false
@@ -151,7 +154,7 @@ function blockerOf(node: NodeId, { permits }: AppState, members: BlockerLookup):
   const reference = members.all().some(other => other.name === name && other.id !== node) ? node : name
   const permit = permits.find(held => held.node === node)
   const writeOff = `fleetctl node write-off ${reference} --reason gone`
-  if (!isLive(members, node)) {
+  if (!isReachable(member)) {
     const state = member === undefined ? 'is no longer a member' : member.status === 'left' ? 'has left' : 'is down'
     const problem = permit === undefined ? state : `${state} and holds permit ${permit.token}`
     return {

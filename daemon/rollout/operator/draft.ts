@@ -3,6 +3,7 @@ import {
   agentArchitectureOf,
   type Coordination,
   type Digest,
+  isReachable,
   type LayerStatus,
   type NodeId,
   type Plan,
@@ -164,8 +165,7 @@ function surgeExclusion(member: Member, members: readonly Member[]): string | un
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
   if (isLeaving(member)) return 'a successor host is replacing it'
   const replaced = members.find(({ id }) => id === member.replaces?.node)
-  const stays = replaced !== undefined && (replaced.status === 'alive' || replaced.status === 'suspect')
-  return stays && !isLeaving(replaced)
+  return replaced !== undefined && isReachable(replaced) && !isLeaving(replaced)
     ? `it was launched to replace ${replaced.name}, which is still in service`
     : undefined
 }

@@ -8,6 +8,7 @@ import {
   explanationPartSchema,
   explanationText,
   FleetError,
+  isReachable,
   LIMITS,
   type NodeId,
 } from '../../../protocol/index.ts'
@@ -71,7 +72,7 @@ export function createExplanations(init: {
         ? ''
         : `; it holds permit ${permit.token} since ${new Date(permit.since).toISOString()}, which keeps counting against the budget`
     const ran = member.layers.map(({ layer, version }) => `${layer} ran ${version ?? 'nothing'}`).join(', ')
-    if (member.status !== 'alive' && member.status !== 'suspect')
+    if (!isReachable(member))
       return [{ text: `it is ${member.status}${ran === '' ? '' : `; when it was last seen, ${ran}`}${holding}` }]
     try {
       const bytes = await network.request(node, SERVICE, ASK_FOR_PARTS, {
