@@ -12,7 +12,7 @@ import {
   type Recovery,
 } from '../../protocol/index.ts'
 import { genesis } from './apply.ts'
-import { archived, isGone, MAX_APP_HISTORY } from './apps/history.ts'
+import { archived, isGone, MAX_APP_HISTORY, trimmed } from './apps/history.ts'
 import { held } from './apps/target.ts'
 import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from './exclusions.ts'
 import { convert } from './legacy/convert.ts'
@@ -75,7 +75,10 @@ function packApps({ apps, removed }: AppLedger, generation: number): string {
     return archived({ ...app, phase: isOver(app.phase) ? app.phase : 'aborted', target })
   })
   for (let kept = MAX_APP_HISTORY; ; kept >>= 1) {
-    const bytes = encode({ apps: ended.map(app => ({ ...app, history: app.history.slice(-kept) })), removed })
+    const bytes = encode({
+      apps: ended.map(app => ({ ...app, history: trimmed(app.history, kept).slice(-kept) })),
+      removed,
+    })
     if (bytes.byteLength <= APPS_BYTES || kept === 1) return Buffer.from(bytes).toString('base64')
   }
 }

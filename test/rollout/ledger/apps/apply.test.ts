@@ -218,6 +218,20 @@ describe('a placement', () => {
   })
 })
 
+test('a recovery that has to cut the histories keeps the releases that completed', () => {
+  const ledger = group()
+  for (let app = 0; app < 15; app++) {
+    const layer = `app-${app}`
+    ledger.roll('v1', { layer }).roll('v2', { layer })
+    for (let attempt = 0; attempt < 14; attempt++)
+      ledger.start('v3', { layer }).act({ type: 'abort', reason: 'x'.repeat(200) })
+  }
+  const draft = draftRecovery(ledger.value, { voters: [a], lost: [c], members: [], planned: 0, now: NOW, chance: 1 })
+  const { history } = appState(recovered(draft), 'app-0')
+  expect(history.length).toBeLessThan(ledger.app('app-0').history.length)
+  expect(history.slice(0, 2)).toMatchObject([{ version: 'v1' }, { version: 'v2' }])
+})
+
 describe('a move to another host', () => {
   const moving = (rest = {}) =>
     group()
