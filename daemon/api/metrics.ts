@@ -7,6 +7,7 @@ import {
   type PromiseVitals,
   type RolloutStatusView,
 } from '../../protocol/index.ts'
+import { isOver } from '../../rollout/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
 import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
@@ -17,14 +18,14 @@ interface Deps {
   readonly cluster: Pick<ClusterDeps, 'network' | 'members'>
   readonly images: Pick<ImageDeps, 'images' | 'retention' | 'replicator' | 'copyOrders' | 'scrub'>
   readonly host: Pick<HostDeps, 'handlers' | 'promises'>
-  readonly rollouts: Pick<RolloutDeps, 'rollouts'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts'>
 }
 
 /** The Prometheus metrics at `/metrics`. Values are collected on each scrape. */
 export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | 'heapAfter'>): Registry {
   const { node, cluster, host } = deps
   const { images, retention, replicator, copyOrders, scrub } = deps.images
-  const { rollouts } = deps.rollouts
+  const { groups, rollouts } = deps.rollouts
   const registry = new Registry()
   const gauge = <L extends string = never>(
     name: string,
@@ -101,12 +102,18 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
       ['group'],
     )
   perGroup('fleet_rollout_generation', "Generation of the group's newest rollout.", ({ generation }) => generation)
-  perGroup('fleet_rollout_permits', 'Permits currently held in the group.', ({ permits }) => permits.length)
-  perGroup('fleet_rollout_under_way', "1 while the group's newest rollout is unfinished, else 0.", ({ phase }) =>
-    ['idle', 'done', 'rolled-back', 'aborted'].includes(phase) ? 0 : 1,
+  perGroup(
+    'fleet_rollout_permits',
+    'Permits currently held in the group.',
+    ({ group }) => groups.known(group)?.permits.length ?? 0,
   )
-  perGroup('fleet_rollout_paused', "1 while the group's newest rollout is paused, else 0.", ({ phase }) =>
-    phase === 'paused' ? 1 : 0,
+  const phasesIn = (newest: RolloutStatusView): RolloutStatusView['phase'][] =>
+    [newest, ...rollouts.concurrent().filter(({ group }) => group === newest.group)].map(({ phase }) => phase)
+  perGroup('fleet_rollout_under_way', '1 while any rollout of the group is unfinished, else 0.', newest =>
+    Number(!phasesIn(newest).every(isOver)),
+  )
+  perGroup('fleet_rollout_paused', '1 while any rollout of the group is paused, else 0.', newest =>
+    Number(phasesIn(newest).includes('paused')),
   )
   gauge(
     'fleet_rollout_nodes',
