@@ -30,6 +30,16 @@ export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } 
 export const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
+/** What a plan calls an image. The ledger knows an undeploy by this, so an ordinary image must not look like one. */
+export function planVersionOf(image: {
+  readonly name: string
+  readonly version: string
+  readonly release?: Release | undefined
+}): string {
+  const label = `${image.name}:${image.version}`
+  return isUndeployment(label) && image.release?.undeploy === undefined ? `${label} (image)` : label
+}
+
 /** Throws `refused` for settings that this version cannot honour in full. */
 export function runSettingsOf({ run }: Release): RunSettings {
   const parsed = check(runSchema, run)

@@ -92,7 +92,7 @@ export const planSchema = z
     generation: z.number().int().min(1),
     layer: label,
     image: digest,
-    /** `name:version`, for display. The digest identifies the image. */
+    /** `name:version`: see `planVersionOf`. The digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
     /** The image to roll back to: the target of the last finished generation, or null if there was none. */
     previous: digest.nullable(),

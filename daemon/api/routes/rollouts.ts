@@ -1,5 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { explanationText, FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
+import {
+  explanationText,
+  FleetError,
+  planVersionOf,
+  type RolloutStatusView,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
@@ -44,7 +50,7 @@ export function rolloutHandlers(deps: Deps) {
           'refused',
           `image ${image} is not signed by a publisher yet; run "fleetctl image sign ${image}" against this daemon`,
         )
-      const { name, version, reversible, requires, release } = stored.manifest
+      const { reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
       const { past, roster, ...draft } = await rollouts.draft(
@@ -61,7 +67,7 @@ export function rolloutHandlers(deps: Deps) {
       return {
         ...draft,
         ...(select === undefined ? {} : { select }),
-        image: { digest: stored.digest, version: `${name}:${version}`, reversible },
+        image: { digest: stored.digest, version: planVersionOf(stored.manifest), reversible },
         lineage: await lineageOf(images, past, signal),
         lacking: lackingOf(roster, requires),
         roster: roster.map(({ layers: _, ...entry }) => entry),
