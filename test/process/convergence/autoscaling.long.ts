@@ -39,11 +39,18 @@ test('a group whose hosts are all replaced twice takes a release, a broken relea
 
   /** A permit never expires, so a host that is killed while it holds one would have to be written off. */
   async function kill(host: Daemon): Promise<void> {
+    const holdsNone = async () => (await status()).permits.every(({ name }) => name !== host.name)
+    const hasFailed = async () =>
+      (await newest().json('members', '--status', 'failed')).members.some(({ name }) => name === host.name)
     await eventually(
       `${host.name} to hold no permit`,
       async () => {
         host.kill('SIGSTOP')
-        if ((await status()).permits.every(({ name }) => name !== host.name)) return true
+        if (await holdsNone()) {
+          // A request that it has already sent may still be granted.
+          await eventually(`${host.name} to count as failed`, hasFailed, { seconds: 60, everyMs: 1_000 })
+          if (await holdsNone()) return true
+        }
         host.kill('SIGCONT')
         return false
       },

@@ -1,4 +1,6 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { RolloutStatusView } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
 import { type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { startGroup } from './group.ts'
@@ -11,8 +13,10 @@ afterEach(() => box.close())
 
 test('hosts that leave while drained or being replaced hold up no rollout, and catch up when they return', async () => {
   const group = await startGroup(box, 3)
-  const [, second, third] = group.hosts
-  const holders = async () => (await group.status()).permits.map(({ name, kind }) => `${name} ${kind}`)
+  const [first, second, third] = group.hosts
+  // Starting fleetctl can take as long as a permit is held.
+  const status = () => getJson<RolloutStatusView>(first!, '/v1/rollouts/web')
+  const holders = async () => (await status()).permits.map(({ name, kind }) => `${name} ${kind}`)
   const poll = { timeout: 30_000, interval: 100 }
   await group.roll('v1', '--strategy', 'at-once')
 

@@ -97,7 +97,9 @@ test('a change of env alone is a release that moves no content, and can be rolle
 test('a failed release gives its cause once, and says that the earlier one is healthy', LONG, async () => {
   const app = await appNamed('reported')
   expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
-  const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout: IMPATIENT })
+  // The deadline also limits the wait for the earlier release.
+  const rollout = { ...IMPATIENT, deadline: '10s' }
+  const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
   expectExit(failed, 3)
   expect((failed.stdout + failed.stderr).match(/not healthy within/g), failed.stderr).toHaveLength(1)
   expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
@@ -187,7 +189,7 @@ test('an app that crash-loops from its first release is stopped, and is not held
   const good = await appNamed('good')
   expectExit(await good.deploy('fine', { rollout: { ...PATIENT, deadline: '20s' } }), 0)
   expect(await good.status()).toMatchObject({ healthy: 2 })
-  expectExit(await hosts[0].ctl('undeploy', 'crashing'), 0)
+  expectExit(await hosts[0].ctl('undeploy', 'crashing', '--deadline', PATIENT.deadline), 0)
 })
 
 test('a release whose drain hook is broken can be replaced with --force', LONG, async () => {

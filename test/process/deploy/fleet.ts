@@ -39,6 +39,8 @@ export function writeFiles(directory: string, files: Record<string, string>): st
 /** A release that works has all the time that a busy machine needs. One that does not is given up soon. */
 export const PATIENT = { minHealthy: '200ms', deadline: '60s' }
 export const IMPATIENT = { minHealthy: '1s', deadline: '2s' }
+/** For a broken release whose interpreter must get far enough to print its error. */
+export const LONG_ENOUGH_TO_FAIL = { ...IMPATIENT, deadline: '6s' }
 
 /** Writes the directory's deploy.yaml, and deploys it. */
 export function deploy(through: Daemon, directory: string, file: object, ...flags: string[]) {

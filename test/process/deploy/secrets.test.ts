@@ -6,7 +6,16 @@ import { bundleDaemon } from '../../../build.mjs'
 import { type CtlResult, type Daemon, FLEETD, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
-import { addressOf, bodyAt, deploy, expectExit, httpCheck, IMPATIENT, untilAlive, writeFiles } from './fleet.ts'
+import {
+  addressOf,
+  bodyAt,
+  deploy,
+  expectExit,
+  httpCheck,
+  LONG_ENOUGH_TO_FAIL,
+  untilAlive,
+  writeFiles,
+} from './fleet.ts'
 import { apiAnswers, filesOf, heldByStrangers, type Places, placesWith, processList } from './secret-search.ts'
 
 // One fleet goes through these tests in order. The hosts with the tag role=app run the app.
@@ -114,7 +123,7 @@ test('a secret that the current release uses cannot be removed', async () => {
 })
 
 test('no value is anywhere it should not be, also after a broken release has printed one', SLOW, async () => {
-  expect((await run(release('broken', IMPATIENT), 3)).stderr).toContain('cannot log in with [redacted]')
+  expect((await run(release('broken', LONG_ENOUGH_TO_FAIL), 3)).stderr).toContain('cannot log in with [redacted]')
   await eventually('the old release', async () => (await answers()).every(each => each === `hello ${VALUES[0]}`))
   const digests = await eventually('evidence of the failure', async () => {
     const { evidence } = await founder.json<{ evidence: { digest: string }[] }>('evidence', 'list')

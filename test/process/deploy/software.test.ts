@@ -6,7 +6,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
-import { addressOf, bodyAt, deploy, expectExit, httpCheck, IMPATIENT, webFleet, writeFiles } from './fleet.ts'
+import { addressOf, bodyAt, deploy, expectExit, httpCheck, LONG_ENOUGH_TO_FAIL, webFleet, writeFiles } from './fleet.ts'
 
 // Software that this project did not write, on hosts with no layers in their configuration.
 
@@ -44,7 +44,7 @@ async function goesThroughItsLife(name: string, { build, complaint, answer = bod
   expectExit(await release('v2'), 0)
   expect(await answers()).toEqual(['v2', 'v2'])
 
-  const broken = await release('broken', { rollout: IMPATIENT })
+  const broken = await release('broken', { rollout: LONG_ENOUGH_TO_FAIL })
   expectExit(broken, 3)
   expect(broken.stderr).toMatch(/^n[01] failed: /m)
   expect(broken.stderr).toContain(complaint)
