@@ -39,7 +39,7 @@ beforeAll(async () => {
   ctl01 = operator(V0_1.fleetctl, box, hosts[0]!)
   ctl02 = operator(V0_2.fleetctl, box, hosts[0]!)
   await membersThat(ctl02, 3, isAlive)
-  for (const version of ['v1', 'v2']) await ctl02.json(...deployOf(box, 'shop', version, AT_ONCE))
+  for (const version of ['v0', 'v1', 'v2']) await ctl02.json(...deployOf(box, 'shop', version, AT_ONCE))
   await ctl02.json(...deployOf(box, 'worker', 'v1', AT_ONCE))
   await votersBecome(hosts[0]!, 3)
   const slow = { check: gate(box, 'worker').isOpen, rollout: { deadline: '20m' } }
@@ -113,6 +113,9 @@ test('the rollout that 0.2 paused resumes and completes', async () => {
 test('rollback reaches a release from before the upgrade', async () => {
   expectExit(await ctl.run('rollback', 'shop'), 0)
   expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
+  // This one is in neither slot, so only the converted history knows it.
+  expectExit(await ctl.run('rollback', 'shop', '--to', 'v0'), 0)
+  expect(running(hosts, 'shop')).toEqual(['v0', 'v0', 'v0'])
 })
 
 test('fleetctl 0.2 still deploys and rolls back, and 0.1 starts and undoes a rollout', async () => {

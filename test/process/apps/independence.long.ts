@@ -33,7 +33,9 @@ const permits = async (): Promise<LedgerView['permits']> =>
   (await getJson<LedgerView>(hosts[0], '/v1/ledger/web')).permits
 
 test('a drain needs room in the budget of every app on the host', async () => {
-  expectExit(await deploy('database', 'v1', { placement: THREE_HOSTS, rollout: { maxUnavailable: 1 } }), 0)
+  const database = await deploy('database', 'v1', { placement: THREE_HOSTS, rollout: { maxUnavailable: 1 } })
+  expectExit(database, 0)
+  expect(database.stdout.trim().split('\n').length, database.stdout).toBeLessThanOrEqual(12)
   expectExit(await deploy('exporter', 'v1', { rollout: { maxUnavailable: 2 } }), 0)
   await expect.poll(() => statusOf('exporter'), POLL).toMatchObject({ healthy: 5 })
   const drain = (name: string) => ctl('node', 'drain', name, '--reason', 'new disk')

@@ -30,11 +30,14 @@ const deploy = (app: string, version: string): Promise<void> =>
   ctl(...deployOf(box, app, version, { rollout: { minHealthy: '50ms' } }))
 
 test('rollback finds the earlier release after 30 deploys of other apps', async () => {
-  for (const version of ['v1', 'v2']) await deploy('shop', version)
+  for (const version of ['v0', 'v1', 'v2']) await deploy('shop', version)
   for (let round = 1; round <= 15; round++) await Promise.all(['cart', 'worker'].map(app => deploy(app, `v${round}`)))
   await ctl('image', 'gc')
   await ctl('rollback', 'shop')
   await expect.poll(() => running([host], 'shop')).toEqual(['v1'])
+  // This one is in neither slot, so only the app's history knows it.
+  await ctl('rollback', 'shop', '--to', 'v0')
+  await expect.poll(() => running([host], 'shop')).toEqual(['v0'])
 }, 300_000)
 
 test('the data of an undeployed app can be purged after the ledger has dropped it', async () => {

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
+import { deployOf, POLL } from '../../../process/apps/support.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../../../support/daemons.ts'
 import { freePort } from '../../../support/ports.ts'
 import { describeInBrowser } from './in-browser.ts'
@@ -66,6 +67,16 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     expect(await deployed).toMatchObject({ code: 3 })
     await page.locator('.hosts pre', { hasText: 'cannot reach the database' }).first().waitFor()
     await page.getByRole('heading', { name: 'Earlier rollouts' }).waitFor()
+    await expectUsable()
+  }, 90_000)
+
+  test('it shows which host runs an app with a placement', async () => {
+    const placement = { replicas: 1, hosts: ['n1'] }
+    expect(await daemons[0]!.ctl(...deployOf(box, 'worker', 'v1', { placement }))).toMatchObject({ code: 0 })
+    await page.goto(`${url}#/apps`)
+    const card = page.locator('.card', { hasText: 'worker in web' })
+    await card.getByText('1 replica among n1').waitFor()
+    await expect.poll(() => card.locator('.hosts li').allTextContents(), POLL).toEqual([expect.stringContaining('n1')])
     await expectUsable()
   }, 90_000)
 
