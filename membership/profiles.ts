@@ -72,7 +72,7 @@ export interface Profile {
    * absence sooner, but each announcement goes to every member and wakes the node's radio.
    */
   readonly announceInterval: number
-  /** How long failed and left members stay listed. A failed member counts against its group's budget until then. */
+  /** How long failed and left members stay listed. A failed member counts against its apps' budgets until then. */
   readonly reapAfter: number
 }
 

@@ -105,7 +105,7 @@ const TAINTS: Check = {
       {
         severity: 'warning',
         what: `${names(tainted.map(({ name, taint }) => `${name} (${taint.join(', ')})`))} ${isAre(tainted.length)} tainted`,
-        mend: "Tainted hosts are reinstalled automatically as their group's budget allows. Check how they differ from their image.",
+        mend: 'Tainted hosts are reinstalled automatically as the disruption budget allows. Check how they differ from their image.',
         on: info.name,
         run: `fleetctl drift ${first.name}`,
       },

@@ -33,7 +33,7 @@ export const NODE: Group = {
     },
     {
       usage: 'replace <node>',
-      summary: "Reinstall a host's images, within its group's budget",
+      summary: "Reinstall a host's images, within the disruption budget",
       flags: [REASON, DETACH],
       example: `fleetctl node replace gamma --reason "behaves differently from its peers"
     the same as fleetctl taint gamma, but waits until the reinstall is done`,

@@ -109,7 +109,7 @@ export const replace = command({
     const rollouts = await Promise.all(layers.map(({ layer }) => readRollout(context, { group, app: layer })))
     return rollouts.every(({ permits }) => permits.every(({ node }) => node !== id))
   },
-  begun: "will be reinstalled when its group's budget allows",
+  begun: 'will be reinstalled when the disruption budget allows',
   over: 'was reinstalled and is healthy',
 })
 

@@ -36,7 +36,7 @@ export const OPTIONS = {
       key: 'group',
       flags: '--group <group>',
       kind: 'text',
-      help: 'Set the group; its nodes share one disruption budget (default: default)',
+      help: 'Set the group; apps are deployed to a group (default: default)',
     },
     { key: 'tag', flags: '--tag <k=v>', kind: 'tags', help: 'Add a tag to this node (repeatable)' },
     {
@@ -107,7 +107,7 @@ export const OPTIONS = {
       key: 'reapAfter',
       flags: '--reap-after <time>',
       kind: 'text',
-      help: "List failed and left members for this long; a failed member counts against its group's disruption budget while it is listed (default: 24h)",
+      help: 'List failed and left members for this long; a failed member counts against the disruption budgets of its apps while it is listed (default: 24h)',
     },
   ],
   Network: [

@@ -62,7 +62,7 @@ export const HOTFIX: Group = {
     },
     {
       usage: 'clear <node>',
-      summary: "End a hotfix now and reinstall the clean image, within the group's budget",
+      summary: 'End a hotfix now and reinstall the clean image, within the disruption budget',
       flags: [LAYER],
       example: 'fleetctl hotfix clear gamma --layer app',
       load: async () => (await import('../index.ts')).hotfix('clear'),
@@ -82,7 +82,7 @@ export const DRIFT: readonly Spec[] = [
     summary: 'Mark a node as untrusted, so that its images are reinstalled',
     flags: [{ flags: '--layer <layer>', help: 'only this layer (default: all)' }, REASON],
     example: `fleetctl taint gamma --reason "logged in during the incident"
-    gamma is reinstalled as soon as its group's budget allows; nothing else clears a taint`,
+    gamma is reinstalled as soon as the disruption budget allows; nothing else clears a taint`,
     load: async () => (await import('../index.ts')).taint,
   },
   {

@@ -25,7 +25,7 @@ export interface HostPermitsInit {
   readonly zone: string
   readonly group: () => string
   readonly groups: Pick<GroupLedgers, 'propose'>
-  /** The members that count against the group's budget. */
+  /** The members that count against a budget. */
   readonly down: () => readonly UnavailableMember[]
   readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
   readonly note: AuditWriter
