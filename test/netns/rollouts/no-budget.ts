@@ -1,5 +1,7 @@
-// What is exported here by name goes before what comes along with the rest.
+// Replaces rollout/ledger/budget.ts, so that the voters grant any number of permits. Named exports win over `export *`.
 export * from '../../../rollout/ledger/budget.ts'
 
-/** Takes the place of rollout/ledger/budget.ts in a daemon for which one more may always be down. */
 export const overBudget = (): undefined => undefined
+export const overAppBudget = overBudget
+/** Without this, a host that has seen the others' permits would not ask for its own. */
+export const disrupts = (): boolean => false
