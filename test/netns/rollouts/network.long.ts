@@ -82,7 +82,7 @@ describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at 
     expect(sent[1]! - sent[0]!).toBeLessThan(50)
     expect(answers.map(({ status }) => status).sort(), JSON.stringify(answers)).toEqual([200, 409])
     const refused = answers.find(({ status }) => status === 409)!
-    expect(refused.body).toMatch(/generation \d+ is (active|not newer)/)
+    expect(refused.body).toMatch(/generation \d+ (of app is active|is not newer)/)
     await judged()
   }, 240_000)
 })
