@@ -25,7 +25,7 @@ export interface HostLock {
   resume(layer: string, mode?: LockMode): void
   end(layer: string): void
   isHeldBy(layer: string): boolean
-  /** Whether a drain, or another layer's new system, keeps this layer out of service. */
+  /** Whether a drain, a reboot or another layer's new system, keeps this layer out of service. */
   keepsDown(layer: string): boolean
   /** Why the host may be out of service; undefined while the lock is free. */
   reason(): string | undefined
@@ -43,7 +43,7 @@ export function createHostLock(): HostLock {
     },
     reason: () => [...held.keys()].map(reasonOf)[0],
     isHeldBy: layer => held.has(layer),
-    keepsDown: layer => [...held].some(([other, mode]) => other === HOST || (other !== layer && mode === 'system')),
+    keepsDown: layer => [...held].some(([other, mode]) => REASONS.has(other) || (other !== layer && mode === 'system')),
     resume: (layer, mode = 'exclusive') => void held.set(layer, mode),
     end: layer => void held.delete(layer),
   }

@@ -63,6 +63,7 @@ export { awaited, stalled } from './stall.ts'
 export {
   type App,
   type AppState,
+  coversApps,
   coversHost,
   type HistoryEntry,
   isHostPermit,

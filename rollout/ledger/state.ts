@@ -14,6 +14,13 @@ export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind ==
 export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean =>
   app === undefined || apps !== undefined
 
+/**
+ * Whether a permit was counted against the budgets of all these apps. A repeated request finds the permit of an earlier
+ * one whose reply was lost, and the host may have started another app in between.
+ */
+export const coversApps = ({ app, apps }: Pick<Permit, 'app' | 'apps'>, needed: readonly string[]): boolean =>
+  needed.every(each => each === app || (apps?.includes(each) ?? app === undefined))
+
 /** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
 export interface Permit {
   /** A fencing token: increasing, and never reused within a ledger. */

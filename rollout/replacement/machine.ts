@@ -1,4 +1,5 @@
 import { type Digest, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
+import { coversApps } from '../ledger/state.ts'
 import type { Permit } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 import {
@@ -183,7 +184,7 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   reportIfUnhealthy(m)
 }
 
-function onGranted(m: ReplacementState, now: Millis, permit: Permit): void {
+function onGranted(m: ReplacementState, now: Millis, { permit, apps = [] }: Input<'granted'>): void {
   // A `recover` permit allows nothing and is only released.
   if (permit.kind === 'recover') return releaseRecoveryPermit(m, permit)
   if (m.stage.at !== 'asking') return
@@ -197,6 +198,7 @@ function onGranted(m: ReplacementState, now: Millis, permit: Permit): void {
     return release(m, permit, 'skipped', `the permit was granted for another operation (${permit.kind})`)
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
     return release(m, permit, 'skipped', `the permit was granted for generation ${permit.generation}`)
+  if (!coversApps(permit, apps)) return release(m, permit, 'skipped', 'the host got another app after the grant')
   onPermitGranted(m, permit, m.stage.wanted)
 }
 
@@ -268,7 +270,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       )
       return
     case 'granted':
-      return onGranted(m, now, input.permit)
+      return onGranted(m, now, input)
     case 'not-granted':
       return onPermitRefused(m, now, input.refusal, input.reason)
     case 'intent-persisted':

@@ -107,7 +107,8 @@ export type ReplacementInput =
   | { readonly type: 'stage-failed'; readonly image: Digest; readonly reason: string }
   /** The `ready` hook's result. `busy`: retry later (exit 75). */
   | { readonly type: 'ready'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
-  | { readonly type: 'granted'; readonly permit: Permit }
+  /** `apps`: those that the request named, because they go down with this layer. */
+  | { readonly type: 'granted'; readonly permit: Permit; readonly apps?: readonly string[] | undefined }
   | { readonly type: 'not-granted'; readonly refusal: Refusal | 'no-quorum'; readonly reason: string }
   | { readonly type: 'intent-persisted' }
   /** The write failed, and the previous intent is still on disk. */

@@ -69,7 +69,7 @@ export function createActivation(
       // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
       if (actBy !== null && steady() > actBy)
         return { type: 'flip-failed', image, why: 'late', reason: 'the permit has to be read again' }
-      // A first install takes no permit, and that of a drain or a new system does not count against this app's budget.
+      // A first install takes no permit, and one for the whole host does not count against this app's budget.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {

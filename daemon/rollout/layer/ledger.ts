@@ -58,7 +58,7 @@ export function createLayerLedger(
       // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
-        return { type: 'granted', permit }
+        return { type: 'granted', permit, apps: grant.apps }
       }
       const refusal =
         answer.type === 'refused' ? answer.refusal : { refused: 'budget' as const, reason: 'no permit was granted' }

@@ -139,13 +139,19 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       try {
         const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, effects.signal)
         const { permit, answer } = await permits.take({ drain: true }, limit)
-        if (permit !== undefined) {
+        if (permit !== undefined && permits.covers(permit)) {
           steps.begin()
           input({ type: 'granted', permit })
           return logAndAudit(by, `the host is drained: ${reason}`, 'on')
         }
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
+        if (permit !== undefined) {
+          // The machine releases a permit that it finds in the ledger and is not waiting for.
+          input({ type: 'not-granted' })
+          input({ type: 'ledger', value: answer.value })
+          throw new FleetError('conflict', 'the host cannot be drained: it has just got another app; try again')
+        }
         if (answer.type === 'refused')
           throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
         throw new FleetError('conflict', 'the host cannot be drained: no permit was granted; try again')

@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import { AGENT_LAYER, LIMITS } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
+import { coversApps } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
@@ -16,6 +17,8 @@ export interface HostPermits {
     purpose: HostPermitPurpose,
     signal: AbortSignal,
   ): Promise<{ permit: Permit | undefined; answer: ProposerOutcome }>
+  /** Whether the permit counts against every app that the host has now. */
+  covers(permit: Permit): boolean
   /** `gone`: a quorum confirms that the ledger no longer has the permit. */
   release(token: number, reason: string, signal: AbortSignal): Promise<{ gone: boolean; answer: ProposerOutcome }>
 }
@@ -79,6 +82,7 @@ export function createHostPermits(init: HostPermitsInit): HostPermits {
         )
       return { permit, answer }
     },
+    covers: permit => coversApps(permit, appsOn(layers)),
     async release(token, reason, signal) {
       const action = { type: 'release', node, token, outcome: 'ok', reason, now: now() } as const
       const answer = await groups.propose(group(), action, signal)

@@ -100,6 +100,11 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
           'conflict',
           answer.type === 'refused' ? answer.refusal.reason : 'no reboot permit was granted; try again',
         )
+      // Once the holder is stored, no new app starts here.
+      if (permit !== undefined && holder !== storedHolder && !permits.covers(permit)) {
+        await permits.release(permit.token, 'the host got another app after the grant', signal)
+        throw new FleetError('conflict', 'this host has just got another app; try again')
+      }
       await remember(holder)
       await drain(holder, signal)
     },

@@ -151,6 +151,17 @@ describe('a permit that is granted after its request timed out', () => {
     expect(host.pending[0]?.type).toBe('stage')
   })
 
+  test.each([
+    ['used if it covers the apps of the repeated request', ['app'], 'replace'],
+    ['released if the host has got another app since', ['app', 'db'], 'release'],
+  ])('is %s', (_, apps, act) => {
+    const host = straggler()
+    host.run(MINUTE, 'ask-permit')
+    host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
+    host.input({ type: 'granted', permit: { ...host.ledger.value.permits[0]!, apps: ['app'] }, apps })
+    expect(host.pending.find(({ type }) => type === 'persist-intent')).toMatchObject({ intent: { act } })
+  })
+
   test('does not end the backoff', () => {
     const host = straggler()
     host.run(5 * MINUTE)

@@ -1,5 +1,6 @@
 import { HOST } from '../../../daemon/rollout/host-lock.ts'
 import {
+  coversApps,
   createDrain,
   type DrainEffect,
   type DrainInput,
@@ -103,7 +104,7 @@ function askPermit(world: World, host: Host): void {
     const permit =
       outcome.type === 'no-quorum'
         ? undefined
-        : outcome.value.permits.find(held => held.node === node && held.kind === 'drain')
+        : outcome.value.permits.find(held => held.node === node && held.kind === 'drain' && coversApps(held, apps))
     drainInput(world, host, permit === undefined ? { type: 'not-granted' } : { type: 'granted', permit })
   })
 }

@@ -236,7 +236,7 @@ function askPermit(world: World, host: Host, layer: Layer, request: PermitReques
     const permit = outcome.type === 'no-quorum' ? undefined : permitOfLayer(outcome.value, host.node, layer.name, mode)
     if (permit === undefined)
       return input(world, host, layer, notGranted(world, outcome.type === 'refused' ? outcome.refusal : undefined))
-    input(world, host, layer, { type: 'granted', permit })
+    input(world, host, layer, { type: 'granted', permit, apps: action.apps })
   })
 }
 

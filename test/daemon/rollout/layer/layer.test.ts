@@ -1,7 +1,7 @@
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
-import { HOST } from '../../../../daemon/rollout/host-lock.ts'
+import { HOST, RESTART } from '../../../../daemon/rollout/host-lock.ts'
 import { createHostLock, createLayer, type Layer } from '../../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../../protocol/index.ts'
 import { type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
@@ -123,9 +123,12 @@ test('a layer alone asks, and is bound to what it is granted', async () => {
   expect(asked).toEqual(['app'])
 })
 
-test('a host that has asked to be drained starts no new app', async () => {
+test.each([
+  ['be drained', HOST],
+  ['reboot', RESTART],
+])('a host that has asked to %s starts no new app', async (_, holder) => {
   const { layer, turns } = host()
-  turns.take(HOST)
+  turns.take(holder)
   const app = layer('app', null, undefined)
   app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
   await eventually('it to wait', () => /waiting for the host to return to service/.test(app.explain()))

@@ -41,6 +41,7 @@ function world() {
             const held = permits.find(({ holder }) => 'reboot' in purpose && holder === purpose.reboot)
             return { permit: held, answer: { type: 'committed', value: value() } }
           },
+          covers: () => true,
           async release() {
             permits = []
             return { gone: true, answer: { type: 'committed', value: value() } }

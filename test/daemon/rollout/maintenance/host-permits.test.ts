@@ -1,0 +1,49 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { createHostLock } from '../../../../daemon/rollout/host-lock.ts'
+import { createDrains } from '../../../../daemon/rollout/maintenance/drains.ts'
+import { createHostPermits } from '../../../../daemon/rollout/maintenance/host-permits.ts'
+import { createReboots } from '../../../../daemon/rollout/maintenance/reboots.ts'
+import { seededRandom } from '../../../../protocol/index.ts'
+import { isRefusal, type LedgerAction } from '../../../../rollout/index.ts'
+import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
+import { grant, group } from '../../../rollout/ledger/group.ts'
+import { quiet, soon } from '../../network/support.ts'
+
+const node = NODES[0]!
+const nothing = async () => undefined
+
+/** A host that runs `app` and `db`. It was granted a permit when it had only `app`, and the reply was lost. */
+function hostWithEarlierPermit(purpose: object) {
+  const ledger = group().roll('v1').roll('db1', { layer: 'db' })
+  ledger.act(grant(node, { ...purpose, apps: ['app'] }))
+  async function propose(_group: string, action: LedgerAction) {
+    const refusal = ledger.attempt(action)
+    return isRefusal(refusal)
+      ? { type: 'refused', refusal, value: ledger.value }
+      : { type: 'committed', value: ledger.act(action).value }
+  }
+  const init = {
+    ...{ node, zone: 'z', group: () => 'web', groups: { propose }, down: () => [], hostLock: createHostLock() },
+    ...{ note: nothing, onChange: nothing, now: () => NOW, log: quiet, random: seededRandom(1) },
+    layers: ['app', 'db'].map(name => ({ name, isGone: () => false })),
+    store: { readFile: nothing, writeDurably: nothing },
+    downtime: { drain: async () => [] },
+  }
+  return { ledger, init: { ...init, permits: createHostPermits(init as never) } as never }
+}
+
+test('a reboot does not use a permit from before the host got another app', async () => {
+  const { ledger, init } = hostWithEarlierPermit({ reboot: 'zincati' })
+  const reboots = await createReboots(init)
+  await expect(reboots.lock('zincati', soon())).rejects.toThrow('another app; try again')
+  await reboots.lock('zincati', soon())
+  expect(ledger.value.permits).toMatchObject([{ kind: 'reboot', apps: ['app', 'db'] }])
+})
+
+test('a drain does not use a permit from before the host got another app', async () => {
+  const { ledger, init } = hostWithEarlierPermit({ drain: true })
+  const drains = await createDrains(init)
+  onTestFinished(() => drains.stop())
+  await expect(drains.drain('new disk', '', soon())).rejects.toThrow('another app; try again')
+  await expect.poll(() => ledger.value.permits).toEqual([])
+})
