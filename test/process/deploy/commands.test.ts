@@ -176,7 +176,9 @@ test('undeploy stops an app and keeps its data until it is purged', LONG, async 
 
 test('an app that crash-loops from its first release is stopped, and is not held against another', LONG, async () => {
   const crashing = await appNamed('crashing')
-  const failed = await crashing.deploy('', { run: { command: 'echo no database; exit 7' }, rollout: IMPATIENT })
+  // The undeploy at the end inherits this deadline.
+  const rollout = { ...IMPATIENT, deadline: '6s' }
+  const failed = await crashing.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
   expectExit(failed, 1)
   expect(failed.stderr).toMatch(/^n[01] failed: .*\n {2}\| no database$/m)
   expect(failed.stderr).toContain('so crashing is stopped')
@@ -189,7 +191,7 @@ test('an app that crash-loops from its first release is stopped, and is not held
   const good = await appNamed('good')
   expectExit(await good.deploy('fine', { rollout: { ...PATIENT, deadline: '20s' } }), 0)
   expect(await good.status()).toMatchObject({ healthy: 2 })
-  expectExit(await hosts[0].ctl('undeploy', 'crashing', '--deadline', PATIENT.deadline), 0)
+  expectExit(await hosts[0].ctl('undeploy', 'crashing'), 0)
 })
 
 test('a release whose drain hook is broken can be replaced with --force', LONG, async () => {
