@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import {
   agentImageProblem,
   assertMayRun,
@@ -51,26 +50,21 @@ export function createLayerImages(
   }
   return {
     async fetch(image, signal, onProgress, onMissing) {
-      let missing: MissingImage | undefined
-      const setMissing = (next: MissingImage | undefined): void => {
-        if (!isDeepStrictEqual(next, missing)) onMissing?.(next)
-        missing = next
-      }
       // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
-      const stalled = setInterval(() => setMissing(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
+      const stalled = setInterval(() => onMissing?.(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {
           signal,
           withAll: true,
           onProgress({ done, total }) {
             stalled.refresh()
-            setMissing(undefined)
+            onMissing?.(undefined)
             onProgress?.(total === 0 ? 1 : done / total)
           },
         })
       } finally {
         clearInterval(stalled)
-        setMissing(undefined)
+        onMissing?.(undefined)
       }
     },
     authorize(image, plan) {

@@ -1,10 +1,12 @@
 import {
+  describeMissing,
   type HostProgress,
   type HostStage,
   type LayerState,
   MAX_OUTPUT,
   MAX_STEPS,
   type Millis,
+  type MissingImage,
 } from '../../../protocol/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 
@@ -31,6 +33,9 @@ export interface LayerProgress {
   unpacking(): void
   /** Why the image could not be fetched or unpacked; undefined once it was. */
   blocked(problem: string | undefined): void
+  /** Set while the fetch stands still because nobody has the image. A fetch can outlast a plan, so `reset` keeps it. */
+  stalled(missing: MissingImage | undefined): void
+  missing(): MissingImage | undefined
   /** The program is about to be replaced, so what it has written so far is not the new one's. */
   flipping(): Promise<void>
   /** Keeps the first failure, with the last lines that the program wrote. */
@@ -40,6 +45,7 @@ export interface LayerProgress {
 
 export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => Millis): LayerProgress {
   let progress: HostProgress = { steps: [], problem: null, failure: null }
+  let missing: MissingImage | undefined
   let earlierOutput = ''
   const output = (bytes: number): Promise<string> => driver.output(bytes).catch(() => '')
 
@@ -66,6 +72,10 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
     blocked(problem) {
       progress = { ...progress, problem: problem?.slice(0, MAX_REASON) ?? null }
     },
+    stalled(image) {
+      missing = image
+    },
+    missing: () => missing,
     async flipping() {
       earlierOutput = await output(BOUNDARY_BYTES)
     },
@@ -77,6 +87,7 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
       const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
       progress = { ...progress, failure: { reason: reason.slice(0, MAX_REASON), output: lines } }
     },
-    report: () => progress,
+    report: () =>
+      missing === undefined ? progress : { ...progress, problem: describeMissing(missing).text.slice(0, MAX_REASON) },
   }
 }

@@ -1,11 +1,4 @@
-import {
-  type Digest,
-  describeMissing,
-  type MissingImage,
-  type Plan,
-  type Statement,
-  toFleetError,
-} from '../../../protocol/index.ts'
+import { type Digest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import type { ReplacementInput } from '../../../rollout/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit } from './init.ts'
@@ -17,8 +10,6 @@ export interface LayerStaging {
   stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
   /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
-  /** Set while the fetch stands still because nobody has the image. */
-  missing(): MissingImage | undefined
 }
 
 export function createStaging(
@@ -29,7 +20,6 @@ export function createStaging(
   const { driver } = init
   const { audit, keepMarked } = parts
   let progress = 1
-  let missing: MissingImage | undefined
   let staging: { image: Digest; abort: AbortController } | undefined
   return {
     async stage(image, plan) {
@@ -49,10 +39,7 @@ export function createStaging(
           progress = fraction
           init.host.onChange()
         }
-        await init.images.fetch(image, either, onProgress, found => {
-          missing = found
-          parts.progress.blocked(found && describeMissing(found).text)
-        })
+        await init.images.fetch(image, either, onProgress, parts.progress.stalled)
         step = 'unpack'
         init.images.authorize(image, plan)
         parts.progress.unpacking()
@@ -77,6 +64,5 @@ export function createStaging(
       }
     },
     progress: () => progress,
-    missing: () => missing,
   }
 }

@@ -65,7 +65,7 @@ export function createLayerView(
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     explain: () => progress.report().problem ?? machine.view().waitingFor,
-    missingImage: staging.missing,
+    missingImage: progress.missing,
     wanted: () => machine.view().wanted,
   }
 }

@@ -1,8 +1,10 @@
+import { once } from 'node:events'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
 import { HOST, RESTART } from '../../../../daemon/rollout/host-lock.ts'
 import { createHostLock, createLayer, type Layer } from '../../../../daemon/rollout/index.ts'
+import type { LayerImages } from '../../../../daemon/rollout/layer/images.ts'
 import { type Digest, type Millis, seededRandom } from '../../../../protocol/index.ts'
 import { type Intent, isRefusal, type LedgerValue } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
@@ -17,7 +19,7 @@ const layers: Layer[] = []
 afterEach(() => Promise.all(layers.splice(0).map(layer => layer.stop())))
 
 /** A host whose layers are driven by nothing. `ledger` is what a majority has; `asked` are the grants that were asked for, by layer. */
-function host(format: Format = 'per-app') {
+function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async () => undefined) {
   const turns = createHostLock()
   const asked: string[] = []
   let ledger: LedgerValue = ledgerWith({ app: image('v1') }, format)
@@ -48,7 +50,7 @@ function host(format: Format = 'per-app') {
       },
       intents: { initial: intent, save: async () => undefined },
       images: {
-        fetch: async () => undefined,
+        fetch,
         authorize: () => undefined,
         unpack: async () => undefined,
         labelOf: () => null,
@@ -132,6 +134,20 @@ test.each([
   const app = layer('app', null, undefined)
   app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
   await eventually('it to wait', () => /waiting for the host to return to service/.test(app.explain()))
+})
+
+test('a layer still reports a missing image after a new plan for that image begins', async () => {
+  const { layer, begin } = host('per-app', async (_image, signal, _onProgress, onMissing) => {
+    onMissing?.({ image: 'shop:v1', holders: [] })
+    await once(signal, 'abort')
+  })
+  const app = layer('app', null, undefined)
+  app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
+  await expect.poll(app.explain).toContain('no live member')
+
+  app.observe({ value: begin(plan({ image: image('v1'), previous: image('v1') })), plans: knownPlans })
+  expect(app.explain()).toContain('no live member')
+  expect(app.progress().progress.problem).toContain('no live member')
 })
 
 test('a layer sleeps until a window that opens in months', async () => {
