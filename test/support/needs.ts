@@ -31,7 +31,7 @@ export function lacks(...needs: readonly Need[]): boolean {
   const missing = unmet(...needs)
   if (missing === undefined) return false
   if (!['', '0', 'false'].includes(process.env.CI ?? ''))
-    throw new Error(`cannot run this test without ${missing}, and CI skips none; .ci/run lists the packages to install`)
+    throw new Error(`cannot run this test without ${missing}, and CI skips none; see CONTRIBUTING.md for the packages`)
   console.warn(`skipping a test that needs ${missing}`)
   return true
 }
