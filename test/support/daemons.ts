@@ -21,6 +21,12 @@ export interface CtlResult {
   readonly stderr: string
 }
 
+/** A run of fleetctl. */
+export interface CtlRun extends Promise<CtlResult> {
+  /** Waits until it has printed the text on either stream. */
+  prints(text: string): Promise<unknown>
+}
+
 export interface DaemonOptions {
   readonly name: string
   readonly group?: string
@@ -53,7 +59,7 @@ export interface Daemon {
   readonly process: ChildProcess
   /** What it has logged so far. */
   log(): string
-  ctl(...args: string[]): Promise<CtlResult>
+  ctl(...args: string[]): CtlRun
   /** Runs fleetctl with `--format json` and gives what it printed. Throws when it did not exit with 0. */
   json<T = Record<string, unknown>>(...args: string[]): Promise<T>
   kill(signal: NodeJS.Signals): void
@@ -186,9 +192,10 @@ export async function sandbox(): Promise<Sandbox> {
   }
 }
 
-export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<CtlResult> {
-  return new Promise(done => {
-    execFile(
+export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): CtlRun {
+  let output = ''
+  const result = new Promise<CtlResult>(done => {
+    const child = execFile(
       process.execPath,
       [FLEETCTL, ...args],
       { env: { ...process.env, ...env }, maxBuffer: 64 * 1024 * 1024 },
@@ -196,7 +203,11 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
         done({ code: error === null ? 0 : typeof error.code === 'number' ? error.code : 1, stdout, stderr })
       },
     )
+    for (const stream of [child.stdout, child.stderr]) stream?.on('data', chunk => (output += chunk))
   })
+  const prints = (text: string) =>
+    eventually(`fleetctl to print "${text}"`, () => output.includes(text), { seen: () => output })
+  return Object.assign(result, { prints })
 }
 
 /** Programs outlive a killed daemon on purpose; those that run inside `dir` end with the sandbox. */

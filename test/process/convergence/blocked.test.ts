@@ -1,6 +1,5 @@
-import { spawn } from 'node:child_process'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { type Group, startGroup } from './group.ts'
@@ -16,17 +15,6 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-/** Starts a rollout and follows it without a terminal. Resolves once the output has `text`. */
-async function followUntil(text: string, args: readonly string[]): Promise<{ exit: Promise<number | null> }> {
-  const connection = ['--api', `unix:${group.hosts[0]!.socket}`, '--key', box.operatorKey]
-  const child = spawn(process.execPath, [FLEETCTL, ...connection, ...args], { timeout: LONG.timeout })
-  const exit = new Promise<number | null>(done => child.once('exit', done))
-  let output = ''
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', chunk => (output += chunk))
-  await eventually(`the output to say "${text}"`, () => output.includes(text), { seen: () => output })
-  return { exit }
-}
-
 /** Runs the command that the status gives as the remedy for its first blocking host. */
 async function runRemedy(): Promise<void> {
   const { blocked } = await group.status()
@@ -35,9 +23,10 @@ async function runRemedy(): Promise<void> {
 
 test('a drained host that uses up the budget is named, and the remedy lets the rollout finish', LONG, async () => {
   await group.drain('n2')
-  const { exit } = await followUntil('the budget of 1 is used up: n2 is drained', group.startArgs('v2'))
+  const rollout = group.ctl(...group.startArgs('v2'))
+  await rollout.prints('the budget of 1 is used up: n2 is drained')
   await runRemedy()
-  expect(await exit).toBe(0)
+  expectExit(await rollout, 0)
 })
 
 test('a dead host that uses up the budget is named everywhere, with a remedy that works', LONG, async () => {
@@ -45,12 +34,13 @@ test('a dead host that uses up the budget is named everywhere, with a remedy tha
   await group.untilMember('n2', ({ status }) => status === 'failed')
   const named = /the budget of 1 is used up: n2 is down \(.*fleetctl node write-off n2 --reason gone\)/
   const args = group.startArgs('v3', '--deadline', '3s', '--progress-deadline', '1s')
-  const { exit } = await followUntil('0 failed, 2 pending; the budget of 1 is used up: n2 is down', args)
+  const rollout = group.ctl(...args)
+  await rollout.prints('0 failed, 2 pending; the budget of 1 is used up: n2 is down')
   expect((await group.ctl('rollout', 'status')).stdout).toMatch(named)
   expect((await group.ctl('status')).stdout).toMatch(named)
   await eventually('n1 to name it', async () => named.test((await group.ctl('rollout', 'explain', 'n1')).stdout))
 
-  expect(await exit).toBe(4)
+  expectExit(await rollout, 4)
   expect((await group.status()).reason).toMatch(named)
   await runRemedy()
   expect((await group.status()).blocked).toBeUndefined()

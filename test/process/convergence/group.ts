@@ -8,7 +8,7 @@ import { expectExit, writeFiles } from '../deploy/fleet.ts'
 /** Real daemons n0, n1, ... of group web, whose layer `app` runs shop:v1, v2 or v3. n0 takes the commands. */
 export interface Group {
   readonly hosts: Daemon[]
-  ctl(...args: string[]): Promise<CtlResult>
+  readonly ctl: Daemon['ctl']
   add(): Promise<Daemon>
   /** The arguments of `rollout start`. Hosts go in the order of their names. */
   startArgs(version: string, ...flags: string[]): string[]

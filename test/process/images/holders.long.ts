@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Sandbox, sandbox } from '../../support/daemons.ts'
-import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit } from '../deploy/fleet.ts'
 import { builderFleet, SLOW } from './builder-fleet.ts'
 
@@ -21,9 +20,7 @@ test('--detach gives up on a slow copy with a warning, and the deploy continues 
   await fleet.killBuilder()
   await fleet.untilMissing()
   const followed = fleet.n0.ctl('rollout', 'status', '--watch')
-  await eventually('n1 to say so', async () =>
-    /blog: no live member/.test((await fleet.n0.ctl('rollout', 'explain', 'n1')).stdout),
-  )
+  await followed.prints('n1: no live member')
   await fleet.restartBuilder([])
   expectExit(await followed, 0)
   expect((await followed).stdout).toMatch(/^n1: no live member has all of image blog:.*builder \(failed\)/m)

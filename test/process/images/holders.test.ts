@@ -47,16 +47,15 @@ test('without a copy, status, explain and doctor name the dead holder, and build
   const missing = 'no live member has all of image shop:v2, last held by builder (failed)'
   const sentence = `${missing}: start fleetd on builder, or build or import the same image on any member`
   expect((await fleet.n0.ctl('rollout', 'status')).stdout).toContain(sentence)
-  // The host's own report, which `deploy` and `rollout start` print while they follow the rollout.
-  await eventually('n1 to say so', async () =>
-    (await fleet.n0.ctl('rollout', 'explain', 'n1')).stdout.includes(`app: ${sentence}`),
-  )
+  const followed = fleet.n0.ctl('rollout', 'status', '--watch')
+  await followed.prints(`n1: ${sentence}`)
+  expect((await fleet.n0.ctl('rollout', 'explain', 'n1')).stdout).toContain(`app: ${sentence}`)
   const { findings } = JSON.parse((await fleet.n0.ctl('--format', 'json', 'doctor')).stdout)
   expect(findings.filter(({ check }: { check: string }) => check === 'holders')).toMatchObject([
     { severity: 'problem', what: expect.stringContaining(missing), on: 'builder', run: 'systemctl start fleetd' },
   ])
 
   expect((await build(fleet.n1, 'v2')).digest).toBe(digest)
-  await fleet.untilDone()
+  expectExit(await followed, 0)
   expect((await fleet.status()).reason).not.toContain('no live member')
 }, 90_000)
