@@ -3,7 +3,7 @@ import { activePhase, hasFailed } from '../ledger/stages.ts'
 import type { AppState, LedgerValue } from '../ledger/value.ts'
 import { moveOf } from './acquire-permit.ts'
 import { hasConsent } from './gates.ts'
-import { backoff, heldPermit, type ReplacementState, setLedger, setStatus } from './state.ts'
+import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // Takes a layer down under its permit: drain, confirm the permit with a quorum read, flip.
@@ -39,15 +39,14 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
       setStatus(m, 'draining', 'drained, but no ledger quorum; waiting to confirm the permit before switching images')
     return
   }
-  const heard = m.ledger
-  const state = setLedger(m, value)
+  const state = recordRead(m, value)
   // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
   if (heldPermit(m, value, intent) === undefined)
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, state)
   if (over !== undefined) return returnToService(m, intent, over)
   // A newer plan arrived after the read was sent.
-  if (intent.kind === 'replace' && intent.converges !== true && heard !== null && heard.generation > state.generation)
+  if (intent.kind === 'replace' && intent.converges !== true && m.ledger!.generation > state.generation)
     return returnToService(m, intent, 'a newer plan has superseded this one')
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
   flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
@@ -69,14 +68,13 @@ function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent,
   if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
   if (activePhase(value) === 'reversing') return 'the rollout is rolling back'
-  if (m.plan === undefined) return 'the plan is no longer known here'
-  if (hasFailed(value, m.plan.body)) return 'the rollout has reached its failure limit'
+  const plan = m.plans(intent.plan)?.body
+  if (plan === undefined) return 'the plan is no longer known here'
+  if (hasFailed(value, plan)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(now)
   if (!hasConsent(m.consent, intent.plan, date)) return 'operator consent expired before this node was updated'
-  if (date > m.plan.body.notAfter) return `plan ${m.plan.body.generation} expired before this node was updated`
-  return windowsAt(m.plan.body.windows, date).open
-    ? undefined
-    : 'the maintenance window closed before this node was updated'
+  if (date > plan.notAfter) return `plan ${plan.generation} expired before this node was updated`
+  return windowsAt(plan.windows, date).open ? undefined : 'the maintenance window closed before this node was updated'
 }
 
 /** The decision that led to the request must still come out the same. */

@@ -1,15 +1,18 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { moveOf, reconcile } from './acquire-permit.ts'
-import { backoff, becomeIdle, type ReplacementState, setLedger, setStatus } from './state.ts'
+import { backoff, becomeIdle, type ReplacementState, recordRead, setStatus } from './state.ts'
 
 // Stops an app that is no longer wanted on this host. A host that is cut off from the voters goes on running it.
 
 export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {
   if (m.stage.at !== 'removing' || m.stage.stops || asked < m.stage.since) return
-  if (value === null) return onRemoveFailed(m, now, 'no ledger quorum confirms that it should stop')
-  const move = moveOf(m, now, setLedger(m, value))
-  if (move.type !== 'remove') return reconcile(m, now)
+  const move = value && moveOf(m, now, recordRead(m, value))
+  if (move?.type !== 'remove') {
+    reconcile(m, now)
+    // This retries only if the newest known value still says that the app should stop.
+    return onRemoveFailed(m, now, 'no ledger quorum confirms that it should stop')
+  }
   m.stage = { ...m.stage, stops: true, again: null }
   setStatus(m, 'draining', `stopping: ${move.reason}`)
   m.effects.push({ type: 'remove', reason: move.reason })

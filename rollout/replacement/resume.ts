@@ -3,7 +3,7 @@ import { isFenced } from '../ledger/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { drain, reread, returnToService } from './drain-and-flip.ts'
 import { proposeRelease, released } from './release-permit.ts'
-import { backoff, heldPermit, type ReplacementState, setLedger, setStatus } from './state.ts'
+import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
 import type { Intent, ReplaceIntent } from './types.ts'
 import { recover, revert, verify } from './verify-health.ts'
 
@@ -18,7 +18,7 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
     m.stage = { at: 'resuming', intent, again: backoff(m, now) }
     return
   }
-  setLedger(m, value)
+  recordRead(m, value)
   m.failures = 0
   resume(m, now, intent, value)
 }

@@ -9,6 +9,7 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
+import { isNewer, type Position } from '../ledger/position.ts'
 import { appState } from '../ledger/read.ts'
 import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
@@ -118,6 +119,8 @@ export interface ReplacementState {
   ledger: AppState | null
   plan: Statement<Plan> | undefined
   newestPlan: Statement<Plan> | undefined
+  /** The position of the value that `ledger` comes from. */
+  position: Position | null
   plans: PlanLookup
   host: HostLabels
   mark: Mark | null
@@ -146,10 +149,17 @@ export interface ReplacementState {
 }
 
 export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
+  m.position = value
   m.ledger = appState(value, m.layer, m.plans)
   m.plan = m.ledger.plan === null ? undefined : m.plans(m.ledger.plan)
   m.newestPlan = value.plan === null ? undefined : m.plans(value.plan)
   return m.ledger
+}
+
+/** Returns the app's state in the result of a quorum read. A slow read does not replace a newer value. */
+export function recordRead(m: ReplacementState, value: LedgerValue): AppState {
+  const isOvertaken = m.position !== null && isNewer(m.position, value)
+  return isOvertaken ? appState(value, m.layer, m.plans) : setLedger(m, value)
 }
 
 export function setStatus(m: ReplacementState, said: LayerState, reason: string): void {

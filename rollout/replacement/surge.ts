@@ -2,7 +2,7 @@ import type { Millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { PERMIT_READ_VALID_MS, returnToService } from './drain-and-flip.ts'
-import { backoff, heldPermit, POLL_MS, type ReplacementState, setLedger, setStatus } from './state.ts'
+import { backoff, heldPermit, POLL_MS, type ReplacementState, recordRead, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 import { succeed, verify } from './verify-health.ts'
 
@@ -27,7 +27,7 @@ export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis,
     )
     return
   }
-  setLedger(m, value)
+  recordRead(m, value)
   // A written-off host hands over even without its permit, since it cannot stay in the group.
   if (heldPermit(m, value, intent) === undefined && !isFenced(value, m.node))
     return returnToService(m, intent, "the ledger no longer holds this node's permit")

@@ -59,6 +59,25 @@ test('a stale value stops nothing', () => {
   expect(machine.view()).toMatchObject({ stage: 'idle', current: image('v1') })
 })
 
+test('a read that a newer value has overtaken neither stops the app nor cancels its removal', () => {
+  const { step, observe } = stepper()
+  const movedAgain = failedOver(movedBack())
+  observe(moved())
+  observe(movedAgain)
+  expect(step(read(movedBack()))).toEqual([])
+  expect(step({ type: 'wake' }, 60_000)).toEqual(['reread'])
+  expect(step({ type: 'reread', asked: later(60_000), value: movedAgain.value }, 60_000)).toEqual(['remove'])
+})
+
+test('a slow read after a restart does not hide that the app has moved since', () => {
+  const { step, observe } = stepper(true, { act: 'release', token: 1, outcome: 'ok', reason: '' })
+  const before = group().roll('v1', placedOn(a))
+  expect(observe(before)).toEqual(['reread'])
+  observe(moved())
+  expect(step(read(before))).toEqual(['persist-intent', 'reread'])
+  expect(step(read(moved()))).toEqual(['remove'])
+})
+
 test('a removal that has begun is retried and completed before the app is installed again', () => {
   const { step, observe } = stepper()
   observe(moved())

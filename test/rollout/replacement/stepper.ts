@@ -1,16 +1,16 @@
 import { seededRandom } from '../../../protocol/index.ts'
-import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { createReplacement, type Intent, type ReplacementInput } from '../../../rollout/index.ts'
 import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import type { Group } from '../ledger/group.ts'
 
 /** The machine of the first node, which runs v1. Each step returns the types of its effects, apart from status and timers. */
-export function stepper(removable = true) {
+export function stepper(removable = true, intent: Intent | null = null) {
   const machine = createReplacement({
     node: NODES[0]!,
     layer: 'app',
     current: image('v1'),
-    intent: null,
+    intent,
     removable,
     random: seededRandom(1),
   })
