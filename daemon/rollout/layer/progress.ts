@@ -33,19 +33,16 @@ export interface LayerProgress {
   unpacking(): void
   /** Why the image could not be fetched or unpacked; undefined once it was. */
   blocked(problem: string | undefined): void
-  /** Set while the fetch stands still because nobody has the image. A fetch can outlast a plan, so `reset` keeps it. */
-  stalled(missing: MissingImage | undefined): void
-  missing(): MissingImage | undefined
   /** The program is about to be replaced, so what it has written so far is not the new one's. */
   flipping(): Promise<void>
   /** Keeps the first failure, with the last lines that the program wrote. */
   failed(reason: string): Promise<void>
-  report(): HostProgress
+  /** A missing image takes the place of any other problem. */
+  report(missing: MissingImage | undefined): HostProgress
 }
 
 export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => Millis): LayerProgress {
   let progress: HostProgress = { steps: [], problem: null, failure: null }
-  let missing: MissingImage | undefined
   let earlierOutput = ''
   const output = (bytes: number): Promise<string> => driver.output(bytes).catch(() => '')
 
@@ -72,10 +69,6 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
     blocked(problem) {
       progress = { ...progress, problem: problem?.slice(0, MAX_REASON) ?? null }
     },
-    stalled(image) {
-      missing = image
-    },
-    missing: () => missing,
     async flipping() {
       earlierOutput = await output(BOUNDARY_BYTES)
     },
@@ -87,7 +80,7 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
       const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
       progress = { ...progress, failure: { reason: reason.slice(0, MAX_REASON), output: lines } }
     },
-    report: () =>
+    report: missing =>
       missing === undefined ? progress : { ...progress, problem: describeMissing(missing).text.slice(0, MAX_REASON) },
   }
 }

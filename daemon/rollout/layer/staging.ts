@@ -1,4 +1,4 @@
-import { type Digest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
+import { type Digest, type MissingImage, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import type { ReplacementInput } from '../../../rollout/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit } from './init.ts'
@@ -10,6 +10,14 @@ export interface LayerStaging {
   stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
   /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
+  /** Set while the fetch of this image stands still because nobody has it. */
+  missing(image: Digest | null): MissingImage | undefined
+}
+
+interface Attempt {
+  readonly image: Digest
+  readonly abort: AbortController
+  missing?: MissingImage | undefined
 }
 
 export function createStaging(
@@ -20,7 +28,7 @@ export function createStaging(
   const { driver } = init
   const { audit, keepMarked } = parts
   let progress = 1
-  let staging: { image: Digest; abort: AbortController } | undefined
+  let staging: Attempt | undefined
   return {
     async stage(image, plan) {
       if (staging !== undefined) {
@@ -28,7 +36,7 @@ export function createStaging(
         staging.abort.abort()
       }
       const abort = new AbortController()
-      const mine = { image, abort }
+      const mine: Attempt = { image, abort }
       staging = mine
       const either = AbortSignal.any([signal, abort.signal])
       let step = 'fetch'
@@ -39,7 +47,9 @@ export function createStaging(
           progress = fraction
           init.host.onChange()
         }
-        await init.images.fetch(image, either, onProgress, parts.progress.stalled)
+        await init.images.fetch(image, either, onProgress, missing => {
+          mine.missing = missing
+        })
         step = 'unpack'
         init.images.authorize(image, plan)
         parts.progress.unpacking()
@@ -64,5 +74,6 @@ export function createStaging(
       }
     },
     progress: () => progress,
+    missing: image => (staging?.image === image ? staging.missing : undefined),
   }
 }

@@ -35,6 +35,8 @@ export function createLayerView(
   }: { machine: Pick<Replacement, 'view'>; staging: LayerStaging; progress: LayerProgress },
 ): LayerView {
   const { layer, driver, images } = init
+  // A fetch goes on after its rollout has ended.
+  const missingImage = (): MissingImage | undefined => staging.missing(machine.view().wanted)
   return {
     name: layer,
     status() {
@@ -47,7 +49,7 @@ export function createLayerView(
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
       }
     },
-    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report() }),
+    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report(missingImage()) }),
     previous() {
       const { previous: digest } = driver.current()
       return digest === undefined ? null : { digest, version: images.labelOf(digest) }
@@ -64,8 +66,8 @@ export function createLayerView(
         : driver.health(),
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
-    explain: () => progress.report().problem ?? machine.view().waitingFor,
-    missingImage: progress.missing,
+    explain: () => progress.report(missingImage()).problem ?? machine.view().waitingFor,
+    missingImage,
     wanted: () => machine.view().wanted,
   }
 }

@@ -136,11 +136,26 @@ test.each([
   await eventually('it to wait', () => /waiting for the host to return to service/.test(app.explain()))
 })
 
+const stalledFetch: LayerImages['fetch'] = async (digest, signal, _onProgress, onMissing) => {
+  onMissing?.({ image: digest, holders: [] })
+  await once(signal, 'abort')
+}
+
+test('a layer stops reporting a missing image once its rollout is aborted', async () => {
+  const { layer, begin } = host('per-app', stalledFetch)
+  const app = layer('app', null, image('v1'))
+  const value = begin()
+  app.observe({ value, plans: knownPlans })
+  await expect.poll(app.explain).toContain('no live member')
+
+  app.observe({ value: applied(value, { type: 'abort', reason: '', now: NOW }), plans: knownPlans })
+  expect(app.explain()).toContain('aborted')
+  expect(app.progress().progress.problem).toBeNull()
+  expect(app.missingImage()).toBeUndefined()
+})
+
 test('a layer still reports a missing image after a new plan for that image begins', async () => {
-  const { layer, begin } = host('per-app', async (_image, signal, _onProgress, onMissing) => {
-    onMissing?.({ image: 'shop:v1', holders: [] })
-    await once(signal, 'abort')
-  })
+  const { layer, begin } = host('per-app', stalledFetch)
   const app = layer('app', null, undefined)
   app.observe({ value: ledgerWith({ app: image('v1') }, 'per-app'), plans: knownPlans })
   await expect.poll(app.explain).toContain('no live member')
