@@ -111,7 +111,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     stage: init.intent === null ? { at: 'idle' } : { at: 'resuming', intent: init.intent, again: null },
     current: init.current,
     ledger: null,
-    position: null,
+    value: null,
     plan: undefined,
     newestPlan: undefined,
     plans: () => undefined,

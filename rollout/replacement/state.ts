@@ -9,7 +9,8 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { isNewer, type Position } from '../ledger/position.ts'
+import { isLocalToken } from '../ledger/local/ledger.ts'
+import { isNewer } from '../ledger/position.ts'
 import { appState } from '../ledger/read.ts'
 import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
@@ -119,8 +120,8 @@ export interface ReplacementState {
   ledger: AppState | null
   plan: Statement<Plan> | undefined
   newestPlan: Statement<Plan> | undefined
-  /** The position of the value that `ledger` comes from. */
-  position: Position | null
+  /** The value that `ledger` comes from. */
+  value: LedgerValue | null
   plans: PlanLookup
   host: HostLabels
   mark: Mark | null
@@ -149,17 +150,21 @@ export interface ReplacementState {
 }
 
 export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
-  m.position = value
+  m.value = value
   m.ledger = appState(value, m.layer, m.plans)
   m.plan = m.ledger.plan === null ? undefined : m.plans(m.ledger.plan)
   m.newestPlan = value.plan === null ? undefined : m.plans(value.plan)
   return m.ledger
 }
 
-/** Returns the app's state in the result of a quorum read. A slow read does not replace a newer value. */
-export function recordRead(m: ReplacementState, value: LedgerValue): AppState {
-  const isOvertaken = m.position !== null && isNewer(m.position, value)
-  return isOvertaken ? appState(value, m.layer, m.plans) : setLedger(m, value)
+/**
+ * Returns the app's state in the result of a quorum read. The last known value stays if it is newer, or if the host has
+ * switched between its local ledger and the group's since the permit was granted.
+ */
+export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
+  const known = m.value ?? read
+  const isOutdated = isLocalToken(known.nextToken) !== isLocalToken(read.nextToken) || isNewer(known, read)
+  return isOutdated ? appState(read, m.layer, m.plans) : setLedger(m, read)
 }
 
 export function setStatus(m: ReplacementState, said: LayerState, reason: string): void {

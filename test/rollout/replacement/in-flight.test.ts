@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
-import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { createReplacement, localGenesis, type ReplacementInput } from '../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
-import { group } from '../ledger/group.ts'
+import { grant, group } from '../ledger/group.ts'
+import { stepper } from './stepper.ts'
 
 /** A machine on a host that no roster names. Each input comes ten seconds after the last. */
 function outsider(current: string | null) {
@@ -45,4 +46,26 @@ test('an empty layer that is starting its first image takes a permit for the nex
   expect(observe(ledger.roll('v2'))).not.toContain('stage')
   expect(step({ type: 'flipped', image: image('v1') })).toContain('stage')
   expect(prepare('v2')).toContain('ask-permit')
+})
+
+test.each([
+  ["the group's ledger", {}],
+  [
+    'a local ledger with a higher version',
+    { version: 1_000, nextToken: localGenesis('web', NODES[0]!).value.nextToken },
+  ],
+])('a drained layer does not flip if a newer plan arrives while it reads %s', (_, differences) => {
+  const ledger = group().roll('v1').start('v2').act(grant(NODES[0]!))
+  const value = { ...ledger.value, ...differences }
+  const { machine, step, observe } = stepper()
+  step({ type: 'ledger', value, plans: knownPlans, host: labels })
+  step({ type: 'staged', image: image('v2') })
+  step({ type: 'ready', answer: 'ok', reason: '' })
+  step({ type: 'granted', permit: value.permits[0]! })
+  step({ type: 'intent-persisted' })
+  expect(step({ type: 'drained', answer: 'ok', reason: '' })).toEqual(['reread'])
+
+  observe(ledger.order('abort').start('v3'))
+  expect(step({ type: 'reread', asked: NOW, value })).toEqual(['undrain'])
+  expect(machine.view().waitingFor).toContain('a newer plan has superseded this one')
 })
