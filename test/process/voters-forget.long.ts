@@ -14,8 +14,8 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-const permitsAt = async (host: Daemon) =>
-  (await host.json<LedgerView>('ledger', 'show', 'web')).permits.map(({ name }) => name)
+const ledgerAt = (host: Daemon) => host.json<LedgerView>('ledger', 'show', 'web')
+const permitsAt = async (host: Daemon) => (await ledgerAt(host)).permits.map(({ name }) => name)
 
 async function problemsOfVoters(host: Daemon): Promise<(string | null)[]> {
   const { groups } = JSON.parse((await fetchFrom(host.socket, '/v1/voters?group=web')).body) as {
@@ -24,18 +24,28 @@ async function problemsOfVoters(host: Daemon): Promise<(string | null)[]> {
   return groups[0]!.voters.map(({ problem }) => problem)
 }
 
+/** Makes every write of the host's ledger state fail. Returns a function that ends this. */
+function blockWrites(host: Daemon): () => void {
+  const temporary = join(host.dir, 'state/ledger/web~new')
+  mkdirSync(join(temporary, 'full'), { recursive: true })
+  return () => rmSync(temporary, { recursive: true })
+}
+
 test.each(['deleted', 'restored from a snapshot'])(
   'no second host is drained after the state of a voter was %s',
   async loss => {
-    let [a, b, c] = (await box.fleet(3, () => ({ group: 'web' }))) as [Daemon, Daemon, Daemon]
+    const hosts = await box.fleet(3, () => ({ group: 'web', flags: ['--voter-timeout', '1h'] }))
+    let [a, b, c] = hosts as [Daemon, Daemon, Daemon]
     await votersBecome(a, 3)
+    await expect.poll(() => problemsOfVoters(a), POLL).toEqual([null, null, null])
+    const { epoch } = await ledgerAt(a)
     const [state, snapshot] = [join(b.dir, 'state'), join(box.dir, 'snapshot')]
     cpSync(state, snapshot, { recursive: true })
-    c.kill('SIGSTOP')
-    // The stopped voter must not use up the budget.
-    await expect.poll(async () => (await a.ctl('force-leave', 'n2')).code, POLL).toBe(0)
+    // This voter must miss the permit. If it were stopped it would use up the budget, and if it left, lose its vote.
+    const unblockWrites = blockWrites(c)
     expect(await a.ctl('node', 'drain', 'n0', '--reason', 'new disk')).toMatchObject({ code: 0 })
     await terminate(b, c)
+    unblockWrites()
     rmSync(join(state, 'ledger/web'))
     if (loss !== 'deleted') cpSync(snapshot, state, { recursive: true })
     ;[b, c] = await Promise.all([b.restart(), c.restart()])
@@ -45,7 +55,7 @@ test.each(['deleted', 'restored from a snapshot'])(
     await expect.poll(() => problemsOfVoters(b), POLL).toEqual([null, null, null])
     expect((await b.ctl('doctor')).stdout).not.toMatch(/lost\s+its\s+ledger\s+state/)
     await terminate(a)
-    expect(await permitsAt(b)).toEqual(['n0'])
+    expect(await ledgerAt(b)).toMatchObject({ epoch, permits: [{ name: 'n0' }] })
   },
   180_000,
 )
@@ -54,7 +64,7 @@ test('a voter that cannot write is reported, and gives its seat to another membe
   const hosts = await box.fleet(4, () => ({ group: 'web', flags: ['--voter-timeout', '40s'] }))
   const voters = await votersBecome(hosts[0]!, 3)
   const broken = hosts.findLast(({ name }) => voters.includes(name))!
-  mkdirSync(join(broken.dir, 'state/ledger/web~new/full'), { recursive: true })
+  blockWrites(broken)
   expect(await hosts[0]!.ctl('node', 'drain', 'n0', '--reason', 'a write')).toMatchObject({ code: 0 })
   await expect.poll(async () => (await hosts[0]!.ctl('doctor')).stdout, POLL).toMatch(/failed\s+disk\s+write/)
   await votersBecome(
