@@ -60,11 +60,14 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
   const closed = new Promise<void>(done => {
     socket.once('close', () => done())
   })
-  const end = (): void => {
+  const closeSoon = (): void => {
     gone.abort()
-    socket.end()
     const timeout = setTimeout(() => socket.destroy(), SERF_LIMITS.drainTimeoutMs)
     void closed.then(() => clearTimeout(timeout))
+  }
+  const end = (): void => {
+    closeSoon()
+    socket.end()
   }
   stopping.addEventListener('abort', end)
   void closed.then(() => gone.abort())
@@ -82,6 +85,7 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
       for (const value of framer(chunk as Uint8Array)) if (!(await conversation(value))) break read
     }
   } catch (error) {
+    socket.end()
     const { code, message } = toFleetError(error)
     if (code !== 'internal') log.debug(`Serf client ${nameOf(socket)} is disconnected: ${message}`)
     // Socket errors are routine and not logged. Anything else is unexpected.
@@ -90,7 +94,9 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
   } finally {
     clearTimeout(handshakeTimer)
     stopping.removeEventListener('abort', end)
-    end()
+    // The client gets to close first. If a reply and the end of the stream arrive together, Serf's client picks one of
+    // them at random, and may report "client closed" instead of the reply.
+    closeSoon()
     for (const endStream of client.streams.values()) endStream()
     client.monitor?.end()
     socket.resume()

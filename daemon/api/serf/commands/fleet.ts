@@ -29,7 +29,7 @@ export const join: Command = command(
 
 export const leave: Command = bare(async ({ backend }) => {
   await backend.leave()
-  return { after: () => backend.stop() }
+  return { after: () => backend.stop(), last: true }
 })
 
 export const forceLeave: Command = command(

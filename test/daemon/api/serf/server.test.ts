@@ -1,6 +1,6 @@
 import { createServer, type Server } from 'node:net'
 import pino from 'pino'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createSerfRpc, type SerfRpc } from '../../../../daemon/api/serf/index.ts'
 import { SERF_LIMITS } from '../../../../daemon/api/serf/limits.ts'
 import { memberView } from '../../../support/members.ts'
@@ -68,6 +68,23 @@ describe('the way in', () => {
       expect(await one.ask('auth', 2, { AuthKey })).toEqual({ Seq: 2, Error: 'Invalid authentication token' })
       expect(await one.next()).toBeUndefined()
     }
+  })
+
+  test.each([
+    ['auth', { AuthKey: 'wrong' }],
+    ['reboot', undefined],
+  ])('lets the client close first after refusing %s, and ignores its further commands', async (command, body) => {
+    await rpc.close()
+    await serve('correct horse')
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const one = await client()
+    await one.ask(command, 1, body)
+    const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
+    // Another client's handshake takes longer than an end of stream that has been sent.
+    expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
+    vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
+    expect(await next).toBeUndefined()
   })
 
   test('a command that is not known is refused and ends the connection', async () => {
