@@ -9,8 +9,8 @@ const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder =
 
 /** The rules that hold in both formats of the ledger. These files run a second time, on that of 0.1 and 0.2. */
 const BOTH_FORMATS = [
-  'ledger/{acceptor,apply,departures,newer-values,recovery,seat,stages,local/reconcile,plans/validate}',
-  'replacement/{consent,converge,head-start,in-flight,permit,replacement,target,upgrade-path}',
+  'ledger/{acceptor,apply,departures,newer-values,readmit,recovery,seat,stages,local/reconcile,plans/validate}',
+  'replacement/{consent,converge,cut-off,head-start,in-flight,permit,replacement,target,upgrade-path}',
   'host/drift/divergence',
 ].map(files => `test/rollout/${files}.test.ts`)
 

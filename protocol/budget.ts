@@ -14,3 +14,7 @@ export function budgetOf(policy: Policy, group: string, size: number): number | 
   const budget = (policy.groups[group] ?? policy.groups['*'])?.maxUnavailable
   return budget === undefined ? undefined : amountOf(budget, size)
 }
+
+/** How long a host of the group may be gone before the voters reclaim it, in milliseconds. Undefined: they never do. */
+export const reclaimAfterOf = (policy: Policy, group: string): number | undefined =>
+  (policy.groups[group] ?? policy.groups['*'])?.reclaimAfter

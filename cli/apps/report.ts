@@ -64,7 +64,7 @@ function delayOf(status: RolloutStatusView): string {
 /** The failure that ended the rollout, with the program's output, and the names of the other hosts that failed. */
 function failureOf({ cause, reason }: RolloutStatusView, failures: readonly Failure[]): string[] {
   const name = (cause?.code === 'host-failed' ? cause.name : undefined) ?? failures[0]?.name
-  if (name === undefined) return cause?.code === 'no-host' ? [plain(reason)] : []
+  if (name === undefined) return cause?.code === 'no-host' || cause?.code === 'hosts-lost' ? [plain(reason)] : []
   const first = failures.find(failure => failure.name === name)
   const others = failures.filter(failure => failure !== first).map(failure => failure.name)
   return [

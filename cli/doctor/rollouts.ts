@@ -1,8 +1,8 @@
-import type { NodeId, RolloutStatusView } from '../../protocol/index.ts'
+import type { RolloutStatusView } from '../../protocol/index.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
-import { type Check, type Finding, isAre, names } from './types.ts'
+import { type Check, type Finding, isAre, names, referenceTo } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
@@ -14,15 +14,17 @@ const ROLLOUTS: Check = {
   name: 'rollouts',
   inspect(facts) {
     const { rollouts, ledgers, members, info } = facts
-    const failed = new Set(members.filter(({ status }) => status === 'failed').map(({ id }) => id))
+    const live = new Set(members.filter(({ status }) => status !== 'failed').map(({ id }) => id))
+    const blockers = new Set(rollouts.flatMap(({ blocked }) => blocked?.hosts.map(({ node }) => node) ?? []))
     const named = rollouts.map(status => {
       const { group, generation } = status
       const app = appAmong(rollouts, status)
       const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
       return { ...status, title, flags: flagsFor({ group, app }) }
     })
+    // Resuming would not help a rollout that has stalled behind hosts which still block it.
     const paused = named
-      .filter(({ phase }) => phase === 'paused')
+      .filter(({ phase, cause, blocked }) => phase === 'paused' && (cause?.code !== 'stalled' || blocked === undefined))
       .map(
         ({ title, flags, reason }): Finding => ({
           severity: 'problem',
@@ -37,28 +39,25 @@ const ROLLOUTS: Check = {
       permits.map(permit => [`${group} ${permit.node}`, { ...permit, group }] as const),
     )
     const held = [...new Map(permits).values()]
-      .filter(({ node }) => failed.has(node))
+      .filter(({ node }) => !live.has(node) && !blockers.has(node))
       .map(
-        ({ name, token, group }): Finding => ({
+        ({ node, name, token, group }): Finding => ({
           severity: 'problem',
           what: `${name} failed while it held permit ${token} of group ${group}, and counts as down until it is back`,
-          mend: 'Bring the host back. Write it off to release its permit only if it is permanently gone.',
+          mend: 'Bring the host back. Write it off to release its permit only if it is certainly down.',
           on: info.name,
-          run: `fleetctl node write-off ${name} --reason "it is gone"`,
+          run: `fleetctl node write-off ${referenceTo({ id: node, name }, members)} --reason "it is gone"`,
         }),
       )
-    // A dead permit holder is reported above, and a stall's reason names the hosts.
-    const blocked = named.flatMap(({ title, flags, permits, reason, blocked }): Finding[] => {
-      const isHeld = (node: NodeId): boolean => failed.has(node) && permits.some(permit => permit.node === node)
-      if (blocked === undefined || reason.includes(blocked.message)) return []
-      if (blocked.hosts.every(({ node }) => isHeld(node))) return []
+    const blocked = named.flatMap(({ title, flags, blocked }): Finding[] => {
+      if (blocked === undefined) return []
       return [
         {
           severity: 'problem',
           what: `${title} cannot go on: ${blocked.message}`,
           mend: 'No other host is updated until these hosts serve again, or no longer count.',
           on: info.name,
-          run: `fleetctl rollout status ${flags} --watch`,
+          run: blocked.hosts[0]?.command ?? `fleetctl rollout status ${flags} --watch`,
         },
       ]
     })

@@ -3,7 +3,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
-import { type Check, type Facts, type Finding, names } from './types.ts'
+import { type Check, type Facts, type Finding, names, referenceTo } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 
@@ -17,9 +17,27 @@ interface OffTarget extends Standing {
   readonly target: string
 }
 
-function offTarget({ targets, members, releases }: Facts): OffTarget[] {
+const writtenOff = ({ members, ledgers }: Facts): Facts['members'] =>
+  members.filter(
+    member =>
+      isReachable(member) &&
+      ledgers.some(({ group, ledger }) => group === member.group && ledger?.fenced.includes(member.id)),
+  )
+
+const returnedAfterWriteOff = (facts: Facts): Finding[] =>
+  writtenOff(facts).map(({ id, name }) => ({
+    severity: 'problem',
+    what: `${name} was written off but is running, so it gets no updates and is out of service discovery`,
+    mend: 'Switch the host off, or readmit it.',
+    on: facts.info.name,
+    run: `fleetctl node readmit ${referenceTo({ id, name }, facts.members)}`,
+  }))
+
+function offTarget(facts: Facts): OffTarget[] {
+  const { targets, members, releases } = facts
   if (targets === undefined || 'error' in targets) return []
   const live = new Set(members.filter(isReachable).map(({ id }) => id))
+  for (const { id } of writtenOff(facts)) live.delete(id)
   const found = new Map<string, OffTarget>()
   for (const layer of targets.layers) {
     const { group, wanted, stragglers } = layer
@@ -93,6 +111,7 @@ export const TARGETS: Check = {
   name: 'targets',
   inspect: facts => [
     ...unchecked(facts),
+    ...returnedAfterWriteOff(facts),
     ...offTarget(facts)
       .filter(needsOperator)
       .map(off => findingOf(off, facts)),

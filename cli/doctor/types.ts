@@ -92,3 +92,7 @@ export function names(all: readonly string[], most = 5): string {
 }
 
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')
+
+/** How a command must refer to a node: by its id if another member has its name. */
+export const referenceTo = ({ id, name }: { id: string; name: string }, members: Facts['members']): string =>
+  members.some(other => other.name === name && other.id !== id) ? id : name

@@ -55,8 +55,16 @@ export const NODE: Group = {
       summary: 'Release the permit of a node that will not come back, and fence the node',
       flags: [{ flags: '--reason <text>', help: 'why the node is written off', parse: reason, required: true }],
       example: `fleetctl node write-off gamma --reason "disk died"
-    only for a node that is permanently gone: it never gets a permit again, and can only join as a new node`,
+    only for a node that is certainly down; if it returns, it gets no updates or traffic until it is readmitted`,
       load: async () => (await import('./index.ts')).writeOff,
+    },
+    {
+      usage: 'readmit <node>',
+      summary: 'Undo the write-off of a node that has come back',
+      flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }],
+      example: `fleetctl node readmit gamma
+    gamma catches up with its group, and is offered as a service again`,
+      load: async () => (await import('./index.ts')).readmit,
     },
   ],
 }

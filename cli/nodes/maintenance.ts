@@ -138,3 +138,14 @@ export async function writeOff(
   context.show(status, () => `${member.name} is written off${status.generation === 0 ? '' : `; ${oneLine(status)}`}`)
   return
 }
+
+export async function readmit(
+  context: Context,
+  node: string,
+  { reason = '' }: { readonly reason?: string },
+): Promise<undefined> {
+  const member = await findTargetNode(context, node)
+  const status = await giveOrder(context, { group: member.group, verb: 'readmit', node: member.id, reason })
+  context.show(status, () => `${member.name} is admitted to group ${member.group}, and catches up by itself`)
+  return
+}

@@ -10,9 +10,9 @@ export interface TargetNode {
 }
 
 /**
- * Finds the target of a permanent action, so a name prefix is not accepted. A full id also finds a node that is no
- * longer listed, since it may still hold a permit or need revoking; its group is then the one where it holds a permit,
- * or else this daemon's. Throws as `findNode` does.
+ * Finds the target of a drastic action, so a name prefix is not accepted. A node that is no longer listed may still need
+ * writing off or revoking. It is found by its full id, or by its name if it holds a permit; its group is then that of the
+ * permit, or else this daemon's. Throws as `findNode` does.
  */
 export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {
@@ -21,12 +21,22 @@ export async function findTargetNode(context: Context, text: string): Promise<Ta
     // A revoked node is no longer listed, so repeating the command must not hit a node with a longer name.
     throw new FleetError('not-found', `no member is called ${text}; did you mean ${member.name}? Give the full name`)
   } catch (error) {
-    const id = error instanceof FleetError && error.code === 'not-found' ? parseFullId(text) : undefined
+    if (!(error instanceof FleetError) || error.code !== 'not-found') throw error
+    const id = parseFullId(text)
+    const [holder, ...others] = (await holders(context)).filter(
+      each => (id === undefined ? each.name : each.id) === text,
+    )
+    if (holder !== undefined && others.every(other => other.id === holder.id)) return holder
     if (id === undefined) throw error
-    const { rollouts, concurrent = [] } = await context.client.call('GET /v1/rollouts')
-    const holding = [...rollouts, ...concurrent].find(({ permits }) => permits.some(({ node }) => node === id))
-    return { id, name: id, group: holding?.group ?? (await groupOr(context, undefined)) }
+    return { id, name: id, group: await groupOr(context, undefined) }
   }
+}
+
+async function holders({ client }: Context): Promise<TargetNode[]> {
+  const { rollouts, concurrent = [] } = await client.call('GET /v1/rollouts')
+  return [...rollouts, ...concurrent].flatMap(({ group, permits }) =>
+    permits.map(({ node, name }) => ({ id: node, name, group })),
+  )
 }
 
 function parseFullId(text: string): NodeId | undefined {

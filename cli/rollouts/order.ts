@@ -1,6 +1,7 @@
 import type { RolloutStatusView } from '../../protocol/api/index.ts'
 import {
   grantsOf,
+  isNodeVerb,
   type Millis,
   ORDER,
   type Order,
@@ -28,7 +29,7 @@ interface Options {
 
 /** Returns the action that sends `verb` for a rollout. */
 export const orders =
-  (verb: Exclude<Order['verb'], 'write-off' | 'undo'>) =>
+  (verb: Exclude<Order['verb'], 'write-off' | 'readmit' | 'undo'>) =>
   async (context: Context, options: Options): Promise<undefined> => {
     const group = await groupOr(context, options.group)
     const { generation } = await rolloutToOrder(context, { group, app: options.app })
@@ -70,7 +71,7 @@ export async function saveOrder(
 async function signOrder(context: Context, order: OrderRequest, signer: Signer | undefined): Promise<Statement<Order>> {
   const { key: operator, authority } = signer ?? (await signerOf(context))
   // The daemon checks that a deployer's order is about its own app.
-  if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || order.verb === 'write-off')
+  if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || isNodeVerb(order.verb))
     assertOperator(authority, operator.publicKey, context.keyFile)
   const generation = order.generation ?? (await readRollout(context, order)).generation
   const body = checked(orderSchema, { ...order, generation })

@@ -5,22 +5,26 @@ import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
+import { blockerLookup } from './operator/blockers.ts'
 import { createFailover } from './placement/failover.ts'
+import { createReclaimer } from './reclaimer.ts'
 import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
 /** How many skipped hosts a log entry names. */
 const MAX_NAMED = 20
 
-/** What voters do with nobody watching: end soaks, pause stalled rollouts, skip hosts that are gone, move replicas. */
+/** What voters do with nobody watching: end soaks, pause stalled rollouts, skip and reclaim lost hosts, move replicas. */
 export interface VoterDuties {
   observe(value: LedgerValue): void
   stop(): void
 }
 
 export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (plan: Plan) => Presence): VoterDuties {
-  const { network, directory: members, random, log } = node
+  const { network, random, log } = node
+  const members = blockerLookup(node)
   const failover = createFailover(node, ledger)
+  const reclaimer = createReclaimer(node, ledger)
   /** By group and app, for each active rollout. */
   const timers = new Map<string, Map<string, RolloutTimers>>()
   /** The plans for which a `skip` is being proposed. */
@@ -93,10 +97,12 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
         active.map(app => withSharedProgress(app, value)),
       )
       failover.observe(value)
+      reclaimer.observe(value)
     },
     stop() {
       isStopped = true
       failover.stop()
+      reclaimer.stop()
       for (const group of timers.keys()) stopTimers(group)
     },
   }

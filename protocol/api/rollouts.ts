@@ -52,6 +52,8 @@ export const blockedSchema = z.object({
       cause: z.string(),
       problem: z.string(),
       remedy: z.string(),
+      /** The command that `remedy` ends with, if it has one. */
+      command: z.string().optional(),
     }),
   ),
   message: z.string(),
@@ -107,7 +109,7 @@ export const rolloutStatusSchema = z.object({
   blocked: blockedSchema.optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
-  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, or `host-failed` with the host. */
+  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`, or `host-failed` with the host. */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
     .optional(),

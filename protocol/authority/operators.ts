@@ -4,7 +4,7 @@ import { open, type Statement, type StatementKind } from '../statement.ts'
 import { COPIES_ORDER, type CopiesOrder } from '../statements/copies.ts'
 import { MARK_ORDER, type MarkOrder } from '../statements/mark.ts'
 import { RECOVERY, type Recovery } from '../statements/recovery.ts'
-import { ORDER, type Order, PLAN, type Plan } from '../statements/rollout.ts'
+import { isNodeVerb, ORDER, type Order, PLAN, type Plan } from '../statements/rollout.ts'
 import { approvalsMissing, mayOrderCopies } from './authority.ts'
 import { assertNotFromTheFuture, assertOperator, isSignedByOperator, wasEverOperator } from './checks.ts'
 import { covers, grantsOf } from './grants.ts'
@@ -103,7 +103,7 @@ export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Or
   const { verb, group } = order.body
   const grants = isSignedByOperator(authority, order) ? [] : grantsOf(authority.policy, order.signers)
   if (grants.length === 0) assertOperator(authority, order)
-  else if (verb === 'write-off') throw notGranted('write off a host')
+  else if (isNodeVerb(verb)) throw notGranted(`${verb.replace('-', ' ')} a host`)
   else if (!grants.some(grant => covers(grant, { group }))) throw notGranted(`${verb} a rollout of group ${group}`)
   return order
 }

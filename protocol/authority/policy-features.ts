@@ -1,4 +1,5 @@
 import { FleetError } from '../errors.ts'
+import type { Feature } from '../release.ts'
 import type { Policy } from '../statements/policy.ts'
 import { assertDeployersUnderstood } from './grants.ts'
 import { mayHaveDroppedDeployers } from './legacy/dropped-deployers.ts'
@@ -20,13 +21,20 @@ export function assertPolicyUnderstood(current: Policy, next: Policy, members: M
       'refused',
       `policy ${next.version} leaves out all deployers, as fleetctl 0.1 does; upgrade fleetctl and make the change again, or remove them first with "fleetctl policy edit --remove-deployer"`,
     )
-  if (current.signedOrders === true || next.signedOrders !== true) return
-  const old = members.filter(({ status, features }) => status !== 'left' && !features?.includes('signed-orders'))
+  if (current.signedOrders !== true && next.signedOrders === true)
+    assertAllHave(members, 'signed-orders', 'signedOrders', 'pass on signed orders')
+  if (!reclaims(current) && reclaims(next)) assertAllHave(members, 'app-ledger', 'reclaimAfter', 'reclaim permits')
+}
+
+const reclaims = ({ groups }: Policy): boolean => Object.values(groups).some(group => group.reclaimAfter !== undefined)
+
+function assertAllHave(members: Members, feature: Feature, setting: string, ability: string): void {
+  const old = members.filter(({ status, features }) => status !== 'left' && !features?.includes(feature))
   if (old.length === 0) return
   const names = old.slice(0, MAX_NAMED).map(({ name }) => name)
   const more = old.length > MAX_NAMED ? ` and ${old.length - MAX_NAMED} more` : ''
   throw new FleetError(
     'refused',
-    `cannot set signedOrders: fleetd on ${names.join(', ')}${more} is too old to pass on signed orders; upgrade it there, or use "fleetctl force-leave" for a host that is gone`,
+    `cannot set ${setting}: fleetd on ${names.join(', ')}${more} is too old to ${ability}; upgrade it there, or use "fleetctl force-leave" for a host that is gone`,
   )
 }

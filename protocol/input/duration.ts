@@ -46,3 +46,9 @@ export function durationAmbiguity(given: string): string | undefined {
     return 'expected a length of time without a comma, such as 1.5h or 1500ms'
   return undefined
 }
+
+/** Writes milliseconds in the largest unit that loses nothing, as `parseDuration` reads them. */
+export function formatDuration(ms: number): string {
+  const unit = ['d', 'h', 'm', 's'].find(name => ms % exactMs(`1${name}`) === 0) ?? 'ms'
+  return `${ms / exactMs(`1${unit}`)}${unit}`
+}

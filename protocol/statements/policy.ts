@@ -5,11 +5,16 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
 import { secretName } from './secret.ts'
 
+/** Longer than a host may act on a permit that it has read. */
+export const MIN_RECLAIM_AFTER_MS = 10_000
+
 export const policyGroupSchema = openObject({
   /** The most members that may be voluntarily down at once, whatever a plan asks: a count or `"25%"` of the group. Absent: the plan alone decides. */
   maxUnavailable: z.union([z.number().int().min(1), z.string().regex(/^(100|[1-9]?[0-9])%$/)]).optional(),
   /** Each host of the group needs an operator's consent before it is replaced. */
   protected: z.boolean().optional(),
+  /** Milliseconds after which a failed host loses its permits and stops counting against budgets. Absent: never. */
+  reclaimAfter: counter.min(MIN_RECLAIM_AFTER_MS).optional(),
   /** The voters that the group's ledger starts with. Odd in number; they are replaced and added to through the ledger itself. */
   genesisVoters: z
     .array(nodeId)

@@ -193,11 +193,14 @@ export const orderSchema = z
     group: label,
     /** 0: the group has had no rollout yet. */
     generation: z.number().int().min(0),
-    verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off']),
-    /** For `write-off`: the node whose permit is freed and whose identity is fenced. */
+    verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off', 'readmit']),
+    /** The node to write off or readmit. */
     node: nodeId.optional(),
     reason,
   })
-  .refine(({ generation, verb }) => generation > 0 || verb === 'write-off', 'the group has had no rollout yet')
+  .refine(({ generation, verb }) => generation > 0 || isNodeVerb(verb), 'the group has had no rollout yet')
 export type Order = z.infer<typeof orderSchema>
 export const ORDER: StatementKind<Order> = { domain: 'fleetd/order/1', schema: orderSchema, maxBytes: LIMITS.order }
+
+/** Whether an order is about a node instead of a rollout. Only operators may give it. */
+export const isNodeVerb = (verb: string): verb is 'write-off' | 'readmit' => verb === 'write-off' || verb === 'readmit'

@@ -3,6 +3,7 @@ import { applyToApps, plansForApps } from './apps/apply.ts'
 import { isFenced } from './exclusions.ts'
 import { applyLegacy } from './legacy/apply.ts'
 import { convert, summariesOf } from './legacy/convert.ts'
+import { readmit, refuseIfSuperseded } from './readmit.ts'
 import { refuse } from './refusal.ts'
 import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup, type Refusal } from './value.ts'
 
@@ -14,10 +15,11 @@ export { genesis } from './legacy/apply.ts'
  */
 export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerValue | Refusal {
   if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
-  const refusal = refuseIfNewer(value)
+  const refusal = refuseIfNewer(value) ?? (action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined)
   if (refusal !== undefined) return refusal
   if (action.type === 'reconfigure') return reconfigure(value, action)
   if (action.type === 'close-epoch') return closeEpoch(value, action.of)
+  if (action.type === 'readmit') return readmit(value, action)
   if (isPerApp(value)) return applyToApps(value, action, plans)
   if (action.type !== 'start')
     return applyLegacy(value, action, value.plan === null ? undefined : plans(value.plan)?.body)

@@ -39,6 +39,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'soaked':
     case 'stall':
     case 'skip':
+    case 'reclaim':
     case 'assign':
     case 'reconfigure':
     case 'close-epoch':
@@ -49,6 +50,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'abort':
     case 'undo':
     case 'write-off':
+    case 'readmit':
       return unordered(group, action, asker)
     default:
       return action satisfies never
@@ -68,8 +70,8 @@ function unordered(group: string, action: Extract<LedgerAction, { type: Order['v
     verb === action.type &&
     reason === action.reason &&
     order.clock === action.signedAt &&
-    (action.type === 'write-off'
-      ? node !== undefined && (action.node === node || action.node === asker.vacatedBy(node))
+    ('node' in action
+      ? node !== undefined && (action.node === node || (verb === 'write-off' && action.node === asker.vacatedBy(node)))
       : action.meant?.generation === generation)
   return isAsSigned ? undefined : 'the action differs from the order that was signed'
 }

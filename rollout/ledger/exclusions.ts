@@ -21,20 +21,23 @@ const NO_OVERFLOW = { denied: new Uint8Array(), fenced: new Uint8Array() }
 const fingerprintOf = (list: List, id: string): Buffer =>
   createHash('sha256').update(id).digest().subarray(0, FINGERPRINT_BYTES[list])
 
-function hasOverflowed({ overflow }: Pick<Exclusions, 'overflow'>, list: List, id: string): boolean {
-  if (overflow === undefined) return false
+/** The offset of an entry's fingerprint, or -1. */
+function findInOverflow({ overflow }: Pick<Exclusions, 'overflow'>, list: List, id: string): number {
+  if (overflow === undefined) return -1
   const all = Buffer.from(overflow[list].buffer, overflow[list].byteOffset, overflow[list].byteLength)
   const wanted = fingerprintOf(list, id)
-  for (let at = all.indexOf(wanted); at >= 0; at = all.indexOf(wanted, at + 1))
-    if (at % wanted.length === 0) return true
-  return false
+  for (let at = all.indexOf(wanted); at >= 0; at = all.indexOf(wanted, at + 1)) if (at % wanted.length === 0) return at
+  return -1
 }
+
+const hasOverflowed = (value: Pick<Exclusions, 'overflow'>, list: List, id: string): boolean =>
+  findInOverflow(value, list, id) >= 0
 
 /** Whether the image failed in this group, and so needs `force`. */
 export const isDenied = (value: Pick<Exclusions, 'denied' | 'overflow'>, image: Digest): boolean =>
   value.denied.includes(image) || hasOverflowed(value, 'denied', image)
 
-/** Whether the node was written off, and so never gets a permit again. */
+/** Whether the node was written off, and so gets no permit. */
 export const isFenced = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
   value.fenced.includes(node) || hasOverflowed(value, 'fenced', node)
 
@@ -57,6 +60,15 @@ export function deny(value: Exclusions, image: Digest): Pick<Exclusions, 'denied
 export function fence(value: Exclusions, nodes: readonly NodeId[]): Pick<Exclusions, 'fenced' | 'overflow'> {
   const all = [...new Set([...value.fenced, ...nodes])]
   return { fenced: all.slice(-MAX_LISTED.fenced), ...spill(value, 'fenced', all) }
+}
+
+/** The fields that change when a node is readmitted. */
+export function unfence(value: Exclusions, node: NodeId): Pick<Exclusions, 'fenced' | 'overflow'> {
+  const fenced = value.fenced.filter(other => other !== node)
+  const at = findInOverflow(value, 'fenced', node)
+  if (at < 0) return { fenced }
+  const others = value.overflow!.fenced.filter((_, offset) => offset < at || offset >= at + FINGERPRINT_BYTES.fenced)
+  return { fenced, overflow: { ...value.overflow!, fenced: others } }
 }
 
 /** `value` with the denials and write-offs that `other` lists. */

@@ -45,7 +45,9 @@ export {
   type ProposerInput,
 } from './proposer.ts'
 export * from './read.ts'
+export { WRITTEN_OFF } from './readmit.ts'
 export { causeOf, describePhase, describeReason } from './reasons.ts'
+export { type Absences, dueForReclaim, trackAbsences } from './reclaim.ts'
 export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
 export {

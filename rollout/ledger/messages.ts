@@ -71,6 +71,7 @@ const grantSchema = z
   .object({
     type: z.literal('grant'),
     node,
+    name: label.optional(),
     zone: label,
     unavailable: z.array(z.object({ node, zone: label, apps: appNames.optional() })).max(LIMITS.roster),
     app: label.optional(),
@@ -116,6 +117,8 @@ const actionSchema = z.discriminatedUnion('type', [
   ordered('abort'),
   ordered('undo'),
   z.object({ type: z.literal('write-off'), node, ...reason, ...signed }),
+  z.object({ type: z.literal('readmit'), node, ...reason, ...signed }),
+  z.object({ type: z.literal('reclaim'), node, tokens: z.array(count).max(LIMITS.roster), now: time }),
   z.object({ type: z.literal('reconfigure'), voters, of: count.optional() }),
   z.object({ type: z.literal('close-epoch'), of: count }),
 ])
@@ -180,7 +183,7 @@ const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): Led
 
 /** The field of an `accept` that carries this action. fleetd 0.2 reads `extended`, and rejects an unknown action in it. */
 function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
-  if (action.type === 'close-epoch') return 'closing'
+  if (action.type === 'close-epoch' || action.type === 'readmit') return 'closing'
   return isExtended(action) ? 'extended' : 'change'
 }
 

@@ -14,6 +14,8 @@ export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
 
 export function describeReason({ code, node, detail }: Reason, nameOf: NameOf = UNNAMED): string {
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
+  if (code === 'hosts-lost')
+    return 'more hosts than the budget were lost with the new image; it is not denied, since the cause is unknown'
   if (code === 'no-host') return 'no host of the new placement became healthy'
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }

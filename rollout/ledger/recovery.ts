@@ -64,7 +64,7 @@ export function recovered(recovery: Recovery): LedgerValue {
  * The apps for a recovery, whose draft travels as JSON. Their rollouts end. Their targets may be out of date, so hosts
  * keep what they run until the next plan. Histories are cut to fit.
  */
-function packApps({ apps, removed }: AppLedger, generation: number): string {
+function packApps({ apps, removed, readmitted }: AppLedger, generation: number): string {
   const ended = apps.map(app => {
     const hold = app.target && {
       generation,
@@ -78,12 +78,13 @@ function packApps({ apps, removed }: AppLedger, generation: number): string {
     const bytes = encode({
       apps: ended.map(app => ({ ...app, history: trimmed(app.history, kept).slice(-kept) })),
       removed,
+      ...(readmitted && { readmitted }),
     })
     if (bytes.byteLength <= APPS_BYTES || kept === 1) return Buffer.from(bytes).toString('base64')
   }
 }
 
-function unpackApps(packed: string): Pick<AppLedger, 'apps' | 'removed'> {
+function unpackApps(packed: string): Pick<AppLedger, 'apps' | 'removed' | 'readmitted'> {
   const parsed = check(appsSchema, decode(Buffer.from(packed, 'base64'), LIMITS.recovery))
   if (parsed.success) return parsed.data
   throw new FleetError(

@@ -7,7 +7,7 @@ import type { LedgerAction, Progress, Refusal } from './value.ts'
 /** How many orders of one generation are told apart. Any that was signed before all of those counts as used. */
 export const MAX_ORDERS = 64
 
-/** A write-off needs no record, since it changes nothing the second time. */
+/** A write-off belongs to no generation. readmit.ts keeps it from being replayed. */
 const signedAtOf = (action: LedgerAction): Millis | undefined =>
   action.type !== 'write-off' && 'signedAt' in action ? action.signedAt : undefined
 

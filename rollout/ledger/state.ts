@@ -26,6 +26,8 @@ export interface Permit {
   /** A fencing token: increasing, and never reused within a ledger. */
   readonly token: number
   readonly node: NodeId
+  /** What the holder calls itself, for when it is no longer listed. */
+  readonly name?: string | undefined
   readonly zone: string
   readonly kind: PermitKind
   readonly generation: number
@@ -58,13 +60,15 @@ export interface Register {
   readonly permits: readonly Permit[]
   /** Images that failed here; not activated again without `force`. */
   readonly denied: readonly Digest[]
-  /** Written-off nodes, which never get a permit again. */
+  /** Written-off nodes, which get no permit unless they are readmitted. */
   readonly fenced: readonly NodeId[]
   /**
    * Fingerprints of the entries that no longer fit `denied` and `fenced`, so test with `isDenied` and `isFenced`. fleetd
    * 0.1 drops this field when it writes.
    */
   readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
+  /** When the last readmissions were signed, oldest first, so that no earlier order for those nodes is replayed. */
+  readonly readmitted?: readonly { readonly node: NodeId; readonly signedAt: Millis }[] | undefined
   /** Features that a daemon must have to change this value. A later release lists what must not be ignored. */
   readonly requires?: readonly string[] | undefined
   /** Wall clock of the last grant, release or phase change. */
@@ -100,7 +104,7 @@ export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fen
 
 /** Why a rollout is in its phase. `detail` is an operator's or a host's own text, and decides nothing. */
 export interface Reason {
-  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'no-host'
+  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host'
   readonly node?: NodeId | undefined
   readonly detail: string
 }
@@ -183,6 +187,8 @@ export interface App extends Progress {
   readonly before: Target | null
   /** The rollout failed with nothing to go back to, so hosts stop its image. */
   readonly stopped: boolean
+  /** Fingerprints of the hosts that were reclaimed while or after they took the rollout's image. */
+  readonly lost?: readonly number[] | undefined
   /** Oldest first. */
   readonly history: readonly HistoryEntry[]
 }

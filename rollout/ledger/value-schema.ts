@@ -6,6 +6,7 @@ import { MAX_TARGET_ENTRIES } from './apps/target.ts'
 import { MAX_LISTED } from './exclusions.ts'
 import { MAX_TARGETS } from './legacy/capacity.ts'
 import { MAX_HISTORY, MAX_OLDER } from './legacy/history.ts'
+import { MAX_READMITTED } from './readmit.ts'
 import { MAX_ORDERS } from './replay.ts'
 import type { LedgerValue, PermitKind } from './value.ts'
 
@@ -30,6 +31,7 @@ export const appNames = z.array(label).max(LIMITS.layers)
 const permit = z.looseObject({
   token: count,
   node,
+  name: label.optional(),
   zone: label,
   kind,
   generation: count,
@@ -55,6 +57,11 @@ const historyOf = <R extends z.ZodType>(reason: R) =>
     }),
   )
 
+const readmitted = z
+  .array(z.looseObject({ node, signedAt: time }))
+  .max(MAX_READMITTED)
+  .optional()
+
 const register = {
   group: label,
   version: count,
@@ -68,6 +75,7 @@ const register = {
   denied: z.array(digest).max(MAX_LISTED.denied),
   fenced: z.array(node).max(MAX_LISTED.fenced),
   overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),
+  readmitted,
   requires: z.array(z.string().max(32)).max(32).optional(),
   progressAt: time,
 }
@@ -110,7 +118,7 @@ const target = z.looseObject({
 })
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
-  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'no-host'])),
+  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host'])),
   node: node.optional(),
   detail: text,
 })
@@ -129,6 +137,7 @@ const app = z
     terms: terms.nullable(),
     before: target.nullable(),
     stopped: z.boolean(),
+    lost: z.array(count).max(LIMITS.roster).optional(),
     incoming: assignment.nullable(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
@@ -138,6 +147,7 @@ const app = z
 export const appsSchema = z.object({
   apps: z.array(app).max(LIMITS.apps + MAX_HISTORY),
   removed: z.array(count).max(MAX_REMOVED),
+  readmitted,
 })
 
 export const planSummaries = z

@@ -42,6 +42,12 @@ interface OperatorCommand extends Signed {
   readonly meant?: { readonly generation: number; readonly wave: number } | undefined
 }
 
+interface NodeCommand extends Signed {
+  readonly node: NodeId
+  readonly reason: string
+  readonly now: Millis
+}
+
 interface ForLayer {
   /** The app that goes down. fleetd 0.1 and 0.2 name none. */
   readonly app?: string | undefined
@@ -68,6 +74,7 @@ type OneOf<T, All = T> = T extends unknown ? T & { readonly [K in Exclude<KeyOfA
 type PermitRequest = OneOf<Purpose> & {
   readonly type: 'grant'
   readonly node: NodeId
+  readonly name?: string | undefined
   readonly zone: string
   /** The group members that the node sees not serving, which use up the budget. */
   readonly unavailable: readonly UnavailableMember[]
@@ -91,7 +98,7 @@ export type LedgerAction =
   | PermitRequest
   /**
    * The node is back in service. `ok`: it runs the permit's target image. `rolledback`: the new image was not healthy
-   * in time, and the node flipped back. `skipped`: it never went down (busy, or the drain failed).
+   * in time, and the node flipped back. `skipped`: it has no result, since it never went down or was cut off.
    */
   | {
       readonly type: 'release'
@@ -122,6 +129,11 @@ export type LedgerAction =
     })
   /** The rollout stops waiting for roster members that are gone. One that returns catches up. Voters propose it. */
   | { readonly type: 'skip'; readonly nodes: readonly NodeId[]; readonly generation: number; readonly now: Millis }
+  /**
+   * Frees the permits of a host that has been gone for the policy's `reclaimAfter`. Voters propose it. `tokens` must be
+   * all that it holds, so that a delayed proposal takes no newer permit.
+   */
+  | { readonly type: 'reclaim'; readonly node: NodeId; readonly tokens: readonly number[]; readonly now: Millis }
   /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
   | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
   /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
@@ -140,11 +152,15 @@ export type LedgerAction =
   | ({ readonly type: 'promote' } & OperatorCommand)
   | ({ readonly type: 'abort' } & OperatorCommand)
   | ({ readonly type: 'undo' } & OperatorCommand)
-  | (Signed & { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis })
+  | ({ readonly type: 'write-off' } & NodeCommand)
+  | ({ readonly type: 'readmit' } & NodeCommand)
   /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
   /** Closes epoch `of` and keeps its voters, so that no `reconfigure` that was chosen in it can commit any more. */
   | { readonly type: 'close-epoch'; readonly of: number }
+
+/** The actions whose effect depends on the ledger's format. */
+export type FormatAction = Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' | 'readmit' }>
 
 export type ActionOf<Type extends LedgerAction['type']> = Extract<LedgerAction, { type: Type }>
 

@@ -1,6 +1,7 @@
 import { type Digest, type Millis, millis } from '../../protocol/index.ts'
 import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
+import { strikesAgainst } from './cut-off.ts'
 import { FAR } from './gates.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
@@ -275,6 +276,7 @@ export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: Rep
     minHealthy: wanted.minHealthy,
     deadline: wanted.deadline,
     failure: null,
+    ...strikesAgainst(m, wanted.plan),
     ...(m.mark?.reconfigures === true && kind === 'replace' && m.current === wanted.image
       ? { reconfigures: true }
       : {}),

@@ -24,11 +24,11 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
     }
     checkVerification(m, now)
   } else if (m.stage.at === 'recovering') recover(m, now)
-  else reportIfUnhealthy(m)
+  else reportIfUnhealthy(m, now)
 }
 
 /** Reports a node that became unhealthy after its update in the current generation. The ledger counts it as failed. */
-export function reportIfUnhealthy(m: ReplacementState): void {
+export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'idle' || m.ledger === null || m.plan === undefined) return
   if (m.health.state !== 'failing' || m.current !== m.plan.body.image) return
   const index = m.plan.body.roster.indexOf(m.seat)
@@ -36,5 +36,7 @@ export function reportIfUnhealthy(m: ReplacementState): void {
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
   // A drain, a reboot or the convergence of another layer is not the image's fault.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
+  // Nor is a lost network. Once it is back, the program has as long to recover as it had to start.
+  if (m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline) return
   m.effects.push({ type: 'unwell', generation: m.ledger.generation, reason: m.health.reason })
 }

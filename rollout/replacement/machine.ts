@@ -10,6 +10,7 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
+import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
@@ -78,6 +79,7 @@ export interface Replacement {
     readonly wanted: Digest | null
     readonly token: number | null
     readonly needsNoPermit: boolean
+    readonly isInDoubt: boolean
     readonly waitingFor: string
   }
 }
@@ -126,6 +128,8 @@ export function createReplacement(init: ReplacementInit): Replacement {
     failures: 0,
     flipFailures: 0,
     setback: null,
+    cutOffAt: null,
+    strikes: null,
     isLeaving: false,
     isAsking: false,
     waitingFor: "this host has not read its group's ledger yet",
@@ -157,6 +161,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
                 : null,
         token: 'intent' in stage ? stage.intent.token : null,
         needsNoPermit: needsNoPermit(m),
+        isInDoubt: isInDoubt(m),
         waitingFor,
       }
     },
@@ -182,7 +187,7 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   }
   if (!holdsNothing(m.stage.at)) return checkVerification(m, now)
   reconcile(m, now)
-  reportIfUnhealthy(m)
+  reportIfUnhealthy(m, now)
 }
 
 function onGranted(m: ReplacementState, now: Millis, { permit, apps = [] }: Input<'granted'>): void {
@@ -339,6 +344,9 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return onRemoveFailed(m, now, input.reason)
     case 'health':
       return onHealth(m, now, input.health, input.reason)
+    case 'cut-off':
+      m.cutOffAt = now
+      return
     case 'confirmed':
       if (m.stage.at !== 'verifying' || m.stage.confirm !== 'asked') return
       if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : succeed(m, m.stage.intent)

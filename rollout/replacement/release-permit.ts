@@ -1,15 +1,23 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { Permit } from '../ledger/value.ts'
 import { reconcile } from './acquire-permit.ts'
+import { strikesAfter } from './cut-off.ts'
 import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from './state.ts'
 import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // Releases the permit: persist the release intent, propose it, then clear the intent.
 
-export function release(m: ReplacementState, held: ReplaceIntent | Permit, outcome: Outcome, reason: string): void {
-  const { token } = held
-  const failure = outcome === 'rolledback' && 'converges' in held ? { plan: held.plan, image: held.to } : undefined
-  const intent: ReleaseIntent = { act: 'release', token, outcome, reason, ...(failure && { failedToFollow: failure }) }
+function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason: string): ReleaseIntent {
+  const intent: ReleaseIntent = { act: 'release', token: held.token, outcome, reason }
+  if (outcome !== 'rolledback' || !('act' in held)) return intent
+  const { plan, to, converges, inconclusiveAt: at, strikes = 0 } = held
+  if (at !== undefined) return { ...intent, outcome: 'skipped', inconclusive: { plan, at, strikes } }
+  return converges === true ? { ...intent, failedToFollow: { plan, image: to } } : intent
+}
+
+export function release(m: ReplacementState, held: ReplaceIntent | Permit, result: Outcome, reason: string): void {
+  const intent = intentToRelease(held, result, reason)
+  const { token, outcome } = intent
   m.givenBack = token
   m.stage = { at: 'releasing', intent, again: null }
   save(m, intent)
@@ -42,6 +50,7 @@ export function proposeRelease(m: ReplacementState, { token, outcome, reason }: 
 export function released(m: ReplacementState, now: Millis, intent: ReleaseIntent): void {
   // A replaced host keeps its intent until it is terminated, so that it still retires after a restart.
   if (m.surges && hasTakenOver(intent.outcome)) return retire(m, intent)
+  m.strikes = strikesAfter(intent, now)
   if (intent.failedToFollow !== undefined)
     noteSetback(m, now, { ...intent.failedToFollow, step: 'converge', reason: intent.reason })
   clearIntent(m, now)

@@ -138,6 +138,9 @@ export interface ReplacementState {
   failures: number
   flipFailures: number
   setback: Setback | null
+  /** When the host was last found to be cut off. */
+  cutOffAt: Millis | null
+  strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
    * A request for a permit is unanswered, perhaps one for an earlier target. There is only one at a time: after its

@@ -1,6 +1,7 @@
 import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { describePhase, isFenced, settled } from '../ledger/index.ts'
+import { WRITTEN_OFF } from '../ledger/readmit.ts'
 import { activePhase, isBehind, isForward, isOver } from '../ledger/stages.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
@@ -75,7 +76,7 @@ export function nextMove(input: TargetInput): Move {
   const situation = { plan, ...input }
   const desired = desiredImage(input)
   if (desired.type === 'stop' && input.removable) return stop(situation, desired)
-  if (isFenced(value, node)) return nothing('the node was written off; it must rejoin as a new node')
+  if (isFenced(value, node)) return nothing(WRITTEN_OFF)
   if (value.plan !== null && plan === undefined)
     return nothing(`plan ${value.generation} has not reached this node yet`)
   if (desired.type === 'stay' && desired.cause === 'undecided') return nothing(desired.reason)

@@ -23,6 +23,10 @@ export interface ReplaceIntent {
   readonly deadline: number
   /** Set once the new image has failed. From then on the layer reverts to `from`. */
   readonly failure: string | null
+  /** Set with `failure` if that says nothing about the image: when the layer began to go back. */
+  readonly inconclusiveAt?: Millis
+  /** How many attempts before this one suggest that the image cuts the host off (see cut-off.ts). */
+  readonly strikes?: number
   /** The change is no step of a roster. Whatever `kind` says, the ledger's permit is of kind `renew`. */
   readonly converges?: true
   /** `to` is a barrier on the path to the plan's image. The next step needs a new permit. */
@@ -51,6 +55,8 @@ export interface ReleaseIntent {
   readonly reason: string
   /** What the node failed to converge to. The ledger does not record that. */
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
+  /** The attempt ended without a verdict, so its outcome is `skipped`. */
+  readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
 }
 
 /** The current slot's taint: the reason why it must be reinstalled. */
@@ -126,6 +132,8 @@ export type ReplacementInput =
   | { readonly type: 'removed' }
   | { readonly type: 'remove-failed'; readonly reason: string }
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
+  /** The host cannot reach its group. Repeated while that lasts and the layer `isInDoubt`. */
+  | { readonly type: 'cut-off' }
   /** Whether enough peers see this node alive and passing. */
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
   /** The release is committed. */

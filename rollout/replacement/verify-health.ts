@@ -1,6 +1,7 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { activePhase } from '../ledger/stages.ts'
+import { missedDeadline } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
@@ -24,6 +25,7 @@ export function verify(m: ReplacementState, now: Millis, intent: ReplaceIntent):
 /** Shifts the timers after a clock jump or sleep, which counts toward neither `minHealthy` nor the deadline. */
 export function onClockJump(m: ReplacementState, by: number): void {
   const later = (at: Millis): Millis => millis(at + by)
+  if (m.cutOffAt !== null) m.cutOffAt = later(m.cutOffAt)
   if (m.stage.at === 'recovering') m.stage = { ...m.stage, since: later(m.stage.since) }
   if (m.stage.at === 'awaiting-health' && m.stage.again !== null) m.stage = { ...m.stage, again: later(m.stage.again) }
   if (m.stage.at !== 'verifying') return
@@ -49,8 +51,10 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'the rollout failed on another host')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    if (intent.kind === 'replace' || isWrittenOff)
-      return revert(m, intent, `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
+    if (intent.kind === 'replace' || isWrittenOff) {
+      const { reason, isInconclusive } = missedDeadline(m, m.stage, now)
+      return revert(m, isInconclusive ? { ...intent, inconclusiveAt: now } : intent, reason)
+    }
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)

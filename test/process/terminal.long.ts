@@ -98,7 +98,7 @@ const READING: Readonly<Record<string, Reading>> = {
 
 /** Those that change something, or print what a program reads or somebody copies. */
 const OTHERS =
-  'deploy scale restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy scale restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')

@@ -12,7 +12,7 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
     return violations.map(violation => `seed ${seed}: ${violation}`)
   }).flat()
 
-test('no schedule of faults, churn, orders and intruders breaks I1 to I11, P1, S2 or agreement', () => {
+test('no schedule of faults, churn, orders and intruders breaks I1 to I12, P1, S2 or agreement', () => {
   expect(violations(500, {}, 201)).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
@@ -66,7 +66,7 @@ const CAUGHT: readonly [Broken, string, number][] = [
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['roster-only', 'I8: layer', 3],
   ['selector-ignored', 'I8: a host converges', 259],
-  ['failing-uncounted', 'I9: ', 3],
+  ['failing-uncounted', 'I9: ', 21],
   ['vote-kept', 'I10: a clean leave', 16],
   ['offers-expire', 'I10: a host that has left', 5335],
   ['permit-kept', 'I10: a host left with permit', 1],
@@ -74,10 +74,11 @@ const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['drain-for-one-app', 'I1: app', 14],
   ['system-as-app', 'I1: app', 148],
   ['cap-ignored', 'I1: the cap', 25],
-  ['never-stopped', 'I8: an unwanted', 8],
+  ['never-stopped', 'I8: an unwanted', 12],
   ['pause-shared', 'I11: ', 6],
+  ['outage-unnoticed', 'I12: ', 58],
   ['failover-ignored', 'P1: api runs on', 2],
-  ['pin-ignored', 'P1: a pinned replica', 8],
+  ['pin-ignored', 'P1: a pinned replica', 26],
 ]
 const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['members-write', 'S2: a voter stored', 1],
@@ -114,9 +115,9 @@ describe.each([
   })
 })
 
-test('every planted fault is reported, and each of I1 to I11 and P1 by one of them', () => {
+test('every planted fault is reported, and each of I1 to I12 and P1 by one of them', () => {
   const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[IP]\d+/) ?? [])
-  expect(new Set(reported)).toEqual(new Set(['P1', ...Array.from({ length: 11 }, (_, index) => `I${index + 1}`)]))
+  expect(new Set(reported)).toEqual(new Set(['P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]))
 })

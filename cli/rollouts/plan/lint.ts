@@ -62,7 +62,7 @@ export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']
   return `${down.length} of the group ${down.length === 1 ? 'is' : 'are'} down (${who}) and ${down.length === 1 ? 'counts' : 'count'} against the budget of ${maxUnavailable}: ${
     left > 0
       ? `only ${left} can upgrade at a time`
-      : 'no host can upgrade until enough of them are back, or written off with "fleetctl node write-off"'
+      : 'no host can upgrade until enough of them are back, or no longer count'
   }`
 }
 

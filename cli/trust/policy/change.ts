@@ -7,11 +7,12 @@ import {
   type Policy,
   type PublicKey,
   policySchema,
+  reclaimAfterOf,
 } from '../../../protocol/index.ts'
 import { checked } from '../../input/checked.ts'
 import { plural } from '../../output/text.ts'
 import type { PolicyFile } from './file.ts'
-import { grantText } from './show.ts'
+import { grantText, reclaimText } from './show.ts'
 import { unknownSettings, withUnknownFields } from './unknown-fields.ts'
 
 /** Builds the next policy from a file. Throws `bad-input` or `refused` for one that daemons would reject. */
@@ -83,6 +84,7 @@ export function changes(before: Policy, after: Policy): string[] {
         ...(was !== undefined && was.maxUnavailable === is.maxUnavailable
           ? []
           : [`group ${name}: ${budget(is)}${was === undefined ? '' : ` instead of ${budget(was)}`}`]),
+        ...(reclaimAfterOf(before, name) === is.reclaimAfter ? [] : [`group ${name}: ${reclaimText(is.reclaimAfter)}`]),
         ...(kept
           ? []
           : [
@@ -119,6 +121,9 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
     )
   if (before.publishers.some(key => !after.publishers.includes(key)))
     found.push('images signed only by a removed publisher are no longer trusted')
+  const groups = Object.keys({ ...before.groups, ...after.groups })
+  if (groups.some(name => reclaimAfterOf(before, name) === undefined && reclaimAfterOf(after, name) !== undefined))
+    found.push('with reclaimAfter, a partition that lasts longer can leave more hosts down than the budget allows')
   const deployers = (after.deployers ?? []).map(({ key }) => key)
   if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
     found.push(

@@ -1,19 +1,30 @@
 import { stringify } from 'yaml'
 import * as z from 'zod'
-import { deployerSchema, type Policy, policyGroupSchema, policySchema } from '../../../protocol/index.ts'
+import {
+  deployerSchema,
+  MIN_RECLAIM_AFTER_MS,
+  type Policy,
+  policyGroupSchema,
+  policySchema,
+  settings,
+} from '../../../protocol/index.ts'
+import { formatDuration } from '../../../protocol/input/duration.ts'
 import type { Context } from '../../context.ts'
 import { readYaml } from '../../input/yaml-file.ts'
 import { readAuthority } from '../authority.ts'
 import { unknownSettings } from './unknown-fields.ts'
 
-const group = policyGroupSchema.partial({ genesisVoters: true }).strict()
+const group = policyGroupSchema
+  .partial({ genesisVoters: true })
+  .extend({ reclaimAfter: settings.longDuration(MIN_RECLAIM_AFTER_MS).optional() })
+  .strict()
 const policyFileSchema = policySchema
   .pick({ operators: true, threshold: true, publishers: true, pushes: true, signedOrders: true })
   .extend({
     deployers: z.array(deployerSchema.strict()).nullish(),
     groups: z.record(
       z.string(),
-      group.nullable().transform(settings => settings ?? {}),
+      group.nullable().transform(given => given ?? {}),
     ),
   })
   .strict()
@@ -28,11 +39,12 @@ export const readPolicyFile = (context: Context, file: string): Promise<PolicyFi
 export function formatPolicyFile(policy: Policy): string {
   const { version, operators, threshold, publishers, deployers = [], pushes, signedOrders, groups } = policy
   const budgets = Object.fromEntries(
-    Object.entries(groups).map(([name, { maxUnavailable, protected: guarded }]) => [
+    Object.entries(groups).map(([name, { maxUnavailable, protected: guarded, reclaimAfter }]) => [
       name,
       {
         ...(maxUnavailable === undefined ? {} : { maxUnavailable }),
         ...(guarded === true ? { protected: true } : {}),
+        ...(reclaimAfter === undefined ? {} : { reclaimAfter: formatDuration(reclaimAfter) }),
       },
     ]),
   )
@@ -56,6 +68,7 @@ export function formatPolicyFile(policy: Policy): string {
     signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',
     '# How many hosts of a group may be down at once, whatever a plan asks: a count or a share such as 25%. "*" covers all other groups.',
     '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
+    '# With reclaimAfter: 10m, a host that has been failed for that long loses its permits and no longer counts as down.',
     stringify({ groups: budgets }),
     ...(unknown.length === 0
       ? []

@@ -1,10 +1,14 @@
 import type { Deployer } from '../../../protocol/index.ts'
+import { formatDuration } from '../../../protocol/input/duration.ts'
 import type { Context } from '../../context.ts'
 import { fields } from '../../output/table.ts'
 
 /** One deployer entry of a policy on one line. */
 export const grantText = ({ key, apps, groups, secrets }: Deployer): string =>
   `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}`
+
+export const reclaimText = (afterMs: number | undefined): string =>
+  `failed hosts are ${afterMs === undefined ? 'not reclaimed' : `reclaimed after ${formatDuration(afterMs)}`}`
 
 export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
   if (yaml === true) return (await import('./file.ts')).policyShowYaml(context)
@@ -22,9 +26,10 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
         ...Object.entries(policy.groups).map(([name, group]) => {
           const budget =
             group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`
+          const reclaim = group.reclaimAfter === undefined ? '' : `${reclaimText(group.reclaimAfter)}; `
           return [
             `group ${name}`,
-            `${budget}; ${group.protected === true ? 'protected; ' : ''}first voters ${group.genesisVoters.join(' ')}`,
+            `${budget}; ${group.protected === true ? 'protected; ' : ''}${reclaim}first voters ${group.genesisVoters.join(' ')}`,
           ] as const
         }),
       ],

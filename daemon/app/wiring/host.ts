@@ -35,6 +35,7 @@ import {
   type Reboots,
   type StopRequest,
   shutDown,
+  watchWriteOff,
 } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
@@ -85,7 +86,11 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     quiesce: (signal): Promise<void> => services.quiesce(null, signal),
     onChange: (): void => onChange(),
   })
-  const state = createHostAvailability(layers.all, () => isDrainedByOperator() || downtime.isQuiet())
+  const state = createHostAvailability(
+    layers.all,
+    () => isDrainedByOperator() || downtime.isQuiet(),
+    watchWriteOff(node, ledger, health.changed),
+  )
   const shared = await createHostServices(context, imageServices, state)
   const { services, promises, drift, secrets, evidence } = shared
   const consents = await openConsents(context, layers)
@@ -247,6 +252,7 @@ async function createMaintenance(
   const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
   const permits = createHostPermits({
     node: self,
+    name: config.name,
     zone: config.zone,
     group,
     groups,

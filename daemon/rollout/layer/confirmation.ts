@@ -68,3 +68,14 @@ export async function askForConfirmation(
     reason: `${confirmed} of the ${needed} required peers see ${node === network.self ? 'this node' : 'the new host'} alive and healthy`,
   }
 }
+
+/** Whether any of the first few neighbours answers, whatever it says. */
+export const reachesAny = (network: Network, neighbours: readonly NodeId[], signal: AbortSignal): Promise<boolean> =>
+  Promise.any(
+    neighbours
+      .slice(0, CONFIRMATIONS * 2)
+      .map(peer => network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })),
+  ).then(
+    () => true,
+    () => false,
+  )

@@ -108,6 +108,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       intents,
       hostLock,
       host: {
+        name: config.name,
         zone: config.zone,
         siblings: () => layers.siblingsOf(name),
         apps: () => appsOn(layers.all.filter(each => (each.status().digest ?? each.wanted()) !== null)),

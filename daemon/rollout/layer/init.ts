@@ -41,6 +41,7 @@ export interface LayerInit {
 
 /** The rest of the host, as one layer sees it. */
 export interface LayerHost {
+  readonly name: string
   readonly zone: string
   /** The image that each other layer runs. */
   siblings(): Readonly<Record<string, Digest | null>>

@@ -12,6 +12,7 @@ import {
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { HookAnswer } from '../../host/drivers/index.ts'
 import { createEffectRunner } from '../effect-runner.ts'
+import { createContactWatch } from './contact.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
 import { markOfLayer, restartPlanOf } from './mark.ts'
 import { createLayerSteps } from './steps.ts'
@@ -65,6 +66,7 @@ export function createLayer(init: LayerInit): Layer {
   )
   const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
+  const watchContact = createContactWatch(init.members, { spawn, signal }, () => machine.view().isInDoubt)
   let consent: Consent | null = null
   /** A permit request is in flight. */
   let asking = false
@@ -82,6 +84,7 @@ export function createLayer(init: LayerInit): Layer {
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
     for (const effect of machine.step(steady(), next)) perform(effect)
     if (!asking && machine.view().token === null) hostLock.end(layer)
+    watchContact()
   }
 
   /** Passes the current slot's marks to the machine, and again when the next one is due. */

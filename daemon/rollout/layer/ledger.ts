@@ -20,8 +20,8 @@ export interface LayerLedger {
   /** Reads the permit by quorum, to check that it is still held. */
   reread(token: number | null, asked: Millis): Promise<ReplacementInput>
   release(release: Effect<'release'>): Promise<ReplacementInput>
-  /** Reports this host's result, and retries until a quorum answers. A newer report replaces a pending one. */
-  report(report: Report): Promise<undefined>
+  /** Reports this host's result. A success is retried until a quorum answers. A newer report replaces a pending one. */
+  report(report: Report): Promise<ReplacementInput | undefined>
 }
 
 export function createLayerLedger(
@@ -31,7 +31,7 @@ export function createLayerLedger(
   signal: AbortSignal,
 ): LayerLedger {
   const { layer, node, driver, ledger, now, log } = init
-  const { zone } = init.host
+  const { name, zone } = init.host
   /** The permit whose release was last logged. */
   let loggedToken: number | undefined
   let pending: Report | undefined
@@ -43,7 +43,7 @@ export function createLayerLedger(
       // A host that does not run the app yet takes nothing down, and may be replacing the one that is.
       const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
       const grant: LedgerAction = {
-        ...{ type: 'grant', node, zone, app: layer, now: now() },
+        ...{ type: 'grant', node, name, zone, app: layer, now: now() },
         unavailable: servesNobody ? [] : init.members.unavailable(driver, mode !== 'exclusive'),
         ...(mode === 'system' ? { apps: init.host.apps() } : {}),
         ...(converges ? { converge: layer } : shared.position),
@@ -69,7 +69,8 @@ export function createLayerLedger(
       const { token, outcome, reason } = release
       // Settle the slot first: without the permit, the driver must not roll back by itself.
       try {
-        await driver.settle(outcome === 'rolledback')
+        const isInconclusive = shared.intent?.act === 'release' && shared.intent.inconclusive !== undefined
+        await driver.settle(outcome === 'rolledback' || isInconclusive)
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }
       }
@@ -100,14 +101,15 @@ export function createLayerLedger(
         while (pending !== undefined && !signal.aborted) {
           const sent: Report = pending
           const { type } = await ledger.propose({ ...sent, node, ...shared.position, now: now() }, signal)
-          // The machine reports only once, so retry here: a failure must be recorded even if there was no quorum at the
-          // time.
+          // The lost network may be why the checks fail. The machine reports again if they still do later.
+          if (type === 'no-quorum' && pending.type === 'unwell') return { type: 'cut-off' }
           if (type === 'no-quorum') await pause(REPORT_RETRY_MS, signal)
           else if (pending === sent) pending = undefined
         }
       } finally {
         pending = undefined
       }
+      return undefined
     },
   }
 }

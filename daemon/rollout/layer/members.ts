@@ -1,10 +1,13 @@
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import type { UnavailableMember } from '../../../rollout/index.ts'
+import { majorityOf, type UnavailableMember } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { askForConfirmation } from './confirmation.ts'
+import { askForConfirmation, reachesAny } from './confirmation.ts'
 import type { RosterPosition } from './roster-position.ts'
+
+/** How long after its start a daemon may still be connecting to its peers. */
+const CONNECTING_SECONDS = 10
 
 /** What one layer needs from the other members. */
 export interface LayerMembers {
@@ -12,6 +15,8 @@ export interface LayerMembers {
   unavailable(driver: Pick<Driver, 'surge' | 'settings'>, byApp: boolean): readonly UnavailableMember[]
   /** Asks peers whether they see this node, or its successor, alive and healthy. */
   confirm(node: NodeId, signal: AbortSignal): Promise<{ enough: boolean; reason: string }>
+  /** Whether this host has lost most of its group's voters, or all of its neighbours. */
+  isCutOff(signal: AbortSignal): Promise<boolean>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
   /** Hands off this node's votes and leaves the fleet, after `successor` has taken over. */
@@ -38,6 +43,14 @@ export function createLayerMembers(
         layer: node === network.self ? { name: layer, isKnownTo } : undefined,
         hasQuorum: async () => (await host.read(null, signal).catch(() => null)) !== null,
       }),
+    async isCutOff(signal) {
+      // A local plan is meant to work without a network.
+      if (host.local() !== undefined || process.uptime() < CONNECTING_SECONDS) return false
+      const all = host.effective()?.value.voters ?? []
+      if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return true
+      const neighbours = directory.alivePeers()
+      return neighbours.length > 0 && !(await reachesAny(network, neighbours, signal))
+    },
     inheritedPosition: position.update,
     async leave(successor, signal) {
       await voters.handOff(successor, signal)

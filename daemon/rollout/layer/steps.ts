@@ -82,6 +82,7 @@ export function createLayerSteps(
       case 'already':
         return ledger.report(step)
       case 'unwell':
+        if (await init.members.isCutOff(signal)) return { type: 'cut-off' }
         log.warn({ layer, reason: step.reason }, `layer ${layer}: unhealthy since its replacement: ${step.reason}`)
         await progress.failed(step.reason)
         return ledger.report({ ...step, reason: step.reason.slice(0, 512) })
@@ -97,5 +98,5 @@ export function createLayerSteps(
 
 function failureIn(intent: Intent | null): string | null {
   if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
-  return intent?.failure ?? null
+  return intent?.inconclusiveAt === undefined ? (intent?.failure ?? null) : null
 }

@@ -8,13 +8,17 @@ const REPLACING: readonly LayerState[] = ['draining', 'starting', 'verifying', '
 export interface HostAvailability {
   /** Undefined if the host has no such layer. */
   layer(name: string): { health: Health; state: LayerState } | undefined
-  /** Whether the whole host is out of service: drained by an operator, or handing over to a successor. */
+  /** Whether the whole host is out of service: drained or written off by an operator, or handing over to a successor. */
   isOutOfService(): boolean
   /** Why the host promises of this layer, or of no layer, are suspended. Null if they apply. */
   promisesSuspended(layer: string | undefined): string | null
 }
 
-export function createHostAvailability(layers: readonly LayerView[], isDrained: () => boolean): HostAvailability {
+export function createHostAvailability(
+  layers: readonly LayerView[],
+  isDrained: () => boolean,
+  isWrittenOff: () => boolean,
+): HostAvailability {
   const isReplacing = (layer: LayerView): boolean => {
     const { state, surges } = layer.status()
     // While its successor starts, a host stays in service until it is drained.
@@ -25,7 +29,8 @@ export function createHostAvailability(layers: readonly LayerView[], isDrained: 
       const layer = layers.find(each => each.name === name)
       return layer && { health: layer.health().health, state: layer.status().state }
     },
-    isOutOfService: () => isDrained() || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
+    isOutOfService: () =>
+      isDrained() || isWrittenOff() || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
     promisesSuspended(name) {
       if (isDrained()) return 'the host is drained'
       const replacing = layers.find(isReplacing)

@@ -25,6 +25,7 @@ export interface HostPermits {
 
 export interface HostPermitsInit {
   readonly node: NodeId
+  readonly name: string
   readonly zone: string
   readonly group: () => string
   readonly groups: Pick<GroupLedgers, 'propose'>
@@ -56,7 +57,7 @@ export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitP
   )
 
 export function createHostPermits(init: HostPermitsInit): HostPermits {
-  const { node, zone, group, groups, down, layers, note, now, log } = init
+  const { node, name, zone, group, groups, down, layers, note, now, log } = init
   const logAndAudit = (kind: 'permit-taken' | 'permit-returned', token: number, text: string): void => {
     log.info({ token, event: kind }, text)
     note({ kind, subject: 'host', text, detail: { token: `${token}` } })
@@ -66,6 +67,7 @@ export function createHostPermits(init: HostPermitsInit): HostPermits {
       const asked = {
         type: 'grant',
         node,
+        name,
         zone,
         apps: appsOn(layers),
         unavailable: down(),

@@ -5,7 +5,9 @@ import {
   type LayerState,
   type NodeId,
   type Plan,
+  reclaimAfterOf,
 } from '../../../protocol/index.ts'
+import { formatDuration } from '../../../protocol/input/duration.ts'
 import {
   type AppState,
   activePhase,
@@ -19,12 +21,22 @@ import {
   type UnavailableMember,
 } from '../../../rollout/index.ts'
 import { failingLayers, type MemberDirectory } from '../../cluster/members/directory.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 
 /** How many hosts a message names, and how many the API lists. */
 const MAX_NAMED = 3
 const MAX_LISTED = 64
 
-export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing' | 'notServingByApp'>
+export interface BlockerLookup
+  extends Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing' | 'notServingByApp'> {
+  reclaimAfterMs?(group: string): number | undefined
+}
+
+export const blockerLookup = ({ directory, trust }: Pick<NodeContext, 'directory' | 'trust'>): BlockerLookup => ({
+  ...directory,
+  reclaimAfterMs: group => reclaimAfterOf(trust.demand().policy, group),
+})
+
 type Blocker = Blocked['hosts'][number]
 
 export interface BlockerScope {
@@ -147,30 +159,42 @@ function describe(lead: string, nodes: readonly NodeId[], value: AppState, membe
   return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
 }
 
-function blockerOf(node: NodeId, { permits }: AppState, members: BlockerLookup): Blocker {
+function blockerOf(node: NodeId, { group, permits, hasOwnBudget }: AppState, members: BlockerLookup): Blocker {
   const member = members.find(node)
-  const name = member?.name ?? node
+  const permit = permits.find(held => held.node === node)
+  const name = member?.name ?? permit?.name ?? node
   // A rebuilt host may bear the name of the one that is gone.
   const reference = members.all().some(other => other.name === name && other.id !== node) ? node : name
-  const permit = permits.find(held => held.node === node)
-  const writeOff = `fleetctl node write-off ${reference} --reason gone`
+  const blocker = (cause: string, problem: string, advice: string, command?: string): Blocker =>
+    command === undefined
+      ? { node, name, cause, problem, remedy: advice }
+      : { node, name, cause, problem, remedy: `${advice}run: ${command}`, command }
   if (!isReachable(member)) {
     const state = member === undefined ? 'is no longer a member' : member.status === 'left' ? 'has left' : 'is down'
     const problem = permit === undefined ? state : `${state} and holds permit ${permit.token}`
-    return {
-      node,
-      name,
-      cause: 'down',
-      problem,
-      remedy: `bring it back or, if it is permanently gone, run: ${writeOff}`,
-    }
+    const isFailed = member?.status === 'failed'
+    const afterMs = hasOwnBudget && (isFailed || permit !== undefined) ? members.reclaimAfterMs?.(group) : undefined
+    if (afterMs !== undefined)
+      return blocker(
+        'down',
+        problem,
+        `the voters go on without it once it has been gone for ${formatDuration(afterMs)}`,
+      )
+    return isFailed && permit === undefined
+      ? blocker('down', problem, 'bring it back or, to go on until it returns, ', `fleetctl force-leave ${reference}`)
+      : blocker(
+          'down',
+          problem,
+          'bring it back or, if it is certainly down, ',
+          `fleetctl node write-off ${reference} --reason gone`,
+        )
   }
-  if (permit?.kind === 'drain')
-    return { node, name, cause: 'drained', problem: 'is drained', remedy: `run: fleetctl node undrain ${reference}` }
-  if (permit !== undefined) {
-    const problem = `holds permit ${permit.token} for a reboot`
-    return { node, name, cause: 'rebooting', problem, remedy: 'let its update agent finish and release the permit' }
-  }
-  const remedy = 'repair it; to see which check fails, run: fleetctl status'
-  return { node, name, cause: 'unhealthy', problem: 'fails its checks', remedy }
+  if (permit?.kind === 'drain') return blocker('drained', 'is drained', '', `fleetctl node undrain ${reference}`)
+  return permit === undefined
+    ? blocker('unhealthy', 'fails its checks', 'repair it; to see which check fails, ', 'fleetctl status')
+    : blocker(
+        'rebooting',
+        `holds permit ${permit.token} for a reboot`,
+        'let its update agent finish and release the permit',
+      )
 }

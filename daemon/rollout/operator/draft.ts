@@ -114,7 +114,7 @@ export function draftOf(
         : perApp && !readsAppLedger(member)
           ? "its fleetd is too old for the group's ledger; upgrade it"
           : isFenced(value, member.id)
-            ? 'it was written off; it has to join again as a new node'
+            ? `it was written off${isReachable(member) ? `; to use it again, run: fleetctl node readmit ${member.name}` : ''}`
             : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
               ? surgeExclusion(member, members)
               : `it is ${member.status}`

@@ -23,7 +23,7 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders } from '../../images/index.ts'
 import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
 import type { LedgerObserverInit } from '../observer.ts'
-import { memberBlockers, rolloutBlockers } from './blockers.ts'
+import { blockerLookup, memberBlockers, rolloutBlockers } from './blockers.ts'
 import { createExplanations } from './explain.ts'
 import { archivedOutcome, historyOf, statusOf } from './status.ts'
 
@@ -69,7 +69,8 @@ export function createRolloutReports(
   node: NodeContext,
   { ledger, layers, drains, holders }: RolloutReportsInit,
 ): RolloutReports {
-  const { network, directory: members } = node
+  const { network, directory } = node
+  const members = blockerLookup(node)
   const plans = ledger.plans.get
   const nameOf = (id: NodeId): string => members.find(id)?.name ?? id
   const groups = (): string[] => [...new Set(members.all().map(member => member.group))]
@@ -128,7 +129,14 @@ export function createRolloutReports(
     )
   }
 
-  const explain = createExplanations({ network, groups: ledger, blockersOf, members, layers: layers.all, drains })
+  const explain = createExplanations({
+    network,
+    groups: ledger,
+    blockersOf,
+    members: directory,
+    layers: layers.all,
+    drains,
+  })
 
   return {
     statusIn,

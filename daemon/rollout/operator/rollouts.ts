@@ -3,6 +3,7 @@ import {
   assertNotFromTheFuture,
   FleetError,
   isDeployerPlan,
+  isNodeVerb,
   type Millis,
   type Order,
   openOrder,
@@ -172,6 +173,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const app = value.plan === null ? undefined : value.layer
     assertMayOrder(trust.demand(), order, app)
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
+    // No write-off of the node would be accepted before that time.
+    if (verb === 'readmit') assertNotFromTheFuture(order, wallClock())
     const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`
     const done = statusOrThrow(await ledger.propose(group, action, signal), what, app)
@@ -262,9 +265,9 @@ function assertUndoable(value: AppState, plan: Plan): void {
 function actionOf(order: Statement<Order>, { generation, wave }: AppState, now: Millis): LedgerAction {
   const { verb, reason, node } = order.body
   const signed = { reason, now, order: order.bytes, signedAt: order.clock }
-  if (verb !== 'write-off') return { type: verb, ...signed, meant: { generation, wave } }
-  if (node === undefined) throw new FleetError('bad-input', 'a write-off order must name a node')
-  return { type: 'write-off', node, ...signed }
+  if (!isNodeVerb(verb)) return { type: verb, ...signed, meant: { generation, wave } }
+  if (node === undefined) throw new FleetError('bad-input', `a ${verb} order must name a node`)
+  return { type: verb, node, ...signed }
 }
 
 function rejectionError({ refused, reason }: PlanRejection, { generation, phase }: AppState): FleetError {

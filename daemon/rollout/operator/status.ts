@@ -118,10 +118,10 @@ export function historyOf(group: string, apps: readonly App[], nameOf: (node: No
 }
 
 export const permitView = (
-  { token, node, kind, since, app }: Permit,
+  { token, node, name = node, kind, since, app }: Permit,
   nameOf: (node: NodeId) => string,
 ): PermitView => ({
-  ...{ token, node, name: nameOf(node), kind, since },
+  ...{ token, node, name: nameOf(node) === node ? name : nameOf(node), kind, since },
   ...(app === undefined ? {} : { app }),
 })
 

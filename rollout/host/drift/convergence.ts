@@ -35,7 +35,8 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   if (desired.type === 'stop' && desired.cause !== 'failed') return { state: 'unselected', reason: desired.reason }
   if (target === undefined || status?.digest === target) return undefined
   if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
-  if (isFenced(value, member.id)) return { state: 'held', reason: 'it was written off; it must rejoin as a new node' }
+  if (isFenced(value, member.id))
+    return { state: 'held', reason: 'it was written off', remedy: `fleetctl node readmit ${member.name}` }
   if (member.status !== 'alive' && member.status !== 'suspect')
     return { state: 'down', reason: `it is ${member.status}` }
   if (value.permits.some(({ node, kind }) => node === member.id && kind === 'drain'))

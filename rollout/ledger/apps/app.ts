@@ -11,7 +11,7 @@ export const NO_ROLLOUT = {
   phase: 'idle',
   ...{ plan: null, local: false, resumeTo: null, wave: 0, soakUntil: 0 as Millis },
   ...{ ok: emptyBits(0), failed: emptyBits(0), writtenOff: emptyBits(0), orders: [] },
-  ...{ reason: operatorReason(''), terms: null, before: null, stopped: false, incoming: [] },
+  ...{ reason: operatorReason(''), terms: null, before: null, stopped: false, incoming: [], lost: [] },
 } as const
 
 const NEW_APP: App = {
@@ -22,7 +22,7 @@ const NEW_APP: App = {
 
 export const newApp = (layer: string): App => ({ ...NEW_APP, layer })
 
-export const fingerprintOf = (layer: string): number => createHash('sha256').update(layer).digest().readUIntBE(0, 6)
+export const fingerprintOf = (name: string): number => createHash('sha256').update(name).digest().readUIntBE(0, 6)
 
 const seenBy = (layer: string, permit: Permit): Permit =>
   (permit.app ?? layer) === layer ? permit : { ...permit, kind: 'reboot', seat: undefined }

@@ -6,18 +6,26 @@ import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
 import { isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
 import { coversHost } from '../state.ts'
-import type { ActionOf, App, AppLedger, AppState, LedgerAction, PlanLookup, Refusal } from '../value.ts'
+import type { ActionOf, App, AppLedger, AppState, FormatAction, LedgerAction, PlanLookup, Refusal } from '../value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
 import { isForHost, permitFor } from './grant.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
-import { advance, endSoak, recordAlreadyUpdated, recordUnhealthy, released, skip, writtenOff } from './progress.ts'
+import {
+  advance,
+  endSoak,
+  reclaimed,
+  recordAlreadyUpdated,
+  recordUnhealthy,
+  released,
+  skip,
+  writtenOff,
+} from './progress.ts'
 import { start } from './start.ts'
 
 // The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
 
-type Action = Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>
 /** The actions that concern one rollout, which they name by its generation. */
-type RolloutAction = Exclude<Action, { type: 'start' | 'grant' | 'release' | 'write-off' | 'assign' }>
+type RolloutAction = Exclude<FormatAction, { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' }>
 
 /**
  * Permits are refused beyond the first size. The rest is room for what must never be refused: results, orders and
@@ -28,7 +36,7 @@ const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
 /** Undeploying is how room is made. */
 const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 
-export function applyToApps(ledger: AppLedger, action: Action, plans: PlanLookup): AppLedger | Refusal {
+export function applyToApps(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
     return refuse('turn', 'a plan has not reached this node yet')
   const result = transition(ledger, action, plans)
@@ -47,6 +55,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   switch (action.type) {
     case 'start':
     case 'assign':
+    case 'readmit':
     case 'reconfigure':
     case 'close-epoch':
       return []
@@ -57,6 +66,8 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
       // The other rollouts may have been waiting for the host, so its return is progress for them too.
       return rollouts.filter(({ layer, phase }) => layer === permit.app || (coversHost(permit) && !isOver(phase)))
     }
+    case 'reclaim':
+      return rollouts.filter(({ phase }) => !isOver(phase))
     case 'write-off':
       return rollouts.filter(({ phase, plan }) => !isOver(phase) || plan === ledger.plan)
     default:
@@ -68,7 +79,7 @@ const generationOf = (ledger: AppLedger, action: RolloutAction): number =>
   ('generation' in action ? action.generation : 'meant' in action ? action.meant?.generation : undefined) ??
   ledger.generation
 
-function transition(ledger: AppLedger, action: Action, plans: PlanLookup): AppLedger | Refusal {
+function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   const rollouts = rolloutsOf(ledger, action).map(({ layer, plan }) => ({ layer, plan: plans(plan!)?.body }))
   const moveAll = (from: AppLedger, now: Millis, move: (app: AppState, plan: Plan) => AppState): AppLedger =>
     rollouts.reduce(
@@ -105,6 +116,13 @@ function transition(ledger: AppLedger, action: Action, plans: PlanLookup): AppLe
         permits: ledger.permits.filter(each => !held.includes(each)),
       }
       return moveAll(freed, action.now, (app, plan) => writtenOff(app, plan, held, action))
+    }
+    case 'reclaim': {
+      const held = ledger.permits.filter(({ node }) => node === action.node)
+      if (held.map(({ token }) => token).join() !== action.tokens.join())
+        return refuse('stale', "the node's permits have changed meanwhile")
+      const freed = { ...ledger, permits: ledger.permits.filter(each => !held.includes(each)) }
+      return moveAll(freed, action.now, (app, plan) => reclaimed(app, plan, held, action.node))
     }
     default: {
       const [rollout] = rollouts
@@ -159,7 +177,7 @@ function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf
   return withState(ledger, { ...app, assignment: to })
 }
 
-function refuseIfFull(after: AppLedger, action: Action): Refusal | undefined {
+function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
   if (type !== 'grant' && type !== 'start') return undefined
   const limit =

@@ -1,6 +1,7 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { disrupts, overAppBudget, overBudget } from '../budget.ts'
 import { isFenced } from '../exclusions.ts'
+import { WRITTEN_OFF } from '../readmit.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { seatOf } from '../seat.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../stages.ts'
@@ -14,6 +15,9 @@ import { settled } from './target.ts'
 type Request = ActionOf<'grant'>
 type Grant = Pick<Permit, 'kind' | 'generation' | 'holder' | 'seat' | 'app' | 'apps'>
 
+/** Further permits go without their holder's name, to keep the value small. */
+const MAX_NAMED_PERMITS = 64
+
 export const isForHost = ({ drain, reboot }: Request): boolean => drain === true || reboot !== undefined
 
 /**
@@ -21,11 +25,11 @@ export const isForHost = ({ drain, reboot }: Request): boolean => drain === true
  * the next holder. `plan` is that of the requested app's rollout.
  */
 export function permitFor(ledger: AppLedger, request: Request, plan: Plan | undefined): Permit | Refusal {
-  const { node, zone, app, apps, cap, now } = request
+  const { node, name, zone, app, apps, cap, now } = request
   const isWhole = isForHost(request)
   if ((isWhole ? apps : app) === undefined)
     return refuse('phase', "this host's fleetd is too old for the group's ledger; upgrade it")
-  if (isFenced(ledger, node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
+  if (isFenced(ledger, node)) return refuse('fenced', WRITTEN_OFF)
   const held = ledger.permits.find(
     each => each.node === node && (isWhole || coversHost(request) || coversHost(each) || each.app === app),
   )
@@ -45,7 +49,8 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
       'budget',
       `disruption budget exhausted: the policy allows ${cap} of the group's hosts to hold permits`,
     )
-  return { token: ledger.nextToken, node, zone, since: now, ...grant }
+  const isNamed = name !== undefined && ledger.permits.length < MAX_NAMED_PERMITS
+  return { token: ledger.nextToken, node, ...(isNamed && { name }), zone, since: now, ...grant }
 }
 
 function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): Permit | Refusal {

@@ -22,6 +22,8 @@ const already = ({ generation, phase }: AppState): Refusal =>
 export function pause(app: AppState, reason: Reason): AppState | Refusal {
   const { phase } = app
   if (isForward(phase) || phase === 'reversing') return { ...app, phase: 'paused', resumeTo: phase, reason }
+  // A stall ends by itself, and an operator's pause does not.
+  if (phase === 'paused' && app.reason.code === 'stalled') return { ...app, reason }
   return phase === 'paused' ? already(app) : wrongPhase(app)
 }
 

@@ -1,4 +1,4 @@
-import { isUndeployment, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
+import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
 import { clearBit, hasBit, setBit } from '../bits.ts'
 import { skippable } from '../departures.ts'
 import { deny, isFenced } from '../exclusions.ts'
@@ -16,8 +16,8 @@ import {
   rollbackImage,
   soakAfterStage,
 } from '../stages.ts'
-import { type ActionOf, type AppState, isHostPermit, type Permit, type Refusal } from '../value.ts'
-import { operatorReason } from './app.ts'
+import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../value.ts'
+import { fingerprintOf, operatorReason } from './app.ts'
 import { completed, held, rolledBack } from './target.ts'
 
 // How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
@@ -67,41 +67,56 @@ export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'place
   return { placement: plan.placement, assignment: plan.assignment ?? null }
 }
 
-/** Written-off nodes never get a permit again, so a rollout must not wait for them. */
+/** Written-off nodes get no permit, so a rollout must not wait for them. */
 export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
   ...app,
   writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
 })
 
-/** Records a failed host. At the failure limit the rollout goes back; if it cannot, it stops the app or pauses. */
-function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, detail: string): AppState {
-  const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
-  const phase = activePhase(failed)
-  if (!isForward(phase) || !hasFailed(failed, plan)) return advance(failed, plan)
-  // An image that goes on serving on its old hosts is not denied because a new one could not run it.
-  const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
-  const ended: AppState = {
-    ...failed,
-    ...(onlyMoves ? {} : deny(failed, plan.image)),
-    resumeTo: null,
-    reason: { code: 'host-failed', node: host.node, detail: [...detail].slice(0, MAX_DETAIL).join('') },
-  }
+/** Makes a rollout go back. If it cannot, it stops the app or pauses. */
+function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
+  const phase = activePhase(app)
+  if (!isForward(phase)) return app
+  const ended = { ...app, resumeTo: null, reason }
   if (rollbackImage(plan) !== null) return advance({ ...ended, phase: 'reversing' }, plan)
   if (plan.previous === null && plan.onFailure === 'stop') return { ...ended, phase: 'aborted', stopped: true }
   return { ...ended, phase: 'paused', resumeTo: phase }
 }
+
+/** Records a failed host, and gives up at the failure limit. */
+function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, detail: string): AppState {
+  const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
+  if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
+  // An image that goes on serving on its old hosts is not denied because a new one could not run it.
+  const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
+  // Nobody knows what the image did on a host that was written off (I12).
+  const denied = onlyMoves || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
+  return giveUp(denied, plan, {
+    code: 'host-failed',
+    node: host.node,
+    detail: [...detail].slice(0, MAX_DETAIL).join(''),
+  })
+}
+
+/** A rollout that was paused for lack of progress goes on once the host that held it up is back or reclaimed. */
+const unstalled = (app: AppState, plan: Plan): AppState =>
+  app.resumeTo !== null && app.reason.code === 'stalled'
+    ? { ...app, phase: app.resumeTo, resumeTo: null, reason: operatorReason(plan.reason) }
+    : app
 
 const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation
 
 /** `permit` has been removed from the ledger. One of an earlier generation records nothing. */
 export function released(
-  app: AppState,
+  before: AppState,
   plan: Plan,
   permit: Permit,
   { outcome, reason }: ActionOf<'release'>,
 ): AppState {
-  if (!isStepOf(app, permit) || outcome === 'skipped') return advance(app, plan)
+  if (!isStepOf(before, permit)) return advance(before, plan)
+  const app = unstalled(before, plan)
+  if (outcome === 'skipped') return advance(app, plan)
   const isForwardStep = permit.kind === 'replace'
   if (outcome === 'rolledback') return isForwardStep ? fail(app, plan, permit, reason) : advance(app, plan)
   return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
@@ -119,6 +134,23 @@ export function writtenOff(
   if (index < 0) return advance(app, plan)
   const without = withoutFenced({ ...app, writtenOff: setBit(app.writtenOff, index) }, plan)
   return step?.kind === 'replace' && index < plan.canary ? fail(without, plan, step, reason) : advance(without, plan)
+}
+
+/**
+ * `permits` are those that the node held. The image may be what killed it, so the rollout gives up once it has lost more
+ * than K hosts. Since no more than K others can be down, it costs at most 2K.
+ */
+export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[], node: NodeId): AppState {
+  const index = plan.roster.indexOf(node)
+  const hadImage =
+    permits.some(permit => isStepOf(app, permit) && permit.kind === 'replace') || (index >= 0 && hasBit(app.ok, index))
+  const earlier = app.lost ?? []
+  const counts = hadImage && !app.local && isForward(activePhase(app)) && !earlier.includes(fingerprintOf(node))
+  if (!counts) return advance(unstalled(app, plan), plan)
+  const lost = [...earlier, fingerprintOf(node)].slice(-LIMITS.roster)
+  return lost.length > plan.maxUnavailable
+    ? giveUp({ ...app, lost }, plan, { code: 'hosts-lost', detail: '' })
+    : advance(unstalled({ ...app, lost }, plan), plan)
 }
 
 const RECORDED = refuse('unchanged', 'the ledger has already recorded this')

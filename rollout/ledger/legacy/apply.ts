@@ -18,7 +18,7 @@ import {
   stagesOf,
 } from '../stages.ts'
 import { stalled } from '../stall.ts'
-import { isHostPermit, type LedgerAction, type Permit, type Refusal } from '../value.ts'
+import { type FormatAction, isHostPermit, type LedgerAction, type Permit, type Refusal } from '../value.ts'
 import { refuseIfFull } from './capacity.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
@@ -63,21 +63,13 @@ export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
  *
  * `plan` is the plan that the value names, or for `start` the new plan. Actions that need it are refused without it.
  */
-export function applyLegacy(
-  value: LegacyValue,
-  action: Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>,
-  plan: Plan | undefined,
-): LegacyValue | Refusal {
+export function applyLegacy(value: LegacyValue, action: FormatAction, plan: Plan | undefined): LegacyValue | Refusal {
   const result = refuseIfStale(value, action) ?? refuseIfUsed(value, action) ?? transition(value, action, plan)
   if (isRefusal(result)) return result
   return refuseIfFull(value, action, result) ?? { ...withOrderUsed(result, action), version: value.version + 1 }
 }
 
-function transition(
-  value: LegacyValue,
-  action: Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' }>,
-  plan: Plan | undefined,
-): LegacyValue | Refusal {
+function transition(value: LegacyValue, action: FormatAction, plan: Plan | undefined): LegacyValue | Refusal {
   switch (action.type) {
     case 'start':
       return start(value, action)
@@ -110,6 +102,10 @@ function transition(
       return undo(value, action.reason, action.now, plan)
     case 'write-off':
       return writeOff(value, action, plan)
+    case 'reclaim':
+      return isOver(value.phase) && !value.permits.some(({ node }) => node === action.node)
+        ? refuse('unchanged', 'the node holds no permit')
+        : refuse('phase', 'this ledger cannot count lost hosts until its next plan changes its format')
     case 'assign':
       return refuse('phase', 'this ledger has no placement')
     default:

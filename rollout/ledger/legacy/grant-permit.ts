@@ -1,6 +1,7 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { type BudgetRequest, budgetOutsideRollout, overBudget } from '../budget.ts'
 import { isFenced } from '../exclusions.ts'
+import { WRITTEN_OFF } from '../readmit.ts'
 import { refuse } from '../refusal.ts'
 import { seatOf } from '../seat.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../stages.ts'
@@ -43,7 +44,7 @@ export function grantPermit(
           `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}) until it finishes`,
         )
   }
-  if (isFenced(value, node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
+  if (isFenced(value, node)) return refuse('fenced', WRITTEN_OFF)
   if (whole !== undefined) return grantHost(value, action, whole, plan)
   if (plan === undefined) return refuse('phase', 'the ledger has no plan')
   const request = action.failing === true ? { ...action, unavailable: [] } : action

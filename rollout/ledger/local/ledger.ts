@@ -31,8 +31,8 @@ export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
 export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
-  if (action.type === 'reconfigure' || action.type === 'close-epoch')
-    return refuse('phase', 'a local ledger has no other voters')
+  if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit')
+    return refuse('phase', 'a local ledger has no other hosts')
   // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)

@@ -2,6 +2,7 @@ import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../pro
 import { hasBit } from '../bits.ts'
 import { isFenced } from '../exclusions.ts'
 import { appState, phaseOfPlan } from '../read.ts'
+import { WRITTEN_OFF } from '../readmit.ts'
 import { describeReason } from '../reasons.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
@@ -61,8 +62,7 @@ export function refusalOf(
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
-  if (group != null && isFenced(group, node))
-    return refuse('fenced', 'the node was written off; it must rejoin as a new node')
+  if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)
   const later = plans.find(
     ({ body }) =>
       body.generation > generation &&

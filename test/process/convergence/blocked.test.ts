@@ -32,7 +32,7 @@ test('a drained host that uses up the budget is named, and the remedy lets the r
 test('a dead host that uses up the budget is named everywhere, with a remedy that works', LONG, async () => {
   group.hosts[2]!.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')
-  const named = /the budget of 1 is used up: n2 is down \(.*fleetctl node write-off n2 --reason gone\)/
+  const named = /the budget of 1 is used up: n2 is down \(.*fleetctl force-leave n2\)/
   const args = group.startArgs('v3', '--deadline', '3s', '--progress-deadline', '1s')
   const rollout = group.ctl(...args)
   await rollout.prints('0 failed, 2 pending; the budget of 1 is used up: n2 is down')
@@ -42,6 +42,9 @@ test('a dead host that uses up the budget is named everywhere, with a remedy tha
 
   expectExit(await rollout, 4)
   expect((await group.status()).reason).toMatch(named)
+  const { stdout } = await group.ctl('doctor')
+  expect(stdout).toMatch(named)
+  expect(stdout).not.toContain('rollout resume')
   await runRemedy()
   expect((await group.status()).blocked).toBeUndefined()
   expectExit(await group.ctl('rollout', 'resume'), 0)

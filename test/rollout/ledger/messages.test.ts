@@ -119,7 +119,12 @@ const action: fc.Arbitrary<LedgerAction> = fc.oneof(
   }),
   fc.record({ type: fc.constant('already'), node, generation: count, image: digest, now: fc.constant(NOW) }),
   ordered.map((type): LedgerAction => ({ type, reason: 'x', now: NOW })),
-  fc.record({ type: fc.constant('write-off'), node, reason: fc.string({ maxLength: 50 }), now: fc.constant(NOW) }),
+  fc.record({
+    type: fc.constantFrom('write-off', 'readmit'),
+    node,
+    reason: fc.string({ maxLength: 50 }),
+    now: fc.constant(NOW),
+  }),
   fc.record({ type: fc.constant('reconfigure'), voters: fc.shuffledSubarray([...NODES], { minLength: 1 }), of: count }),
 ) as fc.Arbitrary<LedgerAction>
 const head = { group: fc.constant('web'), epoch: count }

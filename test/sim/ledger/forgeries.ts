@@ -108,7 +108,7 @@ function command(world: World, verb: Order['verb'], proof: object): LedgerAction
   const { generation, wave } = anyRollout(world)
   const { permits } = world.watch.newest()
   const rest = { reason: '', now: millis(0), ...proof }
-  if (verb !== 'write-off') return { type: verb, meant: { generation, wave }, ...rest }
+  if (verb !== 'write-off' && verb !== 'readmit') return { type: verb, meant: { generation, wave }, ...rest }
   return { type: verb, node: (world.random.pick(permits) ?? world.all[0]!).node, ...rest }
 }
 

@@ -20,6 +20,7 @@ import { bootDrain, drainInput } from './drains.ts'
 import { keepReplicas } from './failover.ts'
 import { bootLayer, input } from './layers.ts'
 import { createMemberView } from './member-view.ts'
+import { reclaimPermits } from './outages.ts'
 import { asHeard } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
@@ -97,6 +98,7 @@ export function boot(world: World, host: Host): void {
   beat(world, host)
   if (world.schedule.churn !== undefined) keepVoters(world, host)
   if (host.layers.some(({ isRelease }) => isRelease)) keepReplicas(world, host)
+  if (world.schedule.reclaimAfterMs !== undefined) world.at(host, 0, () => reclaimPermits(world, host))
 }
 
 function askNeighbour(world: World, host: Host): void {

@@ -14,7 +14,7 @@ import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
-import { drawSchedule, type RarePause, withChurn, withRogue, withSystem } from './schedule.ts'
+import { drawSchedule, type RarePause, withAbsences, withChurn, withRogue, withSystem } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -74,7 +74,8 @@ export function runSchedule(
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
   const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always }
-  const schedule = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
+  const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
+  const schedule = churn ? withAbsences(drawn, apart) : drawn
   const world = createWorld(schedule, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
@@ -165,7 +166,7 @@ function submitPlans(world: World): void {
 /** With churn: no host is still on its way out or back, and no app waits for an operator. */
 function isAtRest({ neglected, all, now }: World): boolean {
   const isSettled = (host: Host): boolean =>
-    host.gone || (host.alive && host.pausedUntil <= now && host.member.state === 'member')
+    host.gone || (host.alive && Math.max(host.pausedUntil, host.offlineUntil) <= now && host.member.state === 'member')
   return neglected === undefined && all.every(isSettled)
 }
 

@@ -11,10 +11,11 @@ import {
   type ReplacementInput,
 } from '../../../rollout/index.ts'
 import { reportedLayers, unavailableTo } from './member-view.ts'
+import { findsItselfCutOff, mayLoseNetwork } from './outages.ts'
 import { ownPermit, waitsForOtherApp } from './planted.ts'
 import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
-import { happens, pauseFor } from './world.ts'
+import { happens, isOffline, pauseFor } from './world.ts'
 
 // Runs a layer's real replacement machine, and performs its effects as daemon/rollout/layer/layer.ts does.
 
@@ -26,9 +27,19 @@ const isHealthy = (world: World, host: Host, { current, faulty, repaired }: Laye
 /** Runs the layer's checks. An empty slot has none. */
 export function reportHealth(world: World, host: Host, layer: Layer): void {
   if (layer.current === null) return
-  const passes = isHealthy(world, host, layer)
+  const works = isHealthy(world, host, layer)
+  if (!works) world.checks.denials.blame(layer.current)
+  const passes = works && !(world.schedule.outages?.failChecks && isOffline(world, host))
   layer.failingSince = passes ? Number.POSITIVE_INFINITY : Math.min(layer.failingSince, world.now)
   input(world, host, layer, { type: 'health', health: passes ? 'passing' : 'failing', reason: '' })
+}
+
+function checkDuringOutage(world: World, host: Host): void {
+  for (const layer of host.layers) {
+    const { isInDoubt, stage } = layer.machine.view()
+    if (isInDoubt && findsItselfCutOff(world, host)) input(world, host, layer, { type: 'cut-off' })
+    if (stage !== 'flipping') reportHealth(world, host, layer)
+  }
 }
 
 /**
@@ -156,6 +167,8 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         layer.current = effect.image
         layer.faulty = false
         if (!isHealthy(world, host, layer)) tally['unhealthy-after-flip'] += 1
+        if (intent?.act === 'replace')
+          mayLoseNetwork(world, host, intent.deadline, () => checkDuringOutage(world, host))
         world.at(host, 20, () => reportHealth(world, host, layer))
         return { type: 'flipped', image: effect.image }
       })
@@ -168,12 +181,14 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         return { type: 'removed' }
       })
     case 'confirm':
-      return later(1, () => ({ type: 'confirmed', enough: true, reason: '' }))
+      return later(1, () => ({ type: 'confirmed', enough: !isOffline(world, host), reason: '' }))
     case 'release': {
       const { token, outcome } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
+      const isInconclusive = layer.intent?.act === 'release' && layer.intent.inconclusive !== undefined
+      if (isInconclusive) tally.inconclusive += 1
       // A layer that skips its step has been undrained already.
-      if (outcome !== 'skipped' || layer.wasEmpty) layer.disrupted = false
+      if (outcome !== 'skipped' || isInconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // The worst moment to be killed: the proposal has left, and may be completed by anybody at any time.
       if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)
@@ -195,8 +210,9 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         )
       })
     }
-    case 'already':
     case 'unwell':
+      return findsItselfCutOff(world, host) ? later(0, () => ({ type: 'cut-off' })) : report(world, host, layer, effect)
+    case 'already':
       return report(world, host, layer, effect)
     case 'retire':
       throw new Error('no layer here is the host itself')

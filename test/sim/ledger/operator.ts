@@ -147,6 +147,7 @@ function reconfigure(world: World): void {
 
 /** Hosts that hold a permit, or are needed by the plan and are lost, and have been away for long. */
 export function writeOffs(world: World): void {
+  if (world.schedule.reclaimAfterMs !== undefined && hasApps(world.watch.newest())) return
   const { fenced, permits } = world.watch.newest()
   for (const host of world.all) {
     if (fenced.includes(host.node) || world.now - host.absentSince < AWAY) continue

@@ -1,4 +1,4 @@
-import type { Digest, Random } from '../../../protocol/index.ts'
+import { type Digest, MIN_RECLAIM_AFTER_MS, type Random } from '../../../protocol/index.ts'
 import { EPOCH_START, POLICY_BUDGET, versionOf } from './fleet.ts'
 
 export interface AppSpec {
@@ -63,6 +63,10 @@ export interface Schedule {
   readonly churn?: Churn | undefined
   /** One member is compromised, and voters lose their files. */
   readonly rogue?: { readonly posesAsOld: boolean }
+  /** Hosts lose their network during their turn, and their checks may need it. */
+  readonly outages?: { readonly failChecks: boolean } | undefined
+  /** The policy's `reclaimAfter`. */
+  readonly reclaimAfterMs?: number | undefined
   /** Whether a host is healthy with an image. */
   isHealthy(image: Digest, host: number): boolean
 }
@@ -140,6 +144,13 @@ export function withSystem(schedule: Schedule, random: Random): Schedule {
     churn: churn && { ...churn, neglected: undefined },
   }
 }
+
+/** Sometimes adds long outages, and a policy that reclaims permits. */
+export const withAbsences = (schedule: Schedule, random: Random): Schedule => ({
+  ...schedule,
+  outages: random.int(4) === 0 ? { failChecks: random.int(2) === 0 } : undefined,
+  reclaimAfterMs: random.int(3) === 0 ? MIN_RECLAIM_AFTER_MS : undefined,
+})
 
 /** How long the others take to learn that a host is down or fails its checks. */
 export const DETECTION_MS = 300

@@ -100,6 +100,8 @@ export interface Host {
   /** Kills its daemon, which restarts later. */
   kill: () => void
   pausedUntil: number
+  /** It has no network until then. 0 if it has had no outage. */
+  offlineUntil: number
   /** Since when it has been paused, or gone. */
   absentSince: number
   /** How far its wall clock is off, in milliseconds. */
@@ -224,6 +226,7 @@ export interface Checks {
   readonly targets: TargetCheck
   readonly budget: BudgetCheck
   readonly leaves: LeaveCheck
+  readonly denials: DenialCheck
   /** Call with each committed value that is newer than all before it. */
   committed(before: LedgerValue, value: LedgerValue): void
   /** With churn: the violation that there would be if the schedule ended now, apart from the neglected app. */
@@ -233,6 +236,8 @@ export interface Checks {
 /** I1: no app has more than its K hosts disrupted, and the group no more than its cap. */
 export interface DisruptionCheck {
   isDown(layer: Layer): boolean
+  /** A voter proposes to free these permits, which weakens I1 like a write-off. */
+  reclaiming(node: NodeId, tokens: readonly number[]): void
   committed(before: LedgerValue, value: LedgerValue): void
   /** After every event. */
   look(): void
@@ -296,3 +301,9 @@ export interface SteeringCheck {
 }
 
 export type Rollout = Progress & { readonly layer: string; readonly stopped?: boolean }
+
+/** I12: an image is denied only if it was unhealthy for another reason than a lost network. */
+export interface DenialCheck {
+  blame(image: Digest): void
+  committed(before: LedgerValue, value: LedgerValue): void
+}

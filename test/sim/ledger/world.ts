@@ -43,6 +43,8 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     oneWay: undefined,
     reaches(from, to) {
       const { oneWay } = world
+      if (schedule.outages && from !== to && [from, to].some(node => isOffline(world, world.hosts.get(node)!)))
+        return false
       if (oneWay !== undefined && (oneWay.is === 'mute' ? from : to) === oneWay.node) return false
       return world.sideOf(from) === world.sideOf(to)
     },
@@ -78,6 +80,8 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
   if (schedule.rogue !== undefined) world.rogue = newHost(NODES[schedule.hosts]!, begin, [], undefined as never)
   return world
 }
+
+export const isOffline = ({ now }: World, { offlineUntil }: Host): boolean => now < offlineUntil
 
 export const isUpgraded = ({ now, schedule }: World): boolean => now >= schedule.upgradedAt
 
@@ -184,6 +188,7 @@ function newHost(node: NodeId, begin: LedgerValue, layers: readonly Layer[], mem
     life: 0,
     kill: () => undefined,
     pausedUntil: 0,
+    offlineUntil: 0,
     absentSince: 0,
     skew: 0,
     clock: undefined as never,

@@ -58,6 +58,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       },
       members: {
         unavailable: () => [],
+        isCutOff: async () => false,
         confirm: async () => ({ enough: true, reason: '' }),
         inheritedPosition: () => undefined,
         leave: async () => undefined,

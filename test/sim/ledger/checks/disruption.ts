@@ -3,10 +3,11 @@ import type { DisruptionCheck, Host, Layer, World } from '../types.ts'
 import { hasApps, isCapacity } from './read.ts'
 
 export function createDisruptionCheck(world: () => World): DisruptionCheck {
-  /** Hosts that were written off and have not served since. A recovery from an older value may forget them. */
+  /** Hosts that were written off or reclaimed and have not served since. A recovery from an older value may forget them. */
   const writtenOff = new Set<NodeId>()
   /** The layers whose app has been placed elsewhere since their host got its permit for a drain or a new system. */
   const vacated = new Set<Layer>()
+  const reclaiming = new Map<number, NodeId>()
   let hasConverted = false
   const found = (text: string): void => void world().watch.violations.push(text)
   const isHostDown = ({ drained, system, current }: Layer): boolean =>
@@ -21,7 +22,12 @@ export function createDisruptionCheck(world: () => World): DisruptionCheck {
 
   return {
     isDown,
+    reclaiming(node, tokens) {
+      for (const token of tokens) reclaiming.set(token, node)
+    },
     committed(before, value) {
+      for (const [token, node] of reclaiming)
+        if (!value.permits.some(held => held.token === token) && reclaiming.delete(token)) writtenOff.add(node)
       const { all, schedule, now } = world()
       if (hasApps(value) && now < schedule.upgradedAt) found('the format changed while hosts were too old for it')
       const system = schedule.apps.find(({ isSystem }) => isSystem)?.name

@@ -1,5 +1,6 @@
 import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
+import { createDenialCheck } from './denials.ts'
 import { createDisruptionCheck } from './disruption.ts'
 import { createLeaveCheck } from './leaves.ts'
 import { isActive, rolloutOf } from './read.ts'
@@ -11,11 +12,13 @@ export function createChecks(world: () => World): Checks {
   const targets = createTargetCheck(world)
   const budget = createBudgetCheck(world)
   const leaves = createLeaveCheck(world)
+  const denials = createDenialCheck(world)
   return {
-    ...{ disruption, targets, budget, leaves },
+    ...{ disruption, targets, budget, leaves, denials },
     committed(before, value) {
       disruption.committed(before, value)
       if (world().schedule.churn === undefined) return
+      denials.committed(before, value)
       targets.committed(value)
       budget.committed(before, value)
       leaves.committed(before, value)

@@ -13,6 +13,7 @@ const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   resume: ['canary', 'rolling', 'soaking', 'reversing', 'done', 'rolled-back'],
   promote: ['canary', 'rolling', 'soaking', 'paused', 'done'],
   'write-off': undefined,
+  readmit: undefined,
 }
 
 /** Marks the rogue's actions. Unlike their identity, it survives the copy in which a voter fills in its own fields. */

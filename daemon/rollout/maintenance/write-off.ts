@@ -1,0 +1,20 @@
+import { isFenced, WRITTEN_OFF } from '../../../rollout/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Ledger } from '../../ledger/index.ts'
+
+/** Tells whether this host's group has written it off, by the last known ledger value. */
+export function watchWriteOff(
+  { network, labels, log }: Pick<NodeContext, 'network' | 'labels' | 'log'>,
+  ledger: Pick<Ledger, 'subscribe'>,
+  onChange: () => void,
+): () => boolean {
+  let isWrittenOff = false
+  ledger.subscribe(value => {
+    if (value.group !== labels().group || isFenced(value, network.self) === isWrittenOff) return
+    isWrittenOff = !isWrittenOff
+    if (isWrittenOff) log.warn(`withdrawing all services: ${WRITTEN_OFF}`)
+    else log.info('this host was readmitted, and offers its services again')
+    onChange()
+  })
+  return () => isWrittenOff
+}

@@ -1,0 +1,76 @@
+import { type NodeId, reclaimAfterOf } from '../../protocol/index.ts'
+import { type Absences, dueForReclaim, type LedgerValue, trackAbsences } from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
+import { pause, withDeadline } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { Ledger } from '../ledger/index.ts'
+
+const INTERVAL_MS = 1_000
+const PROPOSE_TIMEOUT_MS = 10_000
+/** Each voter waits this much longer than the one before it, so that they do not compete. */
+const TURN_MS = 2_000
+
+/** As a voter, carries out the policy's `reclaimAfter`: frees the permits of hosts that are gone, and marks them as left. */
+export interface Reclaimer {
+  observe(value: LedgerValue): void
+  stop(): void
+}
+
+export function createReclaimer(
+  { network, directory, trust, documents, audit, log }: NodeContext,
+  ledger: Pick<Ledger, 'known' | 'propose'>,
+): Reclaimer {
+  const stopping = new AbortController()
+  const { signal } = stopping
+  const groups = new Set<string>()
+  const watched = new Set<string>()
+
+  async function reclaim(group: string, node: NodeId, tokens: readonly number[]): Promise<void> {
+    const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limited =>
+      ledger.propose(group, { type: 'reclaim', node, tokens, now: wallClock() }, limited),
+    )
+    if (outcome.type === 'no-quorum' || (outcome.type === 'refused' && outcome.refusal.refused !== 'unchanged')) return
+    const member = directory.find(node)
+    // Only now: the ledger must count the loss before the budget has room again.
+    if (member?.status === 'failed') directory.members()?.dismiss(node, false)
+    const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
+    const text = `reclaimed ${member?.name ?? node}, which was gone for the reclaimAfter of group ${group}${freed}`
+    log.warn({ group, node, tokens, event: 'reclaimed' }, text)
+    audit.note({ kind: 'force-leave', subject: node, by: 'policy', text })
+  }
+
+  async function watch(group: string): Promise<void> {
+    if (watched.has(group)) return
+    watched.add(group)
+    let absences: Absences = new Map()
+    let attempts = 0
+    // Counts intervals instead of reading a clock: a voter that was suspended has not seen anybody stay away.
+    for (let watchedMs = 0; !signal.aborted; watchedMs += INTERVAL_MS) {
+      const value = ledger.known(group)
+      const policy = trust.authority()?.policy
+      const afterMs = policy && reclaimAfterOf(policy, group)
+      if (afterMs === undefined || value?.voters.includes(network.self) !== true) break
+      absences = trackAbsences(absences, value, directory.all(), watchedMs)
+      const due = dueForReclaim(absences, value, watchedMs - afterMs - TURN_MS * value.voters.indexOf(network.self))
+      // One at a time, since the others may return meanwhile, and in turn, since one may be refused.
+      const next = due[attempts++ % due.length]
+      if (next !== undefined)
+        await reclaim(group, next.node, next.tokens).catch(error =>
+          log.debug({ group, err: error }, 'failed to reclaim a host; will retry'),
+        )
+      await pause(INTERVAL_MS, signal)
+    }
+    watched.delete(group)
+  }
+
+  documents.onPolicyChange(() => {
+    for (const group of groups) void watch(group)
+  })
+  return {
+    observe({ group }) {
+      groups.add(group)
+      void watch(group)
+    },
+    stop: () => stopping.abort(),
+  }
+}

@@ -1,0 +1,50 @@
+import type { Digest, Millis } from '../../protocol/index.ts'
+import { activePhase, isForward } from '../ledger/stages.ts'
+import type { ReplacementState, Stage } from './state.ts'
+import type { ReleaseIntent } from './types.ts'
+
+// An image fails only for what it did (I12). A host that is cut off cannot have its health confirmed, and its checks may
+// need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
+// when contact returns each time that the host goes back.
+
+/** Contact that returns this soon after going back is a strike against the image. */
+const PROMPT_RETURN_MS = 60_000
+/** After this many strikes in a row, the next attempt counts whatever happens. */
+const MAX_STRIKES = 2
+
+/** Whether the layer is unhealthy at a time when that could count against the image. */
+export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementState): boolean =>
+  health.state !== 'passing' &&
+  (stage.at === 'verifying' || (ledger !== null && isForward(activePhase(ledger)) && current === plan?.body.image))
+
+/** Why the new image has missed its deadline, and whether that says nothing about it. */
+export function missedDeadline(
+  { health, cutOffAt }: ReplacementState,
+  { intent, flippedAt, healthySince, confirm }: Extract<Stage, { at: 'verifying' }>,
+  now: Millis,
+): { reason: string; isInconclusive: boolean } {
+  const within = `within ${intent.deadline / 1000} s`
+  const wasCutOff = cutOffAt !== null && cutOffAt >= flippedAt
+  const isUnconfirmed = confirm !== 'not-yet' || (healthySince !== null && now - healthySince >= intent.minHealthy)
+  const detail =
+    healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
+  if (!wasCutOff && !isUnconfirmed) return { reason: `not healthy ${within}: ${detail}`, isInconclusive: false }
+  const cause = isUnconfirmed
+    ? `its checks pass, but its peers did not confirm that ${within}`
+    : `it was cut off from its peers, and not healthy ${within} (${detail})`
+  return (intent.strikes ?? 0) < MAX_STRIKES
+    ? { reason: `${cause}; it will try again`, isInconclusive: true }
+    : {
+        reason: `${cause}; this was attempt ${MAX_STRIKES + 1}, and it reached them soon after each earlier one`,
+        isInconclusive: false,
+      }
+}
+
+/** The strikes once a release is committed, which shows that the host is in contact again. */
+export const strikesAfter = ({ inconclusive }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
+  inconclusive !== undefined && now - inconclusive.at < PROMPT_RETURN_MS
+    ? { plan: inconclusive.plan, count: inconclusive.strikes + 1 }
+    : null
+
+export const strikesAgainst = ({ strikes }: ReplacementState, plan: Digest): { strikes?: number } =>
+  strikes?.plan === plan ? { strikes: strikes.count } : {}

@@ -1,0 +1,57 @@
+import { describe, expect, test } from 'vitest'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
+import { lanFleet, POLL, served } from './lan-fleet.ts'
+
+const rollout = { minHealthy: '6s', deadline: '20s' }
+const NEEDS_NETWORK = 'grep -q up /sys/class/net/eth0/operstate'
+
+describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its network', { timeout: 300_000 }, () => {
+  test.each([
+    ['pass', 'true', 'its checks pass, but its peers did not confirm that within 20 s'],
+    ['need the network', NEEDS_NETWORK, 'it was cut off from its peers'],
+  ])('during its turn goes back and tries again, if its checks %s', async (_, check, reason) => {
+    const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
+    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+    await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
+    const victim = await firstOn('v2')
+    victim.host.cable('eth0', 'down')
+    await expect.poll(() => served(victim), POLL).toBe('v1')
+    await expect.poll(ledger, POLL).toMatchObject({ phase: 'paused' })
+    victim.host.cable('eth0', 'up')
+    await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
+    await allServe('v2')
+    expect(victim.log()).toContain(reason)
+  })
+
+  test('after its turn does not fail the release', async () => {
+    const { live, release, firstOn, allServe, ledger, status } = await lanFleet(3)
+    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+    await live[0].ctl(...release('v2', { check: NEEDS_NETWORK, rollout: { minHealthy: '20s' } }), '--detach')
+    const victim = await firstOn('v2')
+    await expect.poll(status, POLL).toMatchObject({ ok: 1 })
+    victim.host.cable('eth0', 'down')
+    await expect.poll(status, POLL).toMatchObject({ ok: 2 })
+    victim.host.cable('eth0', 'up')
+    await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
+    await allServe('v2')
+  })
+
+  test('whenever it runs the new release has that release denied', async () => {
+    const { live, release, allServe, ledger } = await lanFleet(3)
+    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+    await live[0].ctl(...release('v2', { rollout: { minHealthy: '4s', deadline: '10s' } }), '--detach')
+    const cables = setInterval(() => {
+      for (const machine of live) machine.host.cable('eth0', served(machine) === 'v2' ? 'down' : 'up')
+    }, 500)
+    await expect
+      .poll(ledger, { ...POLL, timeout: 240_000 })
+      .toMatchObject({
+        phase: 'rolled-back',
+        denied: [expect.anything()],
+        reason: expect.stringContaining('attempt 3'),
+      })
+      .finally(() => clearInterval(cables))
+    await allServe('v1')
+  })
+})

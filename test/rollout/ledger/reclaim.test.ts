@@ -1,0 +1,96 @@
+import { describe, expect, test } from 'vitest'
+import { seededRandom } from '../../../protocol/index.ts'
+import { dueForReclaim, isRefusal, trackAbsences } from '../../../rollout/index.ts'
+import { later, NODES } from './fixtures.ts'
+import { attempt } from './formats.ts'
+import { type Group, grant, group } from './group.ts'
+
+const [a, b, c, d] = NODES
+const reclaim = ({ value }: Group, node) => ({
+  ...{ type: 'reclaim', node },
+  tokens: value.permits.filter(permit => permit.node === node).map(({ token }) => token),
+})
+const holding = (ledger = group()) => ledger.roll('v1').start('v2').act(grant(a))
+
+test('frees the permit without fencing the host or failing the image, however often it is repeated', () => {
+  const ledger = holding()
+  ledger.act(reclaim(ledger, a)).step(a).act(reclaim(ledger, a)).act(reclaim(ledger, a)).finish()
+  expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
+})
+
+test('a delayed proposal takes no newer permit', () => {
+  const ledger = holding()
+  const delayed = reclaim(ledger, a)
+  expect(ledger.act(delayed).act(grant(a)).attempt(delayed)).toMatchObject({ refused: 'stale' })
+})
+
+test('a ledger of the old format keeps the permit', () => {
+  const ledger = holding(group('legacy'))
+  expect(ledger.attempt(reclaim(ledger, a))).toMatchObject({ refused: 'phase' })
+})
+
+test.each([1, 2])('an image that kills hosts during or after their turn costs at most 2K, with K = %i', k => {
+  for (let seed = 0; seed < 30; seed++) {
+    const random = seededRandom(seed)
+    const ledger = group().roll('v1').start('v2', { roster: NODES, maxUnavailable: k })
+    const [killed, failed] = [new Set(), new Set()]
+    for (let step = 0; step < 200; step++) {
+      const node = random.pick(NODES)
+      const request = grant(node, { unavailable: [...failed].map(each => ({ node: each, zone: 'z' })) })
+      if (failed.delete(node)) ledger.act(reclaim(ledger, node))
+      if (killed.has(node) || isRefusal(ledger.attempt(request))) continue
+      ledger.act(request)
+      if (random.int(2) === 0) ledger.release(node, 'app')
+      for (const set of [killed, failed]) set.add(node)
+    }
+    expect(killed.size).toBeLessThanOrEqual(2 * k)
+    expect(ledger.app()).toMatchObject({ reason: { code: 'hosts-lost' }, denied: [] })
+  }
+})
+
+test('hosts that never had the image do not count against it', () => {
+  const ledger = holding()
+  expect(ledger.act(reclaim(ledger, b)).act(reclaim(ledger, c)).app().phase).toBe('rolling')
+})
+
+describe.each([
+  ['reclaimed', (ledger: Group) => ledger.act(reclaim(ledger, a))],
+  ['back', (ledger: Group) => ledger.release(a, 'app')],
+])('when the holder is %s', (_, end) => {
+  const stalled = () => {
+    const ledger = holding()
+    ledger.value = attempt(ledger.value, { type: 'stall', reason: '', now: later(3_600_000) })
+    expect(ledger.app().phase).toBe('paused')
+    return ledger
+  }
+
+  test('a stalled rollout goes on', () => expect(end(stalled()).app().phase).toBe('rolling'))
+
+  test("an operator's pause stays", () => expect(end(stalled().order('pause')).app().phase).toBe('paused'))
+})
+
+describe("a voter's watch", () => {
+  const value = { group: 'web', voters: [a, b, c], permits: [{ node: d, token: 7 }] }
+  /** Each list has the statuses of a, b and c, one second apart. */
+  const goneSinceStart = (...lists: string[]) => {
+    const listed = list => list.split(' ').map((status, at) => ({ id: NODES[at], group: 'web', status }))
+    const absences = lists.reduce(
+      (before, list, at) => trackAbsences(before, value, listed(list), at * 1_000),
+      new Map(),
+    )
+    return dueForReclaim(absences, value, 0)
+  }
+  const unlisted = { node: d, tokens: [7] }
+
+  test('covers failed members, and holders that are no longer listed', () => {
+    expect(goneSinceStart('alive alive failed', 'alive alive failed')).toEqual([{ node: c, tokens: [] }, unlisted])
+  })
+
+  test('starts again for a host that returns', () => {
+    expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
+  })
+
+  test('starts again for all when the voter itself is cut off', () => {
+    expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
+  })
+})

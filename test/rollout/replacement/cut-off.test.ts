@@ -1,0 +1,94 @@
+import { expect, test } from 'vitest'
+import { seededRandom } from '../../../protocol/index.ts'
+import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
+import { labels } from '../ledger/formats.ts'
+import { grant, group } from '../ledger/group.ts'
+
+const node = NODES[0]!
+const DEADLINE_MS = 40_000
+const PASSING = { type: 'health', health: 'passing', reason: 'every check passes' } as const
+const FAILING = { type: 'health', health: 'failing', reason: 'no database' } as const
+const CUT_OFF = { type: 'cut-off' } as const
+
+/** The first host of a rollout from v1 to v2, which ends at the first failure. */
+function firstHost() {
+  const ledger = group().roll('v1').start('v2', { minHealthy: 5_000, deadline: DEADLINE_MS, maxFailed: 1 })
+  const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
+  let ms = 0
+  const step = (...inputs: (ReplacementInput | number)[]) =>
+    inputs.flatMap(input => {
+      if (typeof input === 'number') ms += input
+      return machine.step(later(ms), typeof input === 'number' ? { type: 'wake' } : input)
+    })
+  const observe = () => step({ type: 'ledger', value: ledger.value, plans: knownPlans, host: labels })
+  const flip = () => {
+    observe()
+    step({ type: 'staged', image: image('v2') }, { type: 'ready', answer: 'ok', reason: '' }, 1_000)
+    const [permit] = ledger.act(grant(node)).value.permits
+    step({ type: 'granted', permit }, { type: 'intent-persisted' }, { type: 'drained', answer: 'ok', reason: '' })
+    step({ type: 'reread', asked: later(ms), value: ledger.value }, { type: 'flipped', image: image('v2') })
+  }
+  const release = (afterMs = 0) => {
+    const effect = step({ type: 'intent-persisted' }, afterMs).find(({ type }) => type === 'release')
+    ledger.act({ ...effect, node })
+    observe()
+    step({ type: 'released' })
+    return effect
+  }
+  /** An attempt that misses its deadline. Contact returns `offlineMs` after the host has gone back. */
+  const attempt = (inputs: (ReplacementInput | number)[], offlineMs = 0) => {
+    flip()
+    expect(step(...inputs, { type: 'intent-persisted' })).toContainEqual({
+      type: 'flip',
+      image: image('v1'),
+      actBy: null,
+    })
+    step({ type: 'flipped', image: image('v1') }, PASSING)
+    return release(offlineMs)
+  }
+  return { ledger, step, observe, flip, release, attempt }
+}
+
+test.each([
+  ['no peer confirms its health', [PASSING, DEADLINE_MS], 'its peers did not confirm that within 40 s'],
+  ['its checks need the network', [FAILING, CUT_OFF, DEADLINE_MS], 'cut off from its peers'],
+  ['the network returns too late', [FAILING, CUT_OFF, DEADLINE_MS - 1, PASSING, 1], 'cut off from its peers'],
+])('a host goes back without failing the image if %s', (_, inputs, reason) => {
+  const { ledger, attempt } = firstHost()
+  expect(attempt(inputs)).toMatchObject({ outcome: 'skipped', reason: expect.stringContaining(reason) })
+  expect(ledger.app()).toMatchObject({ phase: 'rolling', denied: [], permits: [] })
+})
+
+test('an outage does not excuse the next attempt', () => {
+  const { ledger, attempt } = firstHost()
+  attempt([FAILING, CUT_OFF, DEADLINE_MS])
+  expect(attempt([FAILING, DEADLINE_MS]).reason).toBe('not healthy within 40 s: no database')
+  expect(ledger.value.denied).toEqual([image('v2')])
+})
+
+test('an image that becomes healthy too late is not said to pass its checks', () => {
+  expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1])).toMatchObject({
+    outcome: 'rolledback',
+    reason: 'not healthy within 40 s: its checks have not passed for 5 s in a row',
+  })
+})
+
+test.each([
+  ['fails on the third attempt if going back restores contact', 1_000, 'rolledback'],
+  ['never fails if the outages outlast it', 120_000, 'skipped'],
+])('an image that is never confirmed %s', (_, offlineMs, last) => {
+  const { attempt } = firstHost()
+  expect([1, 2, 3].map(() => attempt([PASSING, DEADLINE_MS], offlineMs).outcome)).toEqual(['skipped', 'skipped', last])
+})
+
+test('an updated host that was cut off has the deadline to recover before it reports a failure', () => {
+  const { step, observe, flip, release } = firstHost()
+  flip()
+  step(PASSING, 5_000, { type: 'confirmed', enough: true, reason: '' })
+  release()
+  step(FAILING, CUT_OFF, DEADLINE_MS - 1)
+  expect(observe().map(({ type }) => type)).not.toContain('unwell')
+  step(1)
+  expect(observe().map(({ type }) => type)).toContain('unwell')
+})

@@ -1,0 +1,43 @@
+import { type Absences, dueForReclaim, trackAbsences } from '../../../rollout/index.ts'
+import { propose } from './proposals.ts'
+import type { Host, World } from './types.ts'
+import { isOffline } from './world.ts'
+
+const CONTACT_CHECK_MS = 200
+const RECLAIM_CHECK_MS = 1_000
+
+/** Sometimes takes the network from a host that has just flipped, for up to three deadlines. At most once per host. */
+export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, runChecks: () => void): void {
+  const { schedule, random, agenda } = world
+  if (schedule.outages === undefined || !world.faulty || host.offlineUntil > 0 || random.int(3) > 0) return
+  world.tally.outage += 1
+  host.offlineUntil = world.now + 1 + random.int(3 * deadlineMs)
+  world.calmSince = Math.max(world.calmSince, host.offlineUntil)
+  const check = (): void => {
+    if (isOffline(world, host)) agenda.add(world.now + CONTACT_CHECK_MS, check)
+    world.at(host, 0, runChecks)
+  }
+  agenda.add(world.now + CONTACT_CHECK_MS, check)
+}
+
+/** Peers take a moment to answer again. */
+export const findsItselfCutOff = ({ broken, now }: World, { offlineUntil }: Host): boolean =>
+  broken !== 'outage-unnoticed' && now <= offlineUntil + CONTACT_CHECK_MS
+
+/** A voter frees the permits of hosts that stay away, as daemon/rollout/reclaimer.ts does. */
+export function reclaimPermits(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {
+  const reclaimAfterMs = world.schedule.reclaimAfterMs!
+  const value = host.heard ?? host.first
+  const absences = value.voters.includes(host.node)
+    ? trackAbsences(before, value, host.member.view.directory.all(), watchedMs)
+    : new Map()
+  const again = (): void =>
+    world.at(host, RECLAIM_CHECK_MS, () => reclaimPermits(world, host, absences, watchedMs + RECLAIM_CHECK_MS))
+  const due = dueForReclaim(absences, value, watchedMs - reclaimAfterMs).find(({ tokens }) => tokens.length > 0)
+  if (due === undefined) return again()
+  world.checks.disruption.reclaiming(due.node, due.tokens)
+  propose(world, host, { type: 'reclaim', ...due, now: host.clock() }, ({ type }) => {
+    if (type === 'committed') world.tally.reclaimed += 1
+    again()
+  })
+}
