@@ -10,7 +10,7 @@ import {
   type RolloutStatusView,
 } from '../../../protocol/index.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
-import { type AppState, appState, appsOf, isDenied, isOver } from '../../../rollout/index.ts'
+import { type AppState, appState, appsOf, isDenied, isFenced, isOver } from '../../../rollout/index.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
@@ -128,6 +128,8 @@ function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Healt
 function problemOf({ member, layer, report, standing }: Observed, value: AppState): string | null {
   const target = value.target?.image
   if (!isReachable(member)) return `the host is ${member.status}`
+  if (isFenced(value, member.id))
+    return `the host was written off, and gets no updates or traffic (fleetctl node readmit ${member.name})`
   if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
   if (value.hasOwnBudget && !readsAppLedger(member))
     return `its fleetd ${member.version} is too old for the group's ledger; upgrade it`

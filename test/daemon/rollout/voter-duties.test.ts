@@ -23,7 +23,8 @@ test.each([
   const node = {
     network: { self: NODES[0] },
     directory: { find, all: () => [member], notServingByApp: none },
-    trust: { demand: () => ({ policy: { groups: { web: policy } } }) },
+    documents: { onPolicyChange: () => {} },
+    trust: { authority: () => undefined, demand: () => ({ policy: { groups: { web: policy } } }) },
     random: seededRandom(1),
     log: quiet,
   }

@@ -77,6 +77,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     await expect
       .poll(async () => (await live[0].json('services')).services, POLL)
       .toContainEqual(expect.objectContaining({ nodeName: victim.name, health: 'passing', available: false }))
+    expect((await live[0].ctl('status')).stdout).toContain(`fleetctl node readmit ${victim.name}`)
     await runPrinted(live[0], (await live[0].ctl('doctor')).stdout, 'node readmit')
     await allServe('v3')
     await expect.poll(offered, POLL).toHaveLength(3)
