@@ -9,6 +9,7 @@ import { bar } from '../output/progress.ts'
 import { plain, stamp } from '../output/text.ts'
 import { flagsFor, type RolloutRef } from './find.ts'
 import { describeFailure, EVERY_STAGE, type Failure, type StageWording, watchHostStages } from './host-stages.ts'
+import { watchQuorum } from './quorum-watch.ts'
 
 /** The exit code for each final phase of a followed rollout. */
 const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
@@ -61,6 +62,8 @@ export interface Followed extends RolloutRef {
 export async function follow(context: Context, followed: Followed): Promise<number> {
   const report = reportOr(context, followed.report)
   const stages = watchHostStages(context, report.wording, report.note)
+  const ended = new AbortController()
+  if (!context.json) void watchQuorum(context, followed.group, report.note, ended.signal)
   let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
   let lostAt: number | undefined
@@ -109,6 +112,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
       )
     throw error
   } finally {
+    ended.abort()
     stages.stop()
   }
 }

@@ -20,6 +20,7 @@ import { composePlan, type PlanRequest } from './plan/compose.ts'
 import { estimate } from './plan/estimate.ts'
 import { readPlanFile } from './plan/file.ts'
 import { alreadyDown, warnings } from './plan/lint.ts'
+import { requireQuorum } from './quorum-watch.ts'
 import type { SpareCopyOptions } from './spare-copy.ts'
 import { type Submission, signAndSubmit } from './submit.ts'
 
@@ -48,6 +49,7 @@ export async function rolloutStart(context: Context, flags: RolloutStartOptions)
   const authority = await readAuthority(context)
   if (operator !== undefined) assertOperator(authority, operator.publicKey, context.keyFile)
 
+  await requireQuorum(context, group)
   const drafted = await draftPlan(context, authority, { ...options, layer, image, group })
   if (operator === undefined) {
     const { plan, draft, adjusted } = drafted

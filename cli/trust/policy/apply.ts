@@ -94,8 +94,7 @@ export async function applyPolicy(
 
 /** Throws `refused`, naming the members that are too old for the next policy. An old daemon would not check it. */
 export async function assertMembersUnderstand({ client }: Context, { policy }: Authority, next: Policy): Promise<void> {
-  if ([policy, next].some(({ deployers, signedOrders }) => deployers !== undefined || signedOrders === true))
-    assertPolicyUnderstood(policy, next, (await client.call('GET /v1/members')).members)
+  assertPolicyUnderstood(policy, next, (await client.call('GET /v1/members')).members)
 }
 
 /** Loads the signing key. Throws `refused` unless it is an operator in the current or the next policy. */

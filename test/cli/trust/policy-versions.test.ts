@@ -124,3 +124,34 @@ describe('signedOrders', () => {
     expect(() => assertPolicyUnderstood({ ...policy(), signedOrders: true }, policy(), [])).toThrow(/upgrade fleetctl/)
   })
 })
+
+describe('reclaimAfter', () => {
+  const set = (reclaimAfter: unknown) => apply({ groups: { '*': { reclaimAfter } } })
+
+  test('is refused while a member runs 0.2', async () => {
+    expect(await set('10m')).toMatchObject({
+      code: 5,
+      stderr: expect.stringMatching(/cannot set reclaimAfter.*too old/),
+    })
+  })
+
+  test('is set, shown, kept by other edits, and removed', async () => {
+    announce('releases', 'app-ledger')
+    expect(await set('1.5 minutes')).toMatchObject({ code: 0 })
+    expect((await ctl.run(['policy', 'show'])).stdout).toContain('reclaimed after 90s')
+    await edit('s/^pushes: .*/pushes: publishers/')
+    await ctl.run(['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'shop', '--groups', 'web'])
+    expect(policy()).toMatchObject({ version: 4, groups: { '*': { reclaimAfter: 90_000 } } })
+    expect((await apply({ groups: { '*': {} } }, '--dry-run')).stdout).toContain('failed hosts are not reclaimed')
+    await set(undefined)
+    expect(policy().groups['*']).not.toHaveProperty('reclaimAfter')
+  })
+
+  test.each([
+    [600, 'such as 600s'],
+    ['5s', 'from 10s'],
+    ['10M', 'M could mean months'],
+  ])('rejects %s', async (time, message) => {
+    expect(await set(time)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) })
+  })
+})

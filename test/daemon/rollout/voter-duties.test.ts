@@ -30,7 +30,11 @@ test.each([
   }
   const propose = vi.fn(async () => ({ type: 'no-quorum' }))
   const presence = () => ({ isGone: () => false, canStandIn: () => true })
-  const duties = createVoterDuties(node as never, { plans: { get: knownPlans }, propose } as never, presence)
+  const duties = createVoterDuties(
+    node as never,
+    { plans: { get: knownPlans }, propose, known: () => value } as never,
+    presence,
+  )
   for (let minute = 0; minute < 10; minute++) {
     duties.observe({ ...value, progressAt: millis(Date.now()) })
     await vi.advanceTimersByTimeAsync(MINUTE)

@@ -82,7 +82,7 @@ describe("a deployer's order", () => {
       expect(thrown(() => assertMayOrder(authority, order, layer))).toEqual(refusal('unauthorized'))
   })
 
-  test.each([{ verb: 'write-off' }, { group: 'db' }] as const)('is refused for %o', change => {
+  test.each([{ verb: 'write-off' }, { verb: 'readmit' }, { group: 'db' }] as const)('is refused for %o', change => {
     expect(thrown(() => openOrder(authority, orderBy(ci, change).bytes))).toEqual(refusal('unauthorized'))
   })
 })

@@ -1,0 +1,34 @@
+// Tells a user who starts or follows a rollout that its group has no quorum, instead of leaving them to a timeout.
+import { setTimeout as wait } from 'node:timers/promises'
+import { FleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+import { lostQuorums, quorumError, quorumLoss } from './quorum.ts'
+
+const INTERVAL_MS = 5_000
+
+/** Throws `no-quorum` unless a plan could start. It asks twice, since the voters may only be restarting. */
+export async function requireQuorum(context: Context, group: string): Promise<void> {
+  const [suspected] = await lostQuorums(context, group)
+  if (suspected === undefined || suspected.local) return
+  if (!context.json) printWarnings(context, [plain(`${quorumLoss(suspected)}; trying once more`)])
+  const [lost] = await lostQuorums(context, group)
+  if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
+}
+
+/** Prints a line whenever the group loses its quorum, until the signal aborts. Never rejects. */
+export async function watchQuorum(
+  context: Context,
+  group: string,
+  print: (line: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  let wasLost = false
+  while (await wait(INTERVAL_MS, true, { signal }).catch(() => false)) {
+    const lost = (await lostQuorums(context, group)).find(({ local }) => !local)
+    if (lost !== undefined && !wasLost && !signal.aborted)
+      print(plain(`the rollout goes on by itself wherever a quorum can be reached, but ${quorumError(lost).message}`))
+    wasLost = lost !== undefined
+  }
+}
