@@ -76,7 +76,7 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
     mend:
       failed.length === 0
         ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'
-        : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they will never come back: fleetctl ledger recover ${group}.`,
+        : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they are running, this side may be the one that is cut off.`,
     on: failed[0] ?? info.name,
     run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
   }

@@ -23,11 +23,19 @@ export function quorumLoss(lost: GroupVoters): string {
     return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
   const silent = silentVoters(lost)
   const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
+  if (lost.mayBePartitioned === true)
+    return `group ${lost.group} cannot be updated from here, and this side may be the one that is cut off: ${count} cannot be reached: ${silent.join(', ')}`
   return `group ${lost.group} has lost its quorum, so none of its hosts can be updated: ${count} cannot vote: ${silent.join(', ')}`
 }
 
 /** What to do about it, and the command that the advice leads to. */
-export function quorumRemedy({ recover }: GroupVoters): { advice: string; command: string } {
+export function quorumRemedy({ recover, mayBePartitioned }: GroupVoters): { advice: string; command: string } {
+  if (mayBePartitioned === true)
+    return {
+      advice:
+        'Those voters may still be at work, so check the network first. If they are permanently gone, mark each with "fleetctl force-leave NAME" and ask again. See which hosts are out of reach:',
+      command: 'fleetctl members --status failed',
+    }
   if (recover === null)
     return {
       advice: 'Check that the other hosts run and that this one can reach them. See what another member lists:',

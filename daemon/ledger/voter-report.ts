@@ -3,6 +3,7 @@ import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/i
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerTable } from './group-ledgers.ts'
+import { mayBePartitioned } from './partition.ts'
 import type { Recoveries } from './recovery.ts'
 import { unreachedPeers } from './recovery-members.ts'
 import { decidingVoters, isLost, lostVoters } from './survey.ts'
@@ -49,6 +50,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     const lost = lostVoters(survey).map(node => `--lost ${nameOf(node)}`)
     const reason = lost.length === 0 ? '--reason "ledger state lost"' : '--reason "voters lost"'
     const isCutOff = !hasMajority && (await unreachedPeers(context)) !== undefined
+    const isElsewhere = !hasMajority && !isCutOff && mayBePartitioned(group, decidingVoters(survey), directory.all())
     return [
       {
         group,
@@ -57,6 +59,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         recover: hasMajority || isCutOff ? null : ['fleetctl ledger recover', group, ...lost.sort(), reason].join(' '),
         local: group === labels().group && isLocal(),
         ...(isCutOff ? { cutOff: true } : {}),
+        ...(isElsewhere ? { mayBePartitioned: true } : {}),
         ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),
       },
     ]

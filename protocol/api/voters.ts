@@ -14,6 +14,8 @@ const groupVotersSchema = z.object({
   local: z.boolean(),
   /** No majority answers, but this host has reached no other member, so it cannot tell whether the quorum is lost. */
   cutOff: z.boolean().optional(),
+  /** A majority may be at work on the other side of a partition, where `recover` would make a second ledger. */
+  mayBePartitioned: z.boolean().optional(),
   /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
   orphanedRecovery: z.boolean().optional(),
 })
