@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { FleetError, type Millis, type NodeId } from '../../protocol/index.ts'
-import { type Electorate, type LedgerValue, nextLeaveStep, votersAfterLeave } from '../../rollout/index.ts'
+import { type Electorate, type LedgerValue, nextLeaveStep, votersAfterLeave, withGone } from '../../rollout/index.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
 import type { AcceptedOffer } from './accepted-offers.ts'
 import type { GroupLedgers } from './group-ledgers.ts'
@@ -11,7 +11,7 @@ import type { VoterWithdrawals } from './voter-withdrawals.ts'
 
 const READ_TIMEOUT_MS = 3_000
 const RETRY_MS = 200
-/** How often members that look alive and do not answer are asked, if no other member can take the vote. */
+/** How often members that look alive and do not answer are asked, before the vote goes to fewer members or to none. */
 const MAX_OFFERS = 3
 
 export interface HandOffInit {
@@ -68,9 +68,11 @@ async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal:
 }
 
 async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
-  const choose = (electorate: Electorate) => votersAfterLeave(electorate, init.self)
   for (let attempt = 1; ; attempt++) {
     const declined = new Map<NodeId, Declined>()
+    // In the end a smaller set is better than one that counts on a host that has left.
+    const choose = (electorate: Electorate) =>
+      votersAfterLeave(attempt === MAX_OFFERS ? withGone(electorate, [...declined.keys()]) : electorate, init.self)
     const voters = await init.offers.agree({ ...init.electorate(value), epoch: value.epoch }, choose, declined, signal)
     if (voters !== undefined) return voters
     if (attempt === MAX_OFFERS || [...declined.values()].every(({ answered }) => answered)) {

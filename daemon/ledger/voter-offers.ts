@@ -10,12 +10,13 @@ import {
   type NodeId,
   toFleetError,
 } from '../../protocol/index.ts'
-import type { Electorate } from '../../rollout/index.ts'
+import { type ChooseVoters, chooseWithoutSilent, type Electorate, withGone } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 import type { AcceptedOffers } from './accepted-offers.ts'
 import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
+import { abstentionOf } from './voter-rpc.ts'
 
 /** Request: a group and the epoch that is about to be closed. Response: whether the node will vote in the next one. */
 const SERVICE = 'voter-offer'
@@ -37,12 +38,12 @@ export interface Declined {
  */
 export interface VoterOffers {
   /**
-   * Calls `choose` until all the reachable voters that it picks accept. Those that do not are added to `declined`, and
-   * count as gone.
+   * Calls `choose` until all the reachable voters that it picks accept. Those that do not are added to `declined`.
+   * Undefined if the set would shrink for lack of their answers.
    */
   agree(
     electorate: Electorate & { readonly epoch: number },
-    choose: (electorate: Electorate) => readonly NodeId[] | undefined,
+    choose: ChooseVoters,
     declined: Map<NodeId, Declined>,
     signal: AbortSignal,
   ): Promise<readonly NodeId[] | undefined>
@@ -90,17 +91,20 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
       const answer = await network.request(node, SERVICE, encode([group, epoch]), options)
       return decode(answer, LIMITS.name) === true ? undefined : { answered: true, reason: 'it is leaving too' }
     } catch (error) {
-      return { answered: false, reason: toFleetError(error).message }
+      const failure = toFleetError(error)
+      const isUnable = failure.code === 'no-space' || abstentionOf(failure) !== undefined
+      return { answered: isUnable, reason: failure.message }
     }
   }
 
   return {
     async agree(electorate, choose, declined, signal) {
       const { group, epoch, candidates } = electorate
-      const isGone = (node: NodeId): boolean => declined.has(node) || electorate.isGone(node)
       for (;;) {
         signal.throwIfAborted()
-        const voters = choose({ ...electorate, isGone })
+        const refused = [...declined].flatMap(([node, { answered }]) => (answered ? [node] : []))
+        const silent = [...declined.keys()].filter(node => !refused.includes(node))
+        const voters = chooseWithoutSilent(choose, withGone(electorate, refused), silent)
         if (voters === undefined) return undefined
         const asked = candidates.filter(({ node, here }) => here && voters.includes(node))
         await Promise.all(

@@ -1,5 +1,5 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
-import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters } from '../../rollout/index.ts'
+import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { type AcceptedOffer, type AcceptedOffers, createAcceptedOffers } from './accepted-offers.ts'
@@ -140,13 +140,14 @@ function reconcile(upkeep: Upkeep, group: string): void {
   if (value === undefined || dueAt.get(group) === Number.POSITIVE_INFINITY) return
   checkOwnVote(upkeep, value)
   const electorate = withoutSelfIfUnable(upkeep, upkeep.electorate(value))
-  if (!value.voters.includes(self) || nextVoters(electorate) === undefined) return void dueAt.delete(group)
+  const wanted = nextVoters(electorate)
+  if (!value.voters.includes(self) || wanted === undefined) return void dueAt.delete(group)
   const isHere = (voter: NodeId): boolean => electorate.candidates.some(({ node, here }) => here && node === voter)
   const turn = value.voters.slice(0, value.voters.indexOf(self)).filter(isHere).length
   if (!dueAt.has(group)) dueAt.set(group, now() + turn * TURN_MS)
   if (now() < dueAt.get(group)!) return
   dueAt.set(group, Number.POSITIVE_INFINITY)
-  void change(upkeep, value, electorate)
+  void change(upkeep, value, electorate, wanted)
     .catch(error => log.debug({ group, err: error }, 'failed to change the voters'))
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
 }
@@ -167,14 +168,34 @@ function checkOwnVote({ self, registers, unableSince, now }: Upkeep, value: Ledg
 function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
   const { group, replaceAfterMs } = electorate
   if (now() - (unableSince.get(group) ?? now()) < replaceAfterMs / 4) return electorate
-  return { ...electorate, isGone: node => node === self || electorate.isGone(node) }
+  return withGone(electorate, [self])
 }
 
-async function change(upkeep: Upkeep, { group, epoch }: LedgerValue, electorate: Electorate): Promise<void> {
+/** Overloaded hosts list each other as failed, so a set shrinks only if its absent voters do not answer either. */
+async function hasAbsentVoterAnswered({ registers }: Upkeep, electorate: Electorate): Promise<boolean> {
+  const { group, voters, candidates, isGone } = electorate
+  // A voter that is gone must be dropped in any case.
+  if (voters.some(isGone)) return false
+  const absent = candidates.filter(({ node, here }) => !here && voters.includes(node))
+  const probes = absent.map(({ node }) => registers.probe(node, group, timeLimit(CHANGE_TIMEOUT_MS)))
+  return (await Promise.allSettled(probes)).some(({ status }) => status === 'fulfilled')
+}
+
+async function change(
+  upkeep: Upkeep,
+  value: LedgerValue,
+  electorate: Electorate,
+  wanted: readonly NodeId[],
+): Promise<void> {
+  const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), signal)
   if (voters === undefined) return
+  if (voters.length < value.voters.length && (await hasAbsentVoterAnswered(upkeep, electorate))) return
+  // The offers take seconds, in which an absent voter may have returned.
+  const stillDue = nextVoters(withoutSelfIfUnable(upkeep, upkeep.electorate(value)))
+  if (stillDue === undefined || Math.min(stillDue.length, value.voters.length) > wanted.length) return
   const instead = electorate.voters.filter(node => !voters.includes(node))
   const without = instead.length === 0 ? '' : `, without ${instead.map(nameOf).join(', ')}`
   log.info({ group, voters, instead }, `the ledger of group ${group} gets ${voters.length} voters${without}`)

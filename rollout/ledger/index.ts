@@ -78,10 +78,13 @@ export {
 } from './value.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
 export {
+  type ChooseVoters,
+  chooseWithoutSilent,
   type Electorate,
   fillVoters,
   majorityOf,
   nextVoters,
   type VoterCandidate,
   votersAfterLeave,
+  withGone,
 } from './voter-selection.ts'

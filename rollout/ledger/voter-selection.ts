@@ -22,13 +22,15 @@ export interface Electorate {
   readonly candidates: readonly VoterCandidate[]
   /** Whether the node has left, is leaving, or was written off or revoked. */
   readonly isGone: (node: NodeId) => boolean
-  /** How long an unreachable voter has been so. */
+  /** How long an unreachable member has been so. For any other, how long it has been reachable. */
   readonly absentMs: (node: NodeId) => number
   /** How long a voter may be unreachable before another member replaces it. */
   readonly replaceAfterMs: number
 }
 
 const TARGET_VOTERS = 5
+/** A group with this many members of its own borrows no voters, so that it works while cut off from the others. */
+const MIN_OWN_VOTERS = 3
 /** The part of `replaceAfterMs` that is waited when one more failure would lose the majority. */
 const URGENT_FACTOR = 1 / 4
 /** The multiple of `replaceAfterMs` for which an unreachable voter keeps a seat that no other member can take. */
@@ -42,7 +44,8 @@ const reachable = ({ candidates }: Electorate): Set<NodeId> =>
 /**
  * The voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members appear, and
  * shrinks as they go. A voter that is gone is dropped at once, and an unreachable one after a delay that lets it reboot.
- * A change needs a majority of the current voters, and never lowers the number of failures that the set survives.
+ * A change needs a majority of the current voters. It lowers the number of failures that the set survives only to give a
+ * group its own votes.
  */
 export function nextVoters(electorate: Electorate): readonly NodeId[] | undefined {
   const { voters, isGone, absentMs, replaceAfterMs } = electorate
@@ -51,11 +54,45 @@ export function nextVoters(electorate: Electorate): readonly NodeId[] | undefine
   const next = bestVoters(electorate)
   if (next.length === 0 || (next.length === voters.length && next.every(node => voters.includes(node))))
     return undefined
+  if (next.length < voters.length && next.length < bestVoters(withoutFlapping(electorate)).length) return undefined
   const absent = voters.filter(voter => !here.has(voter))
   if (absent.length === 0 || voters.some(isGone)) return next
   const isUrgent = voters.length - absent.length === majorityOf(voters.length)
   const delayMs = isUrgent ? replaceAfterMs * URGENT_FACTOR : replaceAfterMs
   return absent.some(voter => absentMs(voter) >= delayMs) ? next : undefined
+}
+
+/** Slow members keep being suspected and coming back. This counts those whose status changed recently as steady. */
+function withoutFlapping(electorate: Electorate): Electorate {
+  const { candidates, absentMs, replaceAfterMs } = electorate
+  const mayBeSlow = ({ node, intermittent }: VoterCandidate): boolean =>
+    intermittent !== true && absentMs(node) < replaceAfterMs * URGENT_FACTOR
+  return {
+    ...electorate,
+    candidates: candidates.map(each => (mayBeSlow(each) ? { ...each, here: true, steady: true } : each)),
+  }
+}
+
+export type ChooseVoters = (electorate: Electorate) => readonly NodeId[] | undefined
+
+export const withGone = (electorate: Electorate, nodes: readonly NodeId[]): Electorate => ({
+  ...electorate,
+  isGone: node => nodes.includes(node) || electorate.isGone(node),
+})
+
+/**
+ * Chooses voters without the live members that did not answer in time. Those may only be slow, or the asker may be, so
+ * the result is undefined if leaving them out would shrink the set.
+ */
+export function chooseWithoutSilent(
+  choose: ChooseVoters,
+  electorate: Electorate,
+  silent: readonly NodeId[],
+): readonly NodeId[] | undefined {
+  const wanted = choose(electorate)
+  if (wanted === undefined) return undefined
+  const next = choose(withGone(electorate, silent))
+  return next !== undefined && next.length >= Math.min(wanted.length, electorate.voters.length) ? next : undefined
 }
 
 /**
@@ -78,9 +115,17 @@ export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readon
 function bestVoters(electorate: Electorate): readonly NodeId[] {
   const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate
   const here = reachable(electorate)
-  const remaining = voters.filter(voter => !isGone(voter))
+  const own = candidates.filter(each => each.group === group && each.intermittent !== true && !isGone(each.node))
+  const available = own.filter(({ node, steady }) => steady || (here.has(node) && voters.includes(node)))
+  const isExcluded = (node: NodeId): boolean =>
+    isGone(node) ||
+    (available.length >= MIN_OWN_VOTERS && candidates.some(each => each.node === node && each.group !== group))
+  // While one of three is away, a single borrowed voter leaves the other two their majority.
+  const borrowsOne =
+    voters.length === MIN_OWN_VOTERS && available.length === majorityOf(MIN_OWN_VOTERS) && own.length >= MIN_OWN_VOTERS
+  const remaining = voters.filter(voter => !isExcluded(voter))
   const staying = remaining.filter(voter => here.has(voter))
-  const chosen = withCandidates(group, staying, candidates, isGone)
+  const chosen = withCandidates(group, staying, candidates, isExcluded, borrowsOne ? MIN_OWN_VOTERS : TARGET_VOTERS)
   const mayReturn = (voter: NodeId): boolean =>
     absentMs(voter) < replaceAfterMs * VACANT_FACTOR ||
     candidates.some(({ node, intermittent }) => node === voter && intermittent === true)
@@ -98,7 +143,7 @@ export function fillVoters(
   candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
 ): readonly NodeId[] {
-  return madeOdd(group, withCandidates(group, staying, candidates, isGone), candidates)
+  return madeOdd(group, withCandidates(group, staying, candidates, isGone, TARGET_VOTERS), candidates)
 }
 
 /** Prefers members of the group, and then the zones with the fewest voters. */
@@ -107,10 +152,11 @@ function withCandidates(
   staying: readonly NodeId[],
   candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
+  seats: number,
 ): readonly NodeId[] {
   const chosen = [...staying]
   const rest = candidates.filter(({ node, steady }) => steady && !isGone(node) && !staying.includes(node))
-  while (chosen.length < TARGET_VOTERS && rest.length > 0) {
+  while (chosen.length < seats && rest.length > 0) {
     const zones = candidates.filter(({ node }) => chosen.includes(node)).map(({ zone }) => zone)
     const votersIn = (zone: string): number => zones.filter(each => each === zone).length
     rest.sort(

@@ -36,3 +36,33 @@ test('a voter that cannot vote tries to restore its state every few seconds, unt
   upkeep.stop()
   expect(useVotersOf.mock.calls).toEqual([[value], [value], [value]])
 })
+
+test.each([
+  ['is dropped if it stays silent', 'silent', true],
+  ['keeps its seat if it answers', 'answers', false],
+  ['keeps its seat if it returns during the offers', 'returns', false],
+])('a voter that is listed as failed %s', async (_, behaviour, isDropped) => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const value = genesis('web', ids.slice(0, 3))
+  const members = value.voters.map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features: [] }))
+  const absent = Object.assign(members[2]!, { status: 'failed' })
+  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const network = { self: ids[0], serve() {} }
+  const node = { network, trust: { authority() {} }, dataDir: { readFile() {} }, directory, now, log: quiet }
+  const registers = {
+    lastVoters: () => value,
+    votedGroups: () => ['web'],
+    async probe(id: string) {
+      if (id !== absent.id || behaviour === 'answers') return
+      if (behaviour === 'returns') absent.status = 'alive'
+      throw new FleetError('unavailable', 'no answer')
+    },
+  }
+  const groups = { follow() {}, known: () => value, propose: vi.fn(async () => ({ type: 'no-quorum' })) }
+  const upkeep = createVoterUpkeep(node as never, { registers, groups, members: {}, replaceAfterMs: 1_000 } as never)
+  upkeep.start()
+  await vi.advanceTimersByTimeAsync(20_000)
+  upkeep.stop()
+  expect(groups.propose.mock.calls.length > 0).toBe(isDropped)
+})

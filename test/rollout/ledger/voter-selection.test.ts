@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
+  chooseWithoutSilent,
   type Electorate,
   majorityOf,
   nextVoters,
@@ -208,4 +209,33 @@ test.each([5, 50, 100])('five hosts, one killed a minute and replaced after %i s
     const absentMs = (node: NodeId): number => (second - killedAt(node)) * 1_000
     voters = nextVoters({ ...electorate(voters, candidates), absentMs }) ?? voters
   }
+})
+
+const borrowed = (...indices: number[]): VoterCandidate[] => indices.map(index => steady(index, 'z', 'hq'))
+
+test('a group takes back its votes once it has three steady members', () => {
+  const two = [...borrowed(0, 1, 2), ...all(3, 4)]
+  expect(grow('web', FIVE, [...two, { ...steady(5), steady: false }])).toBeUndefined()
+  expect(grow('web', FIVE, [...two, steady(5)])).toEqual(nodes(3, 4, 5))
+  expect(grow('web', nodes(3, 4, 5), [...two, ...all(5, 6)])).toBeUndefined()
+})
+
+test('a group of three borrows one voter for a failed member, until that returns', () => {
+  const away = [...all(0, 1), { ...steady(2), here: false, steady: false }, ...borrowed(3, 4, 5)]
+  expect(nextVoters(electorate(THREE, away, [], { 2: DELAY_MS }))).toEqual(nodes(0, 1, 3))
+  expect(grow('web', nodes(0, 1, 3), away)).toBeUndefined()
+  expect(grow('web', nodes(0, 1, 3), [...all(0, 1, 2), ...borrowed(3, 4, 5)])).toEqual(THREE)
+})
+
+test('a voter that is briefly unreachable does not shrink the set', () => {
+  const members = [...all(0, 1, 2), { ...steady(3), here: false, steady: false }]
+  const after = (ms: number) => nextVoters(electorate(FIVE, members, [], { 3: ms, 4: DELAY_MS }))
+  expect([after(1_000), after(DELAY_MS / 4)]).toEqual([undefined, THREE])
+})
+
+test('members that do not answer are passed over only if the set keeps its size', () => {
+  const without = (...silent: number[]) =>
+    chooseWithoutSilent(nextVoters, electorate(THREE, all(0, 1, 2, 3, 4, 5)), nodes(...silent))
+  expect(without(3)).toEqual(nodes(0, 1, 2, 4, 5))
+  expect(without(1, 2, 3, 4, 5)).toBeUndefined()
 })

@@ -1,6 +1,7 @@
 import { REQUEST_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
+  chooseWithoutSilent,
   type Electorate,
   type LedgerValue,
   majorityOf,
@@ -9,6 +10,7 @@ import {
   type ProposerOutcome,
   seeEpoch,
   votersAfterLeave,
+  withGone,
 } from '../../../rollout/index.ts'
 import { propose, serve } from './proposals.ts'
 import type { Host, World } from './types.ts'
@@ -20,7 +22,7 @@ import { happens, pauseFor, useVotersOf } from './world.ts'
 const OFFER_EXPIRY_MS = 7_000
 const UPKEEP_INTERVAL_MS = 2_000
 
-type Choose = (electorate: Electorate) => readonly NodeId[] | undefined
+type Choose = (electorate: Electorate, silent: readonly NodeId[]) => readonly NodeId[] | undefined
 
 /** Sends one request to each node, and passes on those that agreed once all have answered or the time is up. */
 function askAll(
@@ -28,7 +30,7 @@ function askAll(
   host: Host,
   nodes: readonly NodeId[],
   handle: (other: Host, reply: (agrees: boolean) => void) => void,
-  done: (agreed: ReadonlySet<NodeId>) => void,
+  done: (agreed: ReadonlySet<NodeId>, silent: readonly NodeId[]) => void,
 ): void {
   const answers = new Map<NodeId, boolean>()
   const { life } = host
@@ -36,7 +38,10 @@ function askAll(
   const finish = (): void => {
     if (isOver || host.life !== life) return
     isOver = true
-    done(new Set(nodes.filter(node => answers.get(node))))
+    done(
+      new Set(nodes.filter(node => answers.get(node))),
+      nodes.filter(node => !answers.has(node)),
+    )
   }
   for (const node of nodes) {
     const other = world.hosts.get(node)!
@@ -87,9 +92,10 @@ function changeVoters(
   done: (outcome?: ProposerOutcome) => void,
 ): void {
   const electorate = host.member.view.electorate(value)
-  const declined = new Set<NodeId>()
+  const refused: NodeId[] = []
+  const silent: NodeId[] = []
   const attempt = (): void => {
-    const voters = choose({ ...electorate, isGone: node => declined.has(node) || electorate.isGone(node) })
+    const voters = choose(withGone(electorate, refused), silent)
     if (voters === undefined) return done()
     const asked = voters.filter(voter => electorate.candidates.some(({ node, here }) => here && node === voter))
     const offer = world.checks.leaves.offered(value.epoch, voters)
@@ -98,8 +104,9 @@ function changeVoters(
       host,
       asked,
       (other, reply) => reply(takeOffer(world, other, value.epoch)),
-      agreed => {
-        for (const node of asked) if (!agreed.has(node)) declined.add(node)
+      (agreed, unanswered) => {
+        silent.push(...unanswered)
+        refused.push(...asked.filter(node => !agreed.has(node) && !unanswered.includes(node)))
         offer.isWithdrawn = agreed.size < asked.length
         if (offer.isWithdrawn) return attempt()
         // The worst moment to be paused: the members that accepted may leave before the proposal does.
@@ -126,7 +133,8 @@ export function keepVoters(world: World, host: Host): void {
     const { heard, member } = host
     if (member.state !== 'member' || heard === undefined || !heard.voters.includes(host.node)) return again()
     member.seen = seeEpoch(member.seen, host.first.epoch, host.clock())
-    changeVoters(world, host, heard, nextVoters, outcome =>
+    const choose: Choose = (electorate, silent) => chooseWithoutSilent(nextVoters, electorate, silent)
+    changeVoters(world, host, heard, choose, outcome =>
       outcome?.type === 'committed' ? install(world, host, outcome.value, again) : again(),
     )
   })
@@ -134,7 +142,7 @@ export function keepVoters(world: World, host: Host): void {
 
 /** One attempt of a leaving voter to have a set without itself committed. */
 export function handOnVote(world: World, host: Host, value: LedgerValue, done: () => void): void {
-  const choose: Choose = electorate => votersAfterLeave(electorate, host.node)
+  const choose: Choose = (electorate, silent) => votersAfterLeave(withGone(electorate, silent), host.node)
   changeVoters(world, host, value, choose, outcome => {
     if (outcome?.type === 'committed') world.tally['left-as-voter'] += 1
     done()
