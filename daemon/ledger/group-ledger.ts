@@ -70,6 +70,7 @@ export class GroupLedger {
   async propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome> {
     const { network, members, stopping, now, log } = this.#deps
     const began = now()
+    await this.followHandovers()
     if (this.view.value === undefined) await this.news.discover(timeLimit(PROPOSAL_DISCOVERY_MS, signal))
     const mayHaveWritten = this.view.lastVoters().voters.includes(network.self)
     const answer = await this.quorum.run(action, signal)
@@ -130,6 +131,14 @@ export class GroupLedger {
     this.voter.reconcile(value).catch(error => log.debug({ group, err: error }, 'failed to update the voter state'))
   }
 
+  /** Directs requests to the founder's heir, if no value of the ledger is known. */
+  async followHandovers(): Promise<void> {
+    if (this.view.value !== undefined) return
+    // Without them, discovery finds a ledger that has begun.
+    const first = await this.voter.inherited().catch(() => undefined)
+    if (first !== undefined) this.view.useVotersOf(first)
+  }
+
   /** Loads this node's stored voter state. A failure is only logged. */
   async restore(): Promise<void> {
     const { log } = this.#deps
@@ -188,6 +197,7 @@ export class GroupLedger {
   async #readWithDiscovery(signal: AbortSignal): Promise<LedgerValue | null> {
     for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {
       if (signal.aborted) break
+      await this.followHandovers()
       const found = new AbortController()
       const discovery = this.news.discover(signal, { widely: attempt > 0, onFound: () => found.abort() })
       const value = await this.quorum.read(timeLimit(timeoutMs, signal, found.signal))

@@ -36,6 +36,8 @@ export interface LedgerTable extends GroupLedgers {
   has(group: string): boolean
   /** The groups whose voters this node has needed. */
   used(): readonly string[]
+  /** The groups whose ledgers this node has stored, or may be about to. */
+  begun(): Promise<readonly string[]>
   /** Handles a gossiped notice of a new value. */
   gossip(message: Uint8Array): GossipVerdict
   /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
@@ -43,7 +45,9 @@ export interface LedgerTable extends GroupLedgers {
   stop(): void
 }
 
-export interface LedgerTableInit extends NewsDeps, Pick<GroupLedgerDeps, 'plans' | 'rules' | 'onValue' | 'log'> {
+export interface LedgerTableInit
+  extends NewsDeps,
+    Pick<GroupLedgerDeps, 'plans' | 'handovers' | 'rules' | 'onValue' | 'log'> {
   readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
   readonly validator: Pick<PlanValidator, 'checkStart'>
   /** The trusted clock, by which the voter decides whether a plan has expired. */
@@ -84,6 +88,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     return ledgers.get(group)!
   }
   const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
+  const used = (): string[] => [...ledgers.keys()].filter(group => of(group).view.isUsed)
 
   serveNews(network, group => ledgers.get(group)?.news)
 
@@ -94,7 +99,8 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     propose: (group, action, signal) => of(group).propose(action, signal),
     read: (group, signal) => of(group).read(signal),
     follow: group => of(group).follow(),
-    used: () => [...ledgers.keys()].filter(group => of(group).view.isUsed),
+    used,
+    begun: async () => [...(await store.groups()), ...used()],
     isCurrent({ id, body }) {
       const value = known(body.group)
       return value !== undefined && refersTo(value, id)

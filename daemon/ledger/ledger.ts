@@ -3,13 +3,16 @@ import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createAskerCheck } from './askers.ts'
+import { groupsOf } from './electorate.ts'
 import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
+import { HandoverStore } from './handover-store.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
 import { groupRulesOf, ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
 import { createRecoveries, type Recoveries } from './recovery.ts'
 import { registersOf } from './registers.ts'
+import { Succession } from './succession.ts'
 import { createVoterReport, type VoterReport } from './voter-report.ts'
 import { serveVoter } from './voter-server.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
@@ -47,16 +50,20 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.
     isNeeded: plan => directory.members() === undefined || groups.isCurrent(plan),
   })
-  const members = ledgerMembersOf(node, plans)
+  const handovers = new HandoverStore(node.dataDir, trust)
+  const members = ledgerMembersOf(node, plans, handovers)
   const groups: LedgerTable = createLedgerTable({
-    ...{ network, trust, members, plans, validator, now, latest, random, log },
+    ...{ network, trust, members, plans, handovers, validator, now, latest, random, log },
     dataDir: node.dataDir,
     rules: groupRulesOf(node),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
   })
   serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
-  const registers = registersOf(groups, network.self)
+  const registers = registersOf(groups, handovers, network.self)
+  // A group with members is excepted too, in case this node has lost its record of beginning that ledger.
+  const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
+  const succession = new Succession(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, holdsPermit })
   const recoveries = createRecoveries(node, groups, plans)
   const isLocal = (): boolean => host.local() !== undefined
@@ -75,7 +82,7 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     host,
     plans,
     validator,
-    voters: createVoterUpkeep(node, { registers, groups, members, replaceAfterMs: voterTimeoutMs }),
+    voters: createVoterUpkeep(node, { registers, groups, members, succession, replaceAfterMs: voterTimeoutMs }),
     reportVoters: createVoterReport(node, { groups, recoveries, isLocal }),
     recoveries,
     async start(group) {

@@ -2,6 +2,7 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 import { budgetOf } from '../../protocol/index.ts'
 import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import type { HandoverStore } from './handover-store.ts'
 import { mayConvert } from './legacy/format.ts'
 import type { Plans } from './plans.ts'
 
@@ -15,7 +16,7 @@ export interface LedgerMembers {
   isDown(node: NodeId): boolean
   /** Whether the node is this one or a known member. */
   isMember(node: NodeId): boolean
-  /** Whether the group has members or plans, or a policy names voters for it. */
+  /** Whether the group has members or plans, or a policy or a handover names it. */
   isGroup(group: string): boolean
   /** Members with a link to this node. */
   neighbours(): readonly NodeId[]
@@ -26,6 +27,7 @@ export interface LedgerMembers {
 export const ledgerMembersOf = (
   { directory, network, trust }: NodeContext,
   plans: Pick<Plans, 'of'>,
+  handovers: Pick<HandoverStore, 'excepts'>,
 ): LedgerMembers => ({
   addresses: node => directory.find(node)?.addresses ?? [],
   isAlive: node => directory.find(node)?.status === 'alive',
@@ -34,6 +36,7 @@ export const ledgerMembersOf = (
   isMember: node => node === network.self || directory.knows(node),
   isGroup: group =>
     plans.of(group).length > 0 ||
+    handovers.excepts(group) ||
     trust.demand().chain.some(({ body }) => body.groups[group] !== undefined) ||
     directory.all().some(member => member.group === group),
   neighbours: () => directory.members()?.links() ?? [],

@@ -12,6 +12,7 @@ import {
 } from '../../rollout/index.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
 import type { GroupView } from './group-view.ts'
+import type { HandoverStore } from './handover-store.ts'
 import type { GroupNews } from './news.ts'
 import { abstentionError, askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 import type { CheckedVoterStore } from './voter-store.ts'
@@ -23,6 +24,7 @@ const RETRY_MS = 200
 
 export interface OwnVoterDeps extends Peers {
   readonly voter: Voter
+  readonly handovers: Pick<HandoverStore, 'read' | 'inherited'>
   readonly store: Pick<CheckedVoterStore, 'lostUpTo'>
   /** When the daemon started, by `performance.now()`. */
   readonly startedAt: number
@@ -53,6 +55,10 @@ export class OwnVoter {
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
+    // This marks the group as used, so that a handover which is signed after the check below excepts it.
+    if (request.type === 'install') this.#view.epoch()
+    const inherited = await this.inherited()
+    if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
     const needsNoCatchUp = request.type === 'install' || (request.type === 'read' && request.peek === true)
     if (needsNoCatchUp || this.#caughtUpIn === epoch) return voter.answer(request)
     // A read also applies a recovery that this voter has received.
@@ -60,6 +66,15 @@ export class OwnVoter {
     if (reply.type !== 'state') return reply
     await this.#catchUpOnce((await voter.recall(group))!, false)
     return this.answer(request)
+  }
+
+  /** Where handovers have moved the ledger. They never override a recovery, or state that this voter has or had. */
+  async inherited(): Promise<LedgerValue | undefined> {
+    const { handovers } = this.#deps
+    if (this.#view.recovery !== undefined || (await this.recall()) !== null || (await this.hasLostState()))
+      return undefined
+    await handovers.read()
+    return handovers.inherited(this.#view.group)
   }
 
   recall(): Promise<VoterState | null> {

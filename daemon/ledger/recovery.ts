@@ -43,6 +43,7 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
   const inForce = new Map<string, InForce>()
   const survey = async (group: string, signal: AbortSignal): Promise<VoterSurvey> => {
     const { quorum, news } = groups.of(group)
+    await groups.of(group).followHandovers()
     return quorum.survey(await news.gather(signal), signal)
   }
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)

@@ -1,6 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import type { LedgerTable } from './group-ledgers.ts'
+import type { HandoverStore } from './handover-store.ts'
 
 /** What the upkeep of voters needs of each group's `GroupLedger` and `Quorum`. */
 export interface Registers {
@@ -13,9 +14,19 @@ export interface Registers {
   install(value: LedgerValue, signal: AbortSignal): Promise<void>
 }
 
-export const registersOf = ({ of, used }: LedgerTable, self: NodeId): Registers => ({
+export const registersOf = (
+  { of, used }: LedgerTable,
+  handovers: Pick<HandoverStore, 'inherited'>,
+  self: NodeId,
+): Registers => ({
   votedGroups: groups =>
-    [...new Set([...groups, ...used()])].filter(group => of(group).view.lastVoters().voters.includes(self)),
+    [...new Set([...groups, ...used()])].filter(group => {
+      const { voters, epoch } = of(group).view.lastVoters()
+      const inherited = handovers.inherited(group)
+      return (
+        voters.includes(self) || (inherited !== undefined && inherited.epoch > epoch && inherited.voters.includes(self))
+      )
+    }),
   lastVoters: group => of(group).view.lastVoters(),
   useVotersOf: value => of(value.group).useVotersOf(value),
   isMajorityAlive: group => of(group).quorum.isMajorityAlive(),

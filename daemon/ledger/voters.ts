@@ -7,6 +7,7 @@ import { electorateOf, groupsOf } from './electorate.ts'
 import type { GroupLedgers } from './group-ledgers.ts'
 import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
+import type { Succession } from './succession.ts'
 import { type HandOffInit, handOffVote } from './voter-handoff.ts'
 import { CHANGE_TIMEOUT_MS, createVoterOffers, type Declined } from './voter-offers.ts'
 import { createVoterWithdrawals } from './voter-withdrawals.ts'
@@ -40,6 +41,7 @@ export interface VoterUpkeepInit {
   readonly registers: Registers
   readonly groups: GroupLedgers
   readonly members: LedgerMembers
+  readonly succession: Pick<Succession, 'spread' | 'leave' | 'stay'>
   readonly replaceAfterMs: number
 }
 
@@ -54,7 +56,7 @@ interface Upkeep extends HandOffInit {
 
 export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
   const { network, trust, directory, now, log } = node
-  const { registers, groups, members, replaceAfterMs } = init
+  const { registers, groups, members, succession, replaceAfterMs } = init
   const takesOffers = (id: NodeId): boolean => directory.find(id)?.features.includes('releases') === true
   const accepted = createAcceptedOffers(node.dataDir)
   const offers = createVoterOffers({ network, registers, members, accepted, takesOffers, now })
@@ -81,6 +83,8 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
+    // First, so that no ledger begins here after the votes have been listed.
+    await succession.leave(successor)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
       log.warn({ err: error }, 'failed to read the accepted offers to vote; assuming one in every group')
@@ -107,6 +111,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   return {
     start() {
       timer = setInterval(() => {
+        void succession.spread()
         forgetSettledOffers(upkeep, accepted)
         if (!offers.isLeaving()) for (const group of registers.votedGroups(groupsOf(node))) reconcile(upkeep, group)
       }, RECONCILE_INTERVAL_MS)
@@ -116,6 +121,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
       const [failure] = await handOffAll(successor, signal)
       if (failure === undefined) return
       offers.setLeaving(left !== undefined)
+      if (left === undefined) succession.stay()
       throw failure.error
     },
     leave: () => (left ??= leave()),

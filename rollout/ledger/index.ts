@@ -60,6 +60,7 @@ export {
   stagesOf,
 } from './stages.ts'
 export { awaited, stalled } from './stall.ts'
+export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './succession.ts'
 export {
   type App,
   type AppState,

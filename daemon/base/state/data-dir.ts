@@ -8,7 +8,14 @@ import type { Database } from './database.ts'
 import { diskError, isUnwritable } from './disk-error.ts'
 import { type Files, openFiles, peekFile } from './files.ts'
 import { heal, reportShortfall } from './heal.ts'
-import { ACCEPTS_RELEASES, openAcceptsReleases, openIdentity, readFormat, readKey } from './identity.ts'
+import {
+  ACCEPTS_RELEASES,
+  forbidDowngrade,
+  openAcceptsReleases,
+  openIdentity,
+  readFormat,
+  readKey,
+} from './identity.ts'
 import { compareWithInventory, saveInventory } from './inventory.ts'
 import { lock } from './lock.ts'
 import { createSpares, type SparedFiles } from './spares.ts'
@@ -45,6 +52,8 @@ export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'
   readonly spared: SparedFiles
   /** What the setting `releases` defaults to. */
   readonly acceptsReleases: boolean
+  /** Makes fleetd 0.1 and 0.2 refuse this directory. */
+  forbidDowngrade(): Promise<void>
   /** Waits for pending writes and releases the lock. */
   close(): Promise<void>
 }
@@ -98,6 +107,7 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
       readFile: files.readFile,
       writeDurably: files.writeDurably,
       ...createStores(files, root),
+      forbidDowngrade: () => forbidDowngrade(path),
       async close() {
         await files.close()
         await database.close()

@@ -14,7 +14,7 @@ import { PLAIN_FILES, type Spares } from './spares.ts'
 export interface Files {
   /**
    * Undefined if the file does not exist. A damaged one is restored from its spare copy, or else set aside and read as
-   * absent. Only `fleet` and `ledger/*` throw `corrupt` instead.
+   * absent. Only `fleet`, `handovers` and `ledger/*` throw `corrupt` instead.
    */
   readFile(name: string): Promise<Uint8Array | undefined>
   /** Verifies a file as `readFile` does, and gives it a spare copy if it lacks one. */
@@ -35,8 +35,8 @@ const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
  * from the other voters.
  */
 const UNSPARED = /^(documents\/|ledger\/|(roll|time|handlers|promises)$)/
-/** Reading these as absent would found a second fleet, or let a voter forget its Paxos promises. */
-const NEVER_ABSENT = /^(fleet$|ledger\/)/
+/** Reading these as absent would found a second fleet or ledger, or let a voter forget its Paxos promises. */
+const NEVER_ABSENT = /^(fleet$|handovers$|ledger\/)/
 
 /** Creates the folders if needed, and removes temporary files that a crash left behind. */
 export async function openFiles(

@@ -8,8 +8,12 @@ import { readIfThere, writeDurably } from './durable.ts'
 import type { Files } from './files.ts'
 import { FOLDERS } from './stores.ts'
 
-/** The layout of a data directory that this build understands. */
+/** The layout of a data directory when it is created. */
 export const FORMAT = 1
+/** The same layout, with state that fleetd 0.1 and 0.2 must not ignore. */
+const NEWEST_FORMAT = 2
+
+export const forbidDowngrade = (path: string): Promise<void> => writeDurably(join(path, 'format'), `${NEWEST_FORMAT}\n`)
 
 /**
  * An empty file in every directory that was made since releases exist. Upgrading fleetd must not give operators new
@@ -31,11 +35,11 @@ export async function readFormat(path: string): Promise<number | undefined> {
   if (text === undefined) return undefined
   const format = /^\d{1,9}\n?$/.test(text.toString('latin1')) ? Number(text.toString('latin1')) : 0
   if (format < 1) return undefined
-  if (format > FORMAT)
+  if (format > NEWEST_FORMAT)
     throw new FleetError(
       'refused',
-      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${FORMAT}); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${file}`,
-      { detail: { found: format, understood: FORMAT } },
+      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${NEWEST_FORMAT}); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${file}`,
+      { detail: { found: format, understood: NEWEST_FORMAT } },
     )
   return format
 }

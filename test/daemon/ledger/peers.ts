@@ -1,5 +1,6 @@
 import { createAskerCheck } from '../../../daemon/ledger/askers.ts'
 import { createLedgerTable, type LedgerTableInit } from '../../../daemon/ledger/group-ledgers.ts'
+import { HandoverStore } from '../../../daemon/ledger/handover-store.ts'
 import { createPlans } from '../../../daemon/ledger/index.ts'
 import { serveVoter, type VoterServerInit } from '../../../daemon/ledger/voter-server.ts'
 import type { Network } from '../../../daemon/network/index.ts'
@@ -60,8 +61,9 @@ export function ledgerPeers(policy = {}) {
     const others = () => up.map(({ self }) => self).filter(node => node !== network.self)
     const readFile = async (name: string) => disk.get(name)
     const writeDurably = async (name: string, bytes: Uint8Array) => void disk.set(name, bytes)
+    const handovers = new HandoverStore({ readFile, writeDurably, async forbidDowngrade() {} }, trust)
     const init: LedgerTableInit & VoterServerInit = {
-      ...{ network, trust, plans, now, latest: now, random: seededRandom(at), log: quiet },
+      ...{ network, trust, plans, handovers, now, latest: now, random: seededRandom(at), log: quiet },
       members: {
         ...{
           isGroup: group => group !== 'made-up',
@@ -107,7 +109,7 @@ export function ledgerPeers(policy = {}) {
     }
     stops.push(stop)
     const { quorum, news, view } = groups.of('web')
-    return { id: network.self, key, network, groups, quorum, news, view, disk, stop }
+    return { id: network.self, key, network, groups, handovers, quorum, news, view, disk, stop }
   }
   return { start, up, old, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
 }

@@ -9,6 +9,8 @@ import { quiet } from '../network/support.ts'
 const [A, B, C] = NODES as unknown as [NodeId, NodeId, NodeId]
 const MINUTE_MS = 60_000
 
+const succession = { spread() {}, leave() {} }
+
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
@@ -53,7 +55,10 @@ async function delayedChange(features: readonly string[] = FEATURES) {
     const groups = { propose, follow() {}, known: () => world.value, read: async () => world.value }
     const members = { addresses: () => [], isGroup: () => true, isAlive: () => true }
     const node = { network, dataDir, directory, trust: { authority() {} }, now: Date.now, log: quiet }
-    const upkeep = createVoterUpkeep(node as never, { registers, groups, members, replaceAfterMs: MINUTE_MS } as never)
+    const upkeep = createVoterUpkeep(
+      node as never,
+      { registers, succession, groups, members, replaceAfterMs: MINUTE_MS } as never,
+    )
     upkeep.start()
     return upkeep
   }

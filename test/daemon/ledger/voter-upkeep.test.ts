@@ -5,6 +5,8 @@ import { genesis } from '../../../rollout/index.ts'
 import { quiet } from '../network/support.ts'
 import { ids, now } from './peers.ts'
 
+const succession = { spread() {}, leave() {} }
+
 test('a voter that cannot vote tries to restore its state every few seconds, until it can', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
@@ -30,7 +32,10 @@ test('a voter that cannot vote tries to restore its state every few seconds, unt
     },
   }
   const groups = { follow() {}, known: () => value }
-  const upkeep = createVoterUpkeep(node as never, { registers, groups, members: {}, replaceAfterMs: 120_000 } as never)
+  const upkeep = createVoterUpkeep(
+    node as never,
+    { registers, succession, groups, members: {}, replaceAfterMs: 120_000 } as never,
+  )
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)
   upkeep.stop()
@@ -60,7 +65,10 @@ test.each([
     },
   }
   const groups = { follow() {}, known: () => value, propose: vi.fn(async () => ({ type: 'no-quorum' })) }
-  const upkeep = createVoterUpkeep(node as never, { registers, groups, members: {}, replaceAfterMs: 1_000 } as never)
+  const upkeep = createVoterUpkeep(
+    node as never,
+    { registers, succession, groups, members: {}, replaceAfterMs: 1_000 } as never,
+  )
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)
   upkeep.stop()

@@ -267,11 +267,11 @@ describe('kill -9 in the middle of writes', () => {
 describe('a directory of a newer version', () => {
   it('is refused with both versions, and not touched', async () => {
     await visit(dir => dir.ledger.save('web', bytes('x')))
-    writeFileSync(join(path, 'format'), '2\n')
+    writeFileSync(join(path, 'format'), '3\n')
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: `${path} was written by a newer fleetd (format 2; this build understands up to 1); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${path}/format`,
+      message: `${path} was written by a newer fleetd (format 3; this build understands up to 2); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${path}/format`,
     })
     expect(everyFile()).toEqual(before)
   })

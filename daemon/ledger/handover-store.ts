@@ -1,0 +1,101 @@
+import * as z from 'zod'
+import { decode, encode, FleetError, fields, HANDOVER, LIMITS, type NodeId, open } from '../../protocol/index.ts'
+import {
+  firstVoter,
+  type Handovers,
+  inheritedValue,
+  type LedgerValue,
+  MAX_HANDOVERS,
+  mayExtend,
+} from '../../rollout/index.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { Trust } from '../cluster/trust/index.ts'
+
+const FILE = 'handovers'
+export const handoversSchema = z.array(fields.bytes(HANDOVER.maxBytes)).max(MAX_HANDOVERS)
+
+type Disk = Pick<DataDir, 'readFile' | 'writeDurably' | 'forbidDowngrade'>
+
+/** The chain of handovers (rollout/ledger/succession.ts). Nothing is shown or acted on before it is on disk. */
+export class HandoverStore {
+  readonly #disk: Disk
+  readonly #trust: Trust
+  readonly #enqueue = createSerialQueue()
+  #chain: Handovers | undefined
+  #failure: unknown
+
+  constructor(disk: Disk, trust: Trust) {
+    this.#disk = disk
+    this.#trust = trust
+  }
+
+  /** Waits for pending changes. Throws `corrupt`, since a lost handover may be this node's own. */
+  read(): Promise<Handovers> {
+    return this.#enqueue(() => this.#load())
+  }
+
+  /** Where the handovers that have been read put a ledger that had not begun. */
+  inherited(group: string): LedgerValue | undefined {
+    return this.#chain && inheritedValue(this.#trust.demand(), this.#chain, group)
+  }
+
+  excepts(group: string): boolean {
+    return this.#chain?.some(({ body }) => body.except.includes(group)) === true
+  }
+
+  async firstVoter(): Promise<NodeId | undefined> {
+    return firstVoter(this.#trust.demand(), await this.read())
+  }
+
+  /** Takes a peer's handovers from position `from` on, as far as they continue the chain. Returns its length. */
+  add(from: number, statements: readonly Uint8Array[]): Promise<number> {
+    return this.#enqueue(async () => {
+      const authority = this.#trust.demand()
+      const before = await this.#load()
+      const chain = [...before]
+      for (const bytes of from > before.length ? [] : statements.slice(before.length - from)) {
+        const next = open(HANDOVER, authority.fleet, bytes)
+        if (!mayExtend(authority, chain, next)) break
+        chain.push(next)
+      }
+      if (chain.length > before.length) await this.#save(chain)
+      return chain.length
+    })
+  }
+
+  /** Gives up this node's seat, irrevocably. A ledger that begins after `begun` is called has to wait in `read`. */
+  handTo(heir: NodeId, begun: () => Promise<readonly string[]>): Promise<void> {
+    return this.#enqueue(async () => {
+      const chain = await this.#load()
+      const except = [...new Set(await begun())].filter(group => !this.excepts(group))
+      const { bytes } = this.#trust.sign(HANDOVER, { previous: chain.at(-1)?.id ?? null, heir, except })
+      const authority = this.#trust.demand()
+      const next = open(HANDOVER, authority.fleet, bytes)
+      if (!mayExtend(authority, chain, next))
+        throw new FleetError('refused', 'this node does not hold the seat, or it has been handed on too often')
+      // An older daemon would ignore the handover, and begin ledgers that belong to the heir.
+      await this.#disk.forbidDowngrade()
+      await this.#save([...chain, next]).catch(error => {
+        // The handover may be on disk, and take effect at the next start.
+        this.#failure = error
+        throw error
+      })
+    })
+  }
+
+  async #load(): Promise<Handovers> {
+    if (this.#failure !== undefined) throw this.#failure
+    if (this.#chain !== undefined) return this.#chain
+    const { fleet } = this.#trust.demand()
+    const file = await this.#disk.readFile(FILE)
+    const stored = file === undefined ? [] : handoversSchema.parse(decode(file, LIMITS.rpcMessage))
+    this.#chain = stored.map(bytes => open(HANDOVER, fleet, bytes))
+    return this.#chain
+  }
+
+  async #save(chain: Handovers): Promise<void> {
+    await this.#disk.writeDurably(FILE, encode(chain.map(({ bytes }) => bytes)))
+    this.#chain = chain
+  }
+}

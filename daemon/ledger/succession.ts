@@ -1,0 +1,153 @@
+import * as z from 'zod'
+import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, toFleetError } from '../../protocol/index.ts'
+import { pause, timeLimit } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import { type HandoverStore, handoversSchema } from './handover-store.ts'
+import { readsAppLedger } from './legacy/format.ts'
+import type { LedgerMembers } from './members.ts'
+
+/** Request: a position in the chain, and the handovers from there on. Response: how many the peer has. */
+const SYNC_SERVICE = 'handovers'
+const syncSchema = z.tuple([fields.counter, handoversSchema])
+/** The request is empty. Response: whether the peer takes the sender's seat. */
+const OFFER_SERVICE = 'handover-offer'
+const REQUEST_TIMEOUT_MS = 3_000
+/** For finding an heir, and again for telling it. A leaving heir waits this long for a seat that it has accepted. */
+const STEP_TIMEOUT_MS = 10_000
+const RETRY_MS = 200
+
+type Node = Pick<NodeContext, 'network' | 'directory' | 'trust' | 'random' | 'now' | 'log'>
+
+export interface SuccessionInit {
+  readonly handovers: HandoverStore
+  readonly members: Pick<LedgerMembers, 'addresses' | 'neighbours'>
+  /** Every group whose ledger this node may have begun. */
+  readonly begun: () => Promise<readonly string[]>
+}
+
+/** Keeps the seat of new groups' first voter with a member that has not left, and tells all members who has it. */
+export class Succession {
+  readonly #node: Node
+  readonly #init: SuccessionInit
+  /** The length of the chain that each neighbour was sent. */
+  #sent = new Map<NodeId, number>()
+  #accepted: { readonly from: NodeId; readonly until: number } | undefined
+  #isLeaving = false
+
+  constructor(node: Node, init: SuccessionInit) {
+    this.#node = node
+    this.#init = init
+    node.network.serve(SYNC_SERVICE, async (_from, body) => {
+      const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
+      if (!request.success) throw new FleetError('corrupt', 'invalid list of handovers')
+      return encode(await init.handovers.add(...request.data))
+    })
+    node.network.serve(OFFER_SERVICE, async from => {
+      if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return encode(false)
+      this.#accepted = { from, until: node.now() + STEP_TIMEOUT_MS }
+      return encode(true)
+    })
+  }
+
+  /** Sends the chain to the neighbours that may lack it. Never throws. */
+  async spread(): Promise<void> {
+    const { directory, log } = this.#node
+    const { handovers, members } = this.#init
+    const { length } = await handovers.read().catch(() => [])
+    if (length === 0) return
+    const peers = members
+      .neighbours()
+      .flatMap(peer => directory.find(peer) ?? [])
+      .filter(readsAppLedger)
+    const behind = peers.filter(({ id }) => this.#sent.get(id) !== length)
+    this.#sent = new Map(peers.map(({ id }) => [id, length]))
+    await Promise.all(
+      behind.map(({ id }) =>
+        this.#sync(id).catch(error => {
+          this.#sent.delete(id)
+          log.debug({ peer: id, err: error }, 'failed to send the handovers; will retry')
+        }),
+      ),
+    )
+  }
+
+  /** Hands on the seat if this node has it, and declines it until `stay`. A failure is only logged. */
+  async leave(successor: NodeId | undefined): Promise<void> {
+    const { network, trust, log } = this.#node
+    this.#isLeaving = true
+    if (trust.authority() === undefined) return
+    try {
+      if ((await this.#settledFirstVoter()) === network.self) await this.#handOver(successor)
+    } catch (error) {
+      const cause = toFleetError(error).message
+      log.warn(`failed to hand on the first vote of new groups: ${cause}; a new group may need this host or a recovery`)
+    }
+  }
+
+  stay(): void {
+    this.#isLeaving = false
+  }
+
+  async #settledFirstVoter(): Promise<NodeId | undefined> {
+    for (; ; await pause(RETRY_MS, new AbortController().signal)) {
+      const holder = await this.#init.handovers.firstVoter()
+      const accepted = this.#accepted
+      if (accepted === undefined || accepted.from !== holder || this.#node.now() >= accepted.until) return holder
+    }
+  }
+
+  async #handOver(successor: NodeId | undefined): Promise<void> {
+    const { handovers, begun } = this.#init
+    const candidates = this.#candidates(successor)
+    if (candidates.length === 0) return
+    const heir = await this.#findHeir(candidates)
+    await handovers.handTo(heir, begun)
+    this.#node.log.info({ heir }, 'handed on the first vote of new groups')
+    await Promise.all([this.#tell(heir), this.spread()])
+  }
+
+  #candidates(successor: NodeId | undefined): NodeId[] {
+    const { network, directory, random } = this.#node
+    const able = directory
+      .all()
+      .filter(each => each.status === 'alive' && each.id !== network.self && readsAppLedger(each))
+    const isUnsteady = (member: (typeof able)[number]): boolean =>
+      member.class === 'intermittent' || (directory.isSpare(member) && member.id !== successor)
+    return random
+      .shuffle(able)
+      .toSorted((a, b) => Number(isUnsteady(a)) - Number(isUnsteady(b)))
+      .map(({ id }) => id)
+  }
+
+  async #findHeir(candidates: readonly NodeId[]): Promise<NodeId> {
+    const signal = timeLimit(STEP_TIMEOUT_MS)
+    for (const peer of candidates) {
+      if (signal.aborted) break
+      const answer = await this.#sync(peer)
+        .then(() => this.#ask(peer, OFFER_SERVICE, null))
+        .catch(() => false)
+      if (answer === true) return peer
+    }
+    throw new FleetError('refused', 'no other member accepts it')
+  }
+
+  async #tell(heir: NodeId): Promise<void> {
+    for (const signal = timeLimit(STEP_TIMEOUT_MS); ; await pause(RETRY_MS, signal))
+      try {
+        return await this.#sync(heir)
+      } catch (error) {
+        if (signal.aborted) throw error
+      }
+  }
+
+  async #sync(peer: NodeId): Promise<void> {
+    const chain = await this.#init.handovers.read()
+    const from = fields.counter.parse(await this.#ask(peer, SYNC_SERVICE, [0, []]))
+    if (from < chain.length) await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
+  }
+
+  async #ask(peer: NodeId, service: string, request: unknown): Promise<unknown> {
+    const options = { signal: timeLimit(REQUEST_TIMEOUT_MS), addresses: this.#init.members.addresses(peer) }
+    return decode(await this.#node.network.request(peer, service, encode(request), options), LIMITS.name)
+  }
+}

@@ -1,0 +1,61 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
+import { createWorld, NAMESPACES, type World } from '../../support/netns.ts'
+import { addHost, votersBecome } from '../../support/voters.ts'
+import { allSeeAlive, hostsOn, on } from '../support.ts'
+import { deploy } from './site-app.ts'
+
+let box: Sandbox
+let world: World
+beforeEach(async () => {
+  box = await sandbox()
+  world = createWorld()
+})
+afterEach(async () => {
+  await box.close()
+  world.close()
+})
+
+async function leave(daemon: Daemon): Promise<void> {
+  expect(await daemon.json('leave')).toEqual({ left: true })
+  await daemon.exited()
+}
+
+describe.skipIf(lacks(...NAMESPACES))('after the founder has left', () => {
+  test('a new group deploys, and the founder joins its ledger when it returns', async () => {
+    const hosts = hostsOn(world, world.lan(), 4)
+    const [founder, second] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
+    await allSeeAlive([founder, second])
+    await leave(founder)
+    expect(readFileSync(join(founder.dir, 'format'), 'utf8')).toBe('2\n')
+    const third = await addHost(box, second, on(hosts[2]!))
+    await votersBecome(third, [second])
+    await leave(second)
+
+    const heir = await third.restart()
+    const db = await addHost(box, heir, { ...on(hosts[3]!), group: 'db' })
+    await votersBecome(db, 1, 'db')
+    await deploy(box, db, 'db', 'v1')
+
+    // Alone, it would begin a second ledger if it still could.
+    hosts[0]!.cable('eth0', 'down')
+    const returned = await founder.restart({ init: false })
+    expect((await returned.ctl('ledger', 'show', 'db')).code).not.toBe(0)
+    hosts[0]!.cable('eth0', 'up')
+    await returned.json('join', '10.77.0.3:7946')
+    await votersBecome(returned, [returned, heir, db], 'db')
+    expect(await returned.json('ledger', 'show', 'db')).toMatchObject({ generation: 1 })
+  }, 400_000)
+
+  test('a new group gets its voters although all but one member left at once', async () => {
+    const hosts = hostsOn(world, world.lan(), 6)
+    const first = await box.fleet(3, at => ({ ...on(hosts[at]!), group: 'web' }))
+    await votersBecome(first[2]!, 3)
+    await Promise.all(first.slice(0, 2).map(daemon => daemon.ctl('leave').then(daemon.exited)))
+    const db = await Promise.all(hosts.slice(3).map(host => addHost(box, first[2]!, { ...on(host), group: 'db' })))
+    await votersBecome(db[0]!, db, 'db')
+  }, 400_000)
+})
