@@ -30,6 +30,7 @@ import { ENDORSEMENT } from '../../../protocol/manifest.ts'
 import { CERTIFICATE, INVITE, REVOCATION } from '../../../protocol/statements/admission.ts'
 import { COPIES_ORDER } from '../../../protocol/statements/copies.ts'
 import { EVENT } from '../../../protocol/statements/event.ts'
+import { HANDOVER } from '../../../protocol/statements/handover.ts'
 import { MARK_ORDER } from '../../../protocol/statements/mark.ts'
 import { DISMISSAL, RECORD, SUSPICION, VITALS } from '../../../protocol/statements/member.ts'
 import { NOTICE } from '../../../protocol/statements/notice.ts'
@@ -77,6 +78,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: AUDIT_HEAD, by: NODE_KEY, open: bytes => openAuditHead(AUTHORITY, bytes, NOW) },
   { kind: MARK_ORDER, by: OPERATOR, open: bytes => openMarkOrder(AUTHORITY, bytes, NOW) },
   { kind: NOTICE, by: NODE_KEY, open: bytes => open(NOTICE, AUTHORITY.fleet, bytes) },
+  { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
 
 /** Read off the beginning: what comes of the whole is timed, and is for the daemon to decode. */
@@ -206,6 +208,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
   signed(AUDIT_HEAD, { node: NODE, epoch: 2, seq: 9, hash: image('h') }, NODE_KEY),
   signed(MARK_ORDER, { node: NODE, layer: 'app', act: 'hotfix', until: NOW, reason: 'ticket 812' }, OPERATOR),
   signed(NOTICE, { group: 'web', epoch: 1, version: 0, value: encodeValue(genesis('web', [NODE])) }, NODE_KEY),
+  signed(HANDOVER, { previous: null, heir: NODE, except: ['web'] }, NODE_KEY),
 ]
 
 /** Bodies that no `sign` would make, under good signatures: the most of everything that fits. */

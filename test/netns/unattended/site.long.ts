@@ -3,7 +3,7 @@ import { seededRandom } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { createWorld, NAMESPACES, type World } from '../../support/netns.ts'
-import { addHost, votersBecome } from '../../support/voters.ts'
+import { addHost, terminate, votersBecome } from '../../support/voters.ts'
 import { eventually } from '../../support/wait.ts'
 import { allSee, allSeeAlive, on } from '../support.ts'
 import { allServe, deploy } from './site-app.ts'
@@ -91,4 +91,18 @@ describe.skipIf(lacks(...NAMESPACES, 'curl'))('a site with its own group', () =>
       await eventually(`doctor to pass on ${daemon.name}`, passes, { seconds: 120, everyMs: 2_000, seen: () => output })
     }
   }, 900_000)
+
+  test('is told how to recover once the operator confirms that its voters are gone', async () => {
+    const { hqHosts, siteHosts } = twoLans()
+    const hq = await box.start({ ...on(hqHosts[0]!), init: true, group: 'hq' })
+    const site = await addHost(box, hq, { ...on(siteHosts[0]!), group: 'site' })
+    await votersBecome(site, [hq], 'hq')
+    await terminate(hq)
+    await seesOnly([site], [hq])
+    const status = async () => (await site.ctl('status', '--group', 'hq')).stdout
+    expect(await status()).toMatch(/fleetctl force-leave NAME.*\n {2}fleetctl members --status failed/)
+    expect((await site.ctl('members', '--status', 'failed')).stdout).toContain('hq1')
+    await site.json('force-leave', 'hq1')
+    expect(await status()).toContain('fleetctl ledger recover hq --lost hq1')
+  }, 300_000)
 })
