@@ -62,6 +62,7 @@ export {
   stagesOf,
 } from './stages.ts'
 export { awaited, stalled } from './stall.ts'
+export { firstVoter, type Handovers, inheritedValue, MAX_HANDOVERS, mayExtend } from './succession.ts'
 export {
   type App,
   type AppState,
@@ -80,10 +81,13 @@ export {
 } from './value.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
 export {
+  type ChooseVoters,
+  chooseWithoutSilent,
   type Electorate,
   fillVoters,
   majorityOf,
   nextVoters,
   type VoterCandidate,
   votersAfterLeave,
+  withGone,
 } from './voter-selection.ts'
