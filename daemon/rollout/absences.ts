@@ -18,8 +18,7 @@ export function createPresence(
 
   function isAbsent(node: NodeId, { select, deadline }: Plan): boolean {
     const member = members.find(node)
-    listedSince ??= monotonicMs()
-    if (member === undefined) return monotonicMs() - listedSince > SYNC_MS
+    if (member === undefined) return monotonicMs() - listedSince! > SYNC_MS
     if (member.status !== 'failed') return member.status === 'left'
     // Only a host that will catch up by itself may be left behind.
     const catchesUp = select !== undefined && member.features.includes('converge')
@@ -31,11 +30,14 @@ export function createPresence(
       .all()
       .some(each => each.replaces !== null && isReachable(each) && [...predecessors(each.id, members)].includes(node))
 
-  return plan => ({
-    isGone: node => isAbsent(node, plan) && !hasSuccessor(node),
-    canStandIn(node) {
-      const member = members.find(node)
-      return isReachable(member) && member?.drained === null && member.features.includes('converge')
-    },
-  })
+  return plan => {
+    listedSince ??= monotonicMs()
+    return {
+      isGone: node => isAbsent(node, plan) && !hasSuccessor(node),
+      canStandIn(node) {
+        const member = members.find(node)
+        return isReachable(member) && member?.drained === null && member.features.includes('converge')
+      },
+    }
+  }
 }

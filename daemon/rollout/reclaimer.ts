@@ -1,5 +1,12 @@
 import { type NodeId, reclaimAfterOf } from '../../protocol/index.ts'
-import { type Absences, dueForReclaim, type LedgerValue, trackAbsences } from '../../rollout/index.ts'
+import {
+  type Absences,
+  dueForReclaim,
+  isActive,
+  isPerApp,
+  type LedgerValue,
+  trackAbsences,
+} from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { pause, withDeadline } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -54,7 +61,7 @@ export function createReclaimer(
       const due = dueForReclaim(absences, value, watchedMs - afterMs - TURN_MS * value.voters.indexOf(network.self))
       // One at a time, since the others may return meanwhile, and in turn, since one may be refused.
       const next = due[attempts++ % due.length]
-      if (next !== undefined)
+      if (next !== undefined && (isPerApp(value) || (next.tokens.length === 0 && !isActive(value))))
         await reclaim(group, next.node, next.tokens).catch(error =>
           log.debug({ group, err: error }, 'failed to reclaim a host; will retry'),
         )

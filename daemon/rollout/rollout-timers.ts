@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import {
   type Digest,
+  isReachable,
   LIMITS,
   type Millis,
   millis,
@@ -8,7 +9,8 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { type AppState, awaited, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
+import { type AppState, awaited, hasBit, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
+import { failingLayers } from '../cluster/members/directory.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
 import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 
@@ -16,6 +18,7 @@ import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 const MAX_DELAY_MS = 60 * 60_000
 /** How often to retry when a soak could not be ended or a stall not recorded: no quorum, or a closed window. */
 const RETRY_MS = 30_000
+const RECHECK_MS = 1_000
 /** How many hosts a stall's reason names. */
 const MAX_NAMED = 3
 /** Jitter for each node of the roster, so that the nodes do not all propose at once. */
@@ -94,15 +97,27 @@ export function createRolloutTimers(init: {
     return { soak, lastProgress }
   }
 
+  /** A host that was cut off has one deadline to recover before it reports its failure. */
+  const mayStillFail = ({ layer, ok, failed, permits }: AppState, { roster }: Plan): boolean =>
+    roster.some((node, index) => {
+      const member = hasBit(ok, index) && !hasBit(failed, index) ? members.find(node) : undefined
+      if (member === undefined || permits.some(permit => permit.node === node)) return false
+      return isReachable(member) && failingLayers(member).includes(layer)
+    })
+
   /** Ends the soak when it is due, and retries until the ledger changes, since there may be no quorum. */
-  const endSoak = (value: AppState, nodes: number, current: Soak): void => {
-    const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * nodes + 1)
+  const endSoak = (value: AppState, plan: Plan, current: Soak): void => {
+    const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * plan.roster.length + 1)
     timer = setTimeout(
       () => {
-        if (performance.now() < current.ends) return endSoak(value, nodes, current)
+        if (performance.now() < current.ends) return endSoak(value, plan, current)
+        if (performance.now() < current.ends + plan.deadline + RETRY_MS && mayStillFail(value, plan)) {
+          timer = setTimeout(() => endSoak(value, plan, current), RECHECK_MS)
+          return
+        }
         // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
         void propose(value.group, { type: 'soaked', generation: value.generation, now: current.until })
-        timer = setTimeout(() => endSoak(value, nodes, current), RETRY_MS)
+        timer = setTimeout(() => endSoak(value, plan, current), RETRY_MS)
       },
       Math.min(wait, MAX_DELAY_MS),
     )
@@ -159,7 +174,7 @@ export function createRolloutTimers(init: {
       if (plan === undefined || stopping.signal.aborted) return
       last = { value, plan: plan.id }
       const tracked = track(value, plan.body)
-      if (value.phase === 'soaking') endSoak(value, plan.body.roster.length, tracked.soak)
+      if (value.phase === 'soaking') endSoak(value, plan.body, tracked.soak)
       else awaitStall(value, plan.body, tracked.lastProgress)
     },
     stop() {

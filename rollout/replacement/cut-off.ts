@@ -7,8 +7,8 @@ import type { ReleaseIntent } from './types.ts'
 // need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
 // when contact returns each time that the host goes back.
 
-/** Contact that returns this soon after going back is a strike against the image. */
-const PROMPT_RETURN_MS = 60_000
+/** Contact that returns this soon after going back is a strike against the image. Redialling can take a minute. */
+const PROMPT_RETURN_MS = 90_000
 /** After this many strikes in a row, the next attempt counts whatever happens. */
 const MAX_STRIKES = 2
 

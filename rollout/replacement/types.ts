@@ -23,7 +23,7 @@ export interface ReplaceIntent {
   readonly deadline: number
   /** Set once the new image has failed. From then on the layer reverts to `from`. */
   readonly failure: string | null
-  /** Set with `failure` if that says nothing about the image: when the layer began to go back. */
+  /** Set with `failure` if that says nothing about the image: when the layer went back. */
   readonly inconclusiveAt?: Millis
   /** How many attempts before this one suggest that the image cuts the host off (see cut-off.ts). */
   readonly strikes?: number

@@ -1,6 +1,6 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
-import { activePhase } from '../ledger/stages.ts'
+import { activePhase, isForward } from '../ledger/stages.ts'
 import { missedDeadline } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, save, setStatus } from './state.ts'
@@ -53,6 +53,9 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
     if (intent.kind === 'replace' || isWrittenOff) {
       const { reason, isInconclusive } = missedDeadline(m, m.stage, now)
+      // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
+      const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
+      if (isInconclusive && isCurrent && !canGoBack(m, intent)) return verify(m, now, intent)
       return revert(m, isInconclusive ? { ...intent, inconclusiveAt: now } : intent, reason)
     }
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
@@ -81,14 +84,19 @@ export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   else release(m, intent, 'ok', 'healthy and confirmed')
 }
 
+const isIrreversible = (m: ReplacementState, { oneWay, to }: ReplaceIntent): boolean =>
+  oneWay === true && m.current === to
+
+const canGoBack = (m: ReplacementState, intent: ReplaceIntent): boolean =>
+  m.surges ||
+  (!isIrreversible(m, intent) && intent.from !== null && (intent.from !== intent.to || intent.reconfigures === true))
+
 export function revert(m: ReplacementState, intent: ReplaceIntent, failure: string): void {
   m.failures = 0
   const failed: ReplaceIntent = { ...intent, failure }
-  if (!m.surges) {
-    if (failed.oneWay === true && m.current === failed.to)
-      return release(m, failed, 'rolledback', `${failure}; not rolled back because the image is irreversible`)
-    if (failed.from === null || (failed.from === failed.to && failed.reconfigures !== true))
-      return release(m, failed, 'rolledback', failure)
+  if (!canGoBack(m, failed)) {
+    const note = isIrreversible(m, failed) ? '; not rolled back because the image is irreversible' : ''
+    return release(m, failed, 'rolledback', `${failure}${note}`)
   }
   m.stage = { at: 'reverting', intent: failed, again: null }
   // Keep the health if the running image does not change: the checks would not report the same state again.
@@ -110,7 +118,8 @@ export function goBack(m: ReplacementState, { from }: ReplaceIntent): void {
 export function recover(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'recovering') return
   const { intent, since, outcome, reason } = m.stage
-  if (m.health.state === 'passing' || now - since >= intent.deadline) release(m, intent, outcome, reason)
+  if (m.health.state !== 'passing' && now - since < intent.deadline) return
+  release(m, intent.inconclusiveAt === undefined ? intent : { ...intent, inconclusiveAt: now }, outcome, reason)
 }
 
 export function beginRecovery(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {

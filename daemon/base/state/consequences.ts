@@ -6,7 +6,10 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/ledger\//, 'this node does not vote in that group until the other voters have restored its state'],
   [/^state\/(revocations|documents\/|roll)/, 'other members send its content again'],
   [/^state\/voter-offers/, 'a pending change of voters may still name this node after it has left'],
-  [/^state\/handovers/, 'while it is damaged, this node takes no new vote; delete it only if the node has never left'],
+  [
+    /^state\/handovers/,
+    'while it is damaged, this node takes no new vote; delete it only if the file "format" holds 1',
+  ],
   [/^state\/peers/, 'the node waits for a member to dial it, unless --join or mDNS finds one'],
   [/^state\/time/, "expiry checks start again from the host's clock and the signed policies"],
   [/^state\/tags/, 'the configured tags apply; repeat any "fleetctl tags"'],

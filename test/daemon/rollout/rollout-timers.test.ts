@@ -24,7 +24,7 @@ const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
 /** A host whose clock is `ahead` of the real time by so many milliseconds. */
-function host(ahead = 0) {
+function host(ahead = 0, layers: object[] = []) {
   const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
     groups: {
@@ -34,7 +34,7 @@ function host(ahead = 0) {
       },
     },
     members: {
-      find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers: [] } as never) : undefined),
+      find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers } as never) : undefined),
       ...{ all: () => [], down: () => [], notServing: () => [], notServingByApp: () => [] },
     },
     now: () => millis(Date.now() + ahead),
@@ -142,4 +142,9 @@ test('no rollout is paused while its window is closed, though its soak was ended
 
 test('a fleet that is switched on again finds no rollout standing still because nobody was there', async () => {
   await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
+})
+
+test('a soak waits up to a deadline for an updated host that fails its checks to report that', async () => {
+  const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
+  await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })

@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest'
+import { gate } from '../../process/apps/support.ts'
 import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
+import { eventually } from '../../support/wait.ts'
 import { lanFleet, POLL, served } from './lan-fleet.ts'
 
 const rollout = { minHealthy: '6s', deadline: '20s' }
@@ -22,6 +24,24 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
     await allServe('v2')
     expect(victim.log()).toContain(reason)
+  })
+
+  test('because it is frozen past the deadline does not fail the release', async () => {
+    const { box, live, release, allServe, ledger } = await lanFleet(3)
+    const thawed = gate(box, 'thawed')
+    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+    const check = `sh -c '${thawed.isOpen}'`
+    await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
+    const isVerifying = machine =>
+      machine.log().split('fetching shop:v2').slice(1).join().includes('"state":"verifying"')
+    const victim = await eventually('a host to verify v2', () => live.find(isVerifying), { seconds: 60 })
+    live.push(...live.splice(live.indexOf(victim), 1))
+    victim.kill('SIGSTOP')
+    await expect.poll(ledger, POLL).toMatchObject({ phase: 'paused' })
+    thawed.open()
+    victim.kill('SIGCONT')
+    await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
+    await allServe('v2')
   })
 
   test('after its turn does not fail the release', async () => {

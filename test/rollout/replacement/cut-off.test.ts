@@ -22,9 +22,13 @@ function firstHost() {
       return machine.step(later(ms), typeof input === 'number' ? { type: 'wake' } : input)
     })
   const observe = () => step({ type: 'ledger', value: ledger.value, plans: knownPlans, host: labels })
-  const flip = () => {
+  const flip = (reversible = true) => {
     observe()
-    step({ type: 'staged', image: image('v2') }, { type: 'ready', answer: 'ok', reason: '' }, 1_000)
+    step(
+      { type: 'staged', image: image('v2'), conditions: { requires: {}, reversible } },
+      { type: 'ready', answer: 'ok', reason: '' },
+      1_000,
+    )
     const [permit] = ledger.act(grant(node)).value.permits
     step({ type: 'granted', permit }, { type: 'intent-persisted' }, { type: 'drained', answer: 'ok', reason: '' })
     step({ type: 'reread', asked: later(ms), value: ledger.value }, { type: 'flipped', image: image('v2') })
@@ -91,4 +95,12 @@ test('an updated host that was cut off has the deadline to recover before it rep
   expect(observe().map(({ type }) => type)).not.toContain('unwell')
   step(1)
   expect(observe().map(({ type }) => type)).toContain('unwell')
+})
+
+test('a host that cannot go back keeps its permit until the image has had a deadline without an outage', () => {
+  const { step, flip, release } = firstHost()
+  flip(false)
+  expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
+  step(DEADLINE_MS)
+  expect(release().outcome).toBe('rolledback')
 })

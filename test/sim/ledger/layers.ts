@@ -71,6 +71,9 @@ const planOf = (world: World, intent: Intent | null): Statement<Plan> | undefine
   world.plan(intent?.act === 'replace' ? intent.plan : null)
 
 export function input(world: World, host: Host, layer: Layer, next: ReplacementInput): void {
+  const wasFrozen = world.schedule.churn !== undefined && layer.lastInputAt < host.pausedUntil
+  layer.lastInputAt = world.now
+  if (wasFrozen && layer.machine.view().isInDoubt) layer.machine.step(host.clock(), { type: 'cut-off' })
   if (next.type === 'granted' || next.type === 'not-granted') layer.asking = false
   for (const effect of layer.machine.step(host.clock(), next)) perform(world, host, layer, effect)
   if (!layer.asking && layer.machine.view().token === null) host.lock.end(layer.name)

@@ -38,6 +38,7 @@ export interface Layer {
   /** The roster entry that it stands in for, if any. */
   position: { readonly seat?: NodeId }
   wakes: number
+  lastInputAt: number
   /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
   disrupted: boolean
   /** Its slot was empty when its last replacement began, so it has no service to return to. */

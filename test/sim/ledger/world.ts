@@ -135,6 +135,7 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
     intent: null,
     asking: false,
     wakes: 0,
+    lastInputAt: 0,
     disrupted: false,
     wasEmpty: false,
     drained: false,
