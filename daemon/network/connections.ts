@@ -7,7 +7,7 @@ import type { Admission, Network } from './network.ts'
 import { DialError } from './network.ts'
 import type { Libp2pNode } from './node.ts'
 import type { FindEndpoints } from './peer-endpoints.ts'
-import type { RelayedAddress, Relaying } from './relay/index.ts'
+import { HOP_PROTOCOL, type RelayedAddress, type Relaying } from './relay/index.ts'
 import { RPC_PROTOCOL } from './rpc.ts'
 import type { Session, Sessions } from './sessions.ts'
 
@@ -151,15 +151,18 @@ export function createConnections(init: ConnectionsInit): Connections {
       }
     },
     release(node) {
+      if (relaying?.hasReservation(node) === true) return
       if (!sessions.of(node).some(session => bulk.uses(session) || carriesCall(session))) void disconnect(node)
     },
     stop: () => clearInterval(sweep),
   }
 }
 
-/** Whether a request or a channel is open on a connection, in either direction. */
+/** Whether a request, a channel or a relayed connection is open on a connection, in either direction. */
 function carriesCall({ connection }: Session): boolean {
-  return connection.streams.some(({ protocol }) => protocol === RPC_PROTOCOL || protocol === CHANNEL_PROTOCOL)
+  return connection.streams.some(
+    ({ protocol }) => protocol === RPC_PROTOCOL || protocol === CHANNEL_PROTOCOL || protocol === HOP_PROTOCOL,
+  )
 }
 
 const idle = new WeakSet<Session>()

@@ -2,7 +2,7 @@ import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Libp2p } from 'libp2p'
 import { type Address, LIMITS, type NodeId } from '../../protocol/index.ts'
-import { timeLimit } from '../base/time-limit.ts'
+import { pause, timeLimit } from '../base/time-limit.ts'
 import { addressOf, type Endpoint } from './address.ts'
 import { DialError, type DialFailure } from './network.ts'
 import { type FindEndpoints, inDialOrder } from './peer-endpoints.ts'
@@ -14,6 +14,8 @@ import { tcpProbe } from './tcp-probe.ts'
 const TCP_PROBE_TIMEOUT_MS = 1_500
 /** Delay before trying the next address (Happy Eyeballs, RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
+/** How long relays wait for a handshake at an open port. */
+const HANDSHAKE_GRACE_MS = 3_000
 
 interface Dialer {
   readonly libp2p: Libp2p
@@ -51,12 +53,20 @@ export async function dial(
   signal.addEventListener('abort', abort, { once: true })
   try {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled')
+    const direct: Promise<Session>[] = []
+    let relaysMayStart: Promise<void> | undefined
     return await firstOf([
       ...endpoints.map(endpoint => () => {
         const session = attempt(dialer, node, directly(dialer, endpoint), race.signal)
+        direct.push(session)
         return node === undefined || found.certain.includes(endpoint) ? session : session.catch(inconclusive)
       }),
-      ...relays.map(via => () => attempt(dialer, node, relayed(dialer, node!, via), race.signal)),
+      ...relays.map(via => async () => {
+        relaysMayStart ??= awaitHandshakes(found.certain, direct, race.signal)
+        await relaysMayStart
+        race.signal.throwIfAborted()
+        return attempt(dialer, node, relayed(dialer, node!, via), race.signal)
+      }),
     ])
   } catch (error) {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause: error })
@@ -68,6 +78,25 @@ export async function dial(
     signal.removeEventListener('abort', abort)
     race.abort()
   }
+}
+
+/**
+ * Gives direct attempts more time if the peer's port is open. Otherwise a relay could win the race between two busy
+ * hosts of one site, and all their traffic would cross the uplink twice.
+ */
+async function awaitHandshakes(
+  endpoints: readonly Endpoint[],
+  attempts: readonly Promise<Session>[],
+  race: AbortSignal,
+): Promise<void> {
+  if (endpoints.length === 0) return
+  // A success ends the race, and with it the pause.
+  const allFailed = Promise.any(attempts).then(
+    () => pause(HANDSHAKE_GRACE_MS, race),
+    () => undefined,
+  )
+  const port = await Promise.race([allFailed, tcpProbe(endpoints, ATTEMPT_DELAY_MS)])
+  if (port === 'open') await Promise.race([allFailed, pause(HANDSHAKE_GRACE_MS, race)])
 }
 
 /** Turns a failure at an address that may not be the peer's into one that says nothing about the peer. */

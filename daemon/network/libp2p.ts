@@ -1,7 +1,8 @@
 import './promise-with-resolvers.ts'
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
-import { type Address, FleetError, type KeyPair, type NodeId, nodeIdOf } from '../../protocol/index.ts'
+import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import { addressOf, endpointOf } from './address.ts'
 import { type AdvertiseSettings, assertInterfacesExist } from './advertised.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
@@ -36,6 +37,8 @@ export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly lanOnly: boolean
   /** Relay for other members, and use relays when this node cannot be dialled. Ignored with `lanOnly`. */
   readonly relay: boolean
+  /** The addresses in a member's record, from which relays are learnt. */
+  readonly addressesOf?: (node: NodeId) => readonly Address[]
   readonly admission: Admission
   readonly log: Logger
 }
@@ -141,6 +144,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         linked.delete(session.peer)
         running?.presence.gossip()?.leave(session)
         events.linkDown(session.peer, cause)
+        running?.relaying?.linkDown()
       },
       frame: events.frame,
     }
@@ -153,6 +157,8 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       sessions,
       direct,
       linked: () => linked.values(),
+      addressesOf: options.addressesOf ?? (() => []),
+      connect: async (peer, at) => use().connections.connect(peer, at, timeLimit(2 * LIMITS.admission)),
       request: async (peer, service, body, signal) =>
         ask(await use().connections.sessionForCall(peer, { signal }), service, body, signal),
       serve,
@@ -208,6 +214,10 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     disconnect: node => void running?.connections.disconnect(node),
     release: node => running?.connections.release(node),
     links: () => running?.links.peers() ?? [],
+    routeTo(node) {
+      const session = linked.get(node) ?? running?.sessions.of(node)[0]
+      return session && (isRelayed(session.connection) ? 'relayed' : 'direct')
+    },
     send: (node, frame) => running?.links.send(node, frame) ?? false,
     heartbeat: node => linked.get(node)?.beat(),
     publish: (topic, message) => running?.presence.gossip()?.publish(topic, message),

@@ -91,10 +91,12 @@ export interface LinkTransport {
   tcpProbe(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
   /** Closes all connections to a peer, with their streams. */
   disconnect(node: NodeId): void
-  /** Like `disconnect`, but does nothing while a request or a channel to or from that peer is open. */
+  /** Like `disconnect`, but does nothing while a request, a channel or a relay reservation needs the connection. */
   release(node: NodeId): void
   /** Peers with an open link. */
   links(): readonly NodeId[]
+  /** How this node is connected to a peer, with or without a link. Undefined if it is not. */
+  routeTo(node: NodeId): 'direct' | 'relayed' | undefined
 
   /** Sends a frame of 1 to LIMITS.linkFrame bytes. Drops it and returns false if the link is missing or backed up. */
   send(node: NodeId, frame: Uint8Array): boolean

@@ -273,6 +273,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       })
       return true
     },
+    routeTo: peer => (node.linked.has(peer) ? 'direct' : undefined),
     heartbeat(peer) {
       if (!node.linked.has(peer)) return
       hub.deliver(self, peer, () => {

@@ -72,6 +72,7 @@ export async function createDaemonContext(
     mdns: config.mdns,
     lanOnly: config.lanOnly,
     relay: config.relay,
+    addressesOf: node => directory.find(node)?.addresses ?? [],
     admission: trust,
     log,
   })

@@ -25,4 +25,8 @@ export function parseRelayed(address: Address): RelayedAddress | undefined {
   }
 }
 
+/** Whether a member with these addresses cannot be dialled directly, as behind NAT. */
+export const needsRelay = (addresses: readonly Address[]): boolean =>
+  addresses.some(address => address.endsWith('/p2p-circuit'))
+
 export const isRelayed = ({ remoteAddr }: Connection): boolean => remoteAddr.toString().includes('/p2p-circuit')

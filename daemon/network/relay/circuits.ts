@@ -9,40 +9,43 @@ import { componentsFor, type RelayContext } from './components.ts'
 const MAX_CONNECTIONS_PER_RELAY = 64
 /** Addresses advertised per relay, usually one IPv4 and one IPv6. */
 const ADDRESSES_PER_RELAY = 2
+const RESERVE_TIMEOUT_MS = 8_000
 
 /** This node's own use of relays. */
 export interface Circuits {
   /** Dials a member through a relay that is directly connected. The result is authenticated but not yet admitted. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
-  /** Reserves a slot at a relay and returns the addresses to advertise. The reservation ends with the session. */
+  /**
+   * Makes or renews a reservation and returns the addresses to advertise. Calls must not overlap: the library drops
+   * those that it has queued.
+   */
   reserve(session: Session): Promise<readonly Address[]>
   stop(): Promise<void>
 }
 
 /** Private members of the library's relay transport. */
 interface Reserving extends Transport {
-  readonly reservationStore: Pick<EventTarget, 'addEventListener'> & {
+  readonly reservationStore: {
     addRelay(peer: PeerId, type: 'configured'): Promise<{ details: { reservation: { addrs: Uint8Array[] } } }>
-    hasReservation(peer: PeerId): boolean
+    cancelReservations(): void
   }
 }
 
-/** Loads the relay library on first use. `ended` is called when a reservation expires or is being renewed. */
-export function createCircuits(ground: RelayContext, ended: (relay: NodeId) => void): Circuits {
+/** Loads the relay library on first use. Connections are accepted only from relays for which `uses` is true. */
+export function createCircuits(ground: RelayContext, uses: (relay: NodeId) => boolean): Circuits {
   const { node, sessions } = ground
   let loading: Promise<Reserving> | undefined
 
   const load = async (): Promise<Reserving> => {
     const { circuitRelayTransport } = await import('./library.ts')
-    const transport: Reserving = circuitRelayTransport()(
+    const transport: Reserving = circuitRelayTransport({ reservationCompletionTimeout: RESERVE_TIMEOUT_MS })(
       componentsFor(
         ground,
         (protocol, handler) =>
           sessions.handle(
             protocol,
-            async ({ connection }, stream) => {
-              if (!transport.reservationStore.hasReservation(connection.remotePeer))
-                throw new FleetError('refused', 'this node has no reservation at that relay')
+            async ({ peer, connection }, stream) => {
+              if (!uses(peer)) throw new FleetError('refused', 'this node has no reservation at that relay')
               await handler({ connection, stream })
             },
             { maxInboundStreams: MAX_CONNECTIONS_PER_RELAY, maxOutboundStreams: MAX_CONNECTIONS_PER_RELAY },
@@ -51,9 +54,6 @@ export function createCircuits(ground: RelayContext, ended: (relay: NodeId) => v
       ),
     ) as Reserving
     await start(transport)
-    transport.reservationStore.addEventListener('relay:removed', event =>
-      ended(String((event as CustomEvent<{ relay: PeerId }>).detail.relay) as NodeId),
-    )
     return transport
   }
   const transport = (): Promise<Reserving> => {
@@ -69,6 +69,8 @@ export function createCircuits(ground: RelayContext, ended: (relay: NodeId) => v
     async reserve({ peer, connection }) {
       const { reservationStore } = await transport()
       const { details } = await reservationStore.addRelay(connection.remotePeer, 'configured')
+      // The library forgets a reservation while it renews it (js-libp2p#3582), so reservations.ts keeps and renews them.
+      reservationStore.cancelReservations()
       const found = details.reservation.addrs.flatMap(bytes => {
         const via = parseRelayed(`${multiaddr(bytes)}/p2p-circuit` as Address)
         return via?.relay === peer ? [relayedAddress(via)] : []

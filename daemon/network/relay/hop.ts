@@ -2,20 +2,14 @@ import { type Stream, type StreamHandler, start, stop } from '@libp2p/interface'
 import { FleetError } from '../../../protocol/index.ts'
 import { onStreamEnd } from '../muxer.ts'
 import { componentsFor, type RelayContext } from './components.ts'
+import type { RelaySlots } from './slots.ts'
 
 /** The hop protocol of circuit relay v2, repeated here so that registering it does not load the library. */
-const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
+export const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
 
-/** Concurrent reservations. Each costs a few hundred bytes on an existing connection. */
-const RESERVATIONS = 64
-/** Long enough for members whose clocks are behind to renew in time. */
-const RESERVATION_TTL_MS = 60 * 60_000
 /** Concurrent relayed connections, in total and per peer. Each can buffer 1 MiB in each direction. */
 const MAX_RELAYED = 128
 const MAX_RELAYED_PER_PEER = 32
-/** Limits on one relayed connection, after which its ends reconnect. */
-const MAX_RELAYED_BYTES = 64n * 1024n ** 3n
-const MAX_RELAYED_MS = 12 * 60 * 60_000
 /** How long a stream may stay open after the peer has closed its side. */
 const LINGER_MS = 5_000
 
@@ -23,7 +17,11 @@ const LINGER_MS = 5_000
  * Relays connections between admitted peers, one of which must hold a reservation. `mayReserve` is checked before each
  * reservation. Returns a stop function.
  */
-export async function startRelayServer(ground: RelayContext, mayReserve: () => boolean): Promise<() => Promise<void>> {
+export async function startRelayServer(
+  ground: RelayContext,
+  slots: RelaySlots,
+  mayReserve: () => boolean,
+): Promise<() => Promise<void>> {
   let server: Promise<{ handler: StreamHandler; end: () => Promise<void> }> | undefined
   const carried = new Set<Stream>()
   let sweepTimer: NodeJS.Timeout | undefined
@@ -47,16 +45,8 @@ export async function startRelayServer(ground: RelayContext, mayReserve: () => b
       },
       mayReserve,
     )
-    const service = circuitRelayServer({
-      maxOutboundStopStreams: MAX_RELAYED_PER_PEER,
-      reservations: {
-        maxReservations: RESERVATIONS,
-        // A departed member's slot is freed only when its reservation expires.
-        reservationTtl: RESERVATION_TTL_MS,
-        defaultDataLimit: MAX_RELAYED_BYTES,
-        defaultDurationLimit: MAX_RELAYED_MS,
-      },
-    })(components)
+    const service = circuitRelayServer({ maxOutboundStopStreams: MAX_RELAYED_PER_PEER })(components)
+    Object.assign(service, { reservationStore: slots })
     await start(service)
     if (handler === undefined) throw new FleetError('internal', 'the relay library registered no stream handler')
     return { handler, end: () => stop(service) }

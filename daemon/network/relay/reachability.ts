@@ -10,6 +10,8 @@ export const REACH = 'reach'
 const FIRST_CHECK_MS = 2_000
 const CONFIRM_MS = 3_000
 const RECHECK_MS = 5 * 60_000
+/** Delay before repeating an unanswered check. It doubles until the routine check comes sooner. */
+const RETRY_MS = 3_000
 /** Peers asked in each round. */
 const PEERS_PER_ROUND = 3
 const REQUEST_TIMEOUT_MS = 8_000
@@ -41,53 +43,67 @@ export interface ReachabilityInit {
 export function createReachability({ peers, ask, changed }: ReachabilityInit): Reachability {
   const stopping = new AbortController()
   let dialled = true
-  let failedBefore: readonly NodeId[] = []
   let timer: NodeJS.Timeout | undefined
-  let dueAt = Number.POSITIVE_INFINITY
   let asking = false
-  /** Each answer costs a handshake, so between routine checks a reachable node asks only its new peers. */
-  const newPeers = new Set<NodeId>()
-  let routineAt = 0
+  let routineAt = Number.POSITIVE_INFINITY
+  /** The peers whose last answer was that they cannot dial this node. */
+  const failed = new Set<NodeId>()
+  /** The checks to come. Each costs a handshake, so between routine checks only open questions are asked. */
+  const pending = new Map<NodeId, { readonly at: number; readonly unanswered: number }>()
 
-  const within = (ms: number): void => {
-    const at = performance.now() + ms
-    if (stopping.signal.aborted || asking || at >= dueAt) return
+  const askIn = (ms: number, peer: NodeId, unanswered = 0): void =>
+    void pending.set(peer, { at: performance.now() + ms, unanswered })
+  const arm = (): void => {
+    if (stopping.signal.aborted || asking) return
     clearTimeout(timer)
-    dueAt = at
-    timer = setTimeout(() => void round(), Math.max(0, ms))
-    timer.unref()
+    const at = Math.min(routineAt, ...[...pending.values()].map(({ at }) => at))
+    timer = setTimeout(() => void round(), Math.max(0, Math.ceil(at - performance.now()))).unref()
+  }
+  const beginRoutine = (present: readonly NodeId[]): void => {
+    routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
+    // A lost peer's answer stands until now, or a relay's restart would make every host behind NAT seem reachable.
+    for (const peer of failed) if (!present.includes(peer)) failed.delete(peer)
+    const sample = shuffled(present.filter(peer => !failed.has(peer)))
+    for (const peer of [...failed, ...sample.slice(0, Math.max(0, PEERS_PER_ROUND - failed.size))])
+      askIn(0, peer, pending.get(peer)?.unanswered)
+  }
+  const record = (peer: NodeId, answer: boolean | undefined): void => {
+    const unanswered = pending.get(peer)?.unanswered ?? 0
+    pending.delete(peer)
+    if (answer === undefined) askIn(RETRY_MS * 2 ** unanswered, peer, unanswered + 1)
+    else if (answer) failed.delete(peer)
+    else if (failed.has(peer)) dialled = false
+    else {
+      failed.add(peer)
+      if (dialled) askIn(CONFIRM_MS, peer)
+    }
   }
   const round = async (): Promise<void> => {
-    dueAt = Number.POSITIVE_INFINITY
-    const isRoutine = !dialled || failedBefore.length > 0 || performance.now() >= routineAt
-    const there = new Set(peers().filter(peer => isRoutine || newPeers.has(peer)))
-    newPeers.clear()
-    const asked = [...new Set([...failedBefore.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(
-      0,
-      PEERS_PER_ROUND,
-    )
-    if (asked.length === 0) return isRoutine ? undefined : within(routineAt - performance.now())
-    if (isRoutine) routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
+    const present = peers()
+    for (const peer of pending.keys()) if (!present.includes(peer)) pending.delete(peer)
+    if (performance.now() >= routineAt) beginRoutine(present)
+    const asked = [...pending]
+      .flatMap(([peer, { at }]) => (at <= performance.now() ? [peer] : []))
+      .slice(0, PEERS_PER_ROUND)
     asking = true
-    const signal = timeLimit(REQUEST_TIMEOUT_MS, stopping.signal)
-    const answers = await Promise.all(asked.map(peer => ask(peer, signal).catch(() => undefined)))
+    const answers = await Promise.all(
+      asked.map(peer => ask(peer, timeLimit(REQUEST_TIMEOUT_MS, stopping.signal)).catch(() => undefined)),
+    )
     asking = false
     if (stopping.signal.aborted) return
-    const failed = asked.filter((_, index) => answers[index] === false)
-    const confirmed = failed.some(peer => failedBefore.includes(peer))
-    const needsConfirming = failed.length > 0 && !confirmed && dialled
-    failedBefore = failed
-    const next = confirmed ? false : failed.length === 0 && answers.includes(true) ? true : dialled
-    if (next !== dialled) changed(next)
-    dialled = next
-    within(needsConfirming ? CONFIRM_MS : newPeers.size > 0 ? FIRST_CHECK_MS : routineAt - performance.now())
+    const before = dialled
+    for (const [index, peer] of asked.entries()) record(peer, answers[index])
+    if (failed.size === 0 && answers.includes(true)) dialled = true
+    if (dialled !== before) changed(dialled)
+    arm()
   }
 
   return {
     scheduleCheck(peer) {
-      if (peer === undefined) routineAt = 0
-      else newPeers.add(peer)
-      within(FIRST_CHECK_MS)
+      if (peer !== undefined) askIn(FIRST_CHECK_MS, peer)
+      const delayMs = peer === undefined ? FIRST_CHECK_MS : RECHECK_MS + randomInt(RECHECK_MS / 5)
+      routineAt = Math.min(routineAt, performance.now() + delayMs)
+      arm()
     },
     stop() {
       stopping.abort()

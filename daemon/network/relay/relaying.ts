@@ -3,17 +3,25 @@ import type { Logger } from 'pino'
 import type { Address, NodeId } from '../../../protocol/index.ts'
 import type { RequestHandler } from '../network.ts'
 import type { Session } from '../sessions.ts'
-import { isRelayed, type RelayedAddress } from './address.ts'
+import { isRelayed, needsRelay, type RelayedAddress } from './address.ts'
 import { createCircuits } from './circuits.ts'
 import type { RelayContext } from './components.ts'
 import { startRelayServer } from './hop.ts'
 import { createReachability, decodeReached, encodeAddresses, REACH, serveReach } from './reachability.ts'
 import { createReservations } from './reservations.ts'
+import { createRelaySearch } from './search.ts'
+import { createRelaySlots } from './slots.ts'
+
+const TEND_INTERVAL_MS = 3_000
 
 export interface RelayingInit extends RelayContext {
   readonly self: NodeId
   /** Peers with a link, and the session that carries it. */
   readonly linked: () => Iterable<Session>
+  /** The addresses in a member's record. */
+  readonly addressesOf: (peer: NodeId) => readonly Address[]
+  /** Opens a link, which the overlay closes again unless it carries a reservation. */
+  readonly connect: (peer: NodeId, addresses: readonly Address[]) => Promise<unknown>
   readonly request: (peer: NodeId, service: string, body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>
   readonly serve: (service: string, handler: RequestHandler) => void
   /** Whether the peer itself answers at one of the addresses, on a new connection. */
@@ -30,19 +38,26 @@ export interface Relaying {
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
   /** Call after a link to `peer` has come up, or else after an address has changed. */
   scheduleCheck(peer?: NodeId): void
+  /** Call after a link has gone down. */
+  linkDown(): void
+  /** Whether this node relays for the peer, or the peer for this node. */
+  hasReservation(peer: NodeId): boolean
   stop(): Promise<void>
 }
 
 /** Acts as a relay while this node can be dialled, and uses other relays while it cannot. */
 export async function startRelaying(init: RelayingInit): Promise<Relaying> {
-  const { self, direct, linked, request, changed, log } = init
+  const { self, direct, linked, addressesOf, request, changed, log } = init
   let dialled = true
   const dialledByUs = (): readonly Session[] =>
     [...linked()].filter(({ connection }) => connection.direction === 'outbound' && !isRelayed(connection))
 
-  const circuits = createCircuits(init, relay => reservations.ended(relay))
-  const endCarrying = await startRelayServer(init, () => dialled)
-  const reservations = createReservations({ self, circuits, candidates: dialledByUs, changed, log })
+  const circuits = createCircuits(init, relay => reservations.uses(relay))
+  const slots = createRelaySlots()
+  const endCarrying = await startRelayServer(init, slots, () => dialled)
+  // A peer behind the same NAT grants reservations until it finds out that it cannot be dialled either.
+  const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
+  const reservations = createReservations({ self, circuits, candidates, changed, log })
   const reachability = createReachability({
     peers: () => dialledByUs().map(({ peer }) => peer),
     ask: async (peer, signal) => decodeReached(await request(peer, REACH, encodeAddresses(direct()), signal)),
@@ -54,14 +69,34 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   })
   init.serve(REACH, serveReach(init.dialBack))
 
+  const search = createRelaySearch(self)
+  const linkToRelay = (): void => {
+    const peers = [...linked()].map(({ peer }) => peer)
+    const isUrgent = !dialled && reservations.addresses().length === 0
+    const via = search(performance.now(), { advertised: peers.flatMap(addressesOf), linked: peers, isUrgent })
+    if (via === undefined) return
+    const { relay, at } = via
+    init
+      .connect(relay, [at, ...addressesOf(relay)])
+      .catch(error => log.debug({ relay, reason: String(error) }, 'failed to connect to a relay'))
+  }
+  const timer = setInterval(() => {
+    reservations.tend()
+    linkToRelay()
+  }, TEND_INTERVAL_MS).unref()
+
   return {
     addresses: reservations.addresses,
     dial: circuits.dial,
     scheduleCheck(peer) {
       reachability.scheduleCheck(peer)
-      if (!dialled) reservations.tend()
+      reservations.tend()
     },
+    linkDown: reservations.tend,
+    hasReservation: peer => reservations.uses(peer) || (dialled && slots.get(peer) !== undefined),
     async stop() {
+      clearInterval(timer)
+      reservations.need(false)
       reachability.stop()
       await Promise.all([endCarrying(), circuits.stop()])
     },

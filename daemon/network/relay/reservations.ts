@@ -3,27 +3,31 @@ import type { Logger } from 'pino'
 import type { Address, NodeId } from '../../../protocol/index.ts'
 import type { Session } from '../sessions.ts'
 import type { Circuits } from './circuits.ts'
+import { RESERVATION_TTL_MS } from './slots.ts'
 
 /** Reservations to hold, so that the node stays reachable if two relays fail. */
 const RELAYS = 3
-/** How long to wait before asking a peer that refused a reservation. */
-const RETRY_AFTER_MS = 10 * 60_000
+/** The delay before asking again after a failure or a refusal. It doubles up to the maximum. */
+const RETRY_MS = 2_000
+const MAX_RETRY_MS = 10 * 60_000
+/** Relays of 0.1 and 0.2 drop a reservation one lifetime after its first renewal. This renews just after that. */
+const RENEW_MS = RESERVATION_TTL_MS / 2 + 1_000
 
 export interface Reservations {
   /** This node's relayed addresses. Empty while relays are not needed. */
   addresses(): readonly Address[]
   /** Sets whether this node needs relays. */
   need(needed: boolean): void
-  /** Replaces missing reservations. Call when links change. */
+  /** Drops, renews and replaces reservations. Call when links change, and every few seconds. */
   tend(): void
-  /** The reservation at this relay is over, or about to be renewed. */
-  ended(relay: NodeId): void
+  /** Whether this node holds a reservation at that relay. */
+  uses(relay: NodeId): boolean
 }
 
 export interface ReservationsInit {
   readonly self: NodeId
-  readonly circuits: Circuits
-  /** Peers that we dialled and hold a link to. */
+  readonly circuits: Pick<Circuits, 'reserve'>
+  /** Peers that we dialled and hold a link to, and that need no relay themselves. */
   readonly candidates: () => readonly Session[]
   readonly changed: () => void
   readonly log: Logger
@@ -32,56 +36,59 @@ export interface ReservationsInit {
 /** Keeps reservations at a few peers while they are needed. Each ends with the connection that made it. */
 export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
   const held = new Map<Session, readonly Address[]>()
-  const refused = new Map<NodeId, number>()
+  /** When to renew or to ask again. A new connection starts without a delay. */
+  const next = new WeakMap<Session, { readonly at: number; readonly failures: number }>()
   let needed = false
-  let work: Promise<void> = Promise.resolve()
+  let isReserving = false
+  let announced = ''
 
+  const addresses = (): readonly Address[] => [...held.values()].flat()
   const reserve = async (session: Session): Promise<void> => {
+    const relay = session.peer
     try {
       const addresses = await circuits.reserve(session)
-      if (session.closed.aborted || !needed || addresses.length === 0) return
+      if (addresses.length === 0) throw new Error('the relay gave no address')
+      if (!held.has(session)) log.info({ relay, addresses }, `this node can be reached through ${relay}`)
       held.set(session, addresses)
-      session.closed.addEventListener('abort', () => lost(session), { once: true })
-      log.info({ relay: session.peer, addresses }, `this node can be reached through ${session.peer}`)
+      next.set(session, { at: performance.now() + RENEW_MS, failures: 0 })
     } catch (error) {
-      refused.set(session.peer, performance.now() + RETRY_AFTER_MS)
-      setTimeout(tend, RETRY_AFTER_MS + 1_000).unref()
-      log.debug({ relay: session.peer, reason: String(error) }, 'a peer does not relay for this node')
+      held.delete(session)
+      const failures = next.get(session)?.failures ?? 0
+      const at = performance.now() + Math.min(MAX_RETRY_MS, RETRY_MS * 2 ** failures)
+      next.set(session, { at, failures: failures + 1 })
+      log.debug({ relay, reason: String(error) }, 'a peer does not relay for this node')
     }
   }
-  const lost = (session: Session): void => {
-    if (!held.delete(session)) return
-    changed()
-    tend()
-  }
-  const run = async (): Promise<void> => {
-    const before = held.size
-    for (const session of ranked(self, candidates())) {
-      if (!needed || held.size >= RELAYS) break
-      const holds = [...held.keys()].some(({ peer }) => peer === session.peer)
-      if (!holds && performance.now() >= (refused.get(session.peer) ?? 0)) await reserve(session)
-    }
-    if (held.size > before) changed()
-  }
+  const isDue = (session: Session): boolean =>
+    (held.has(session) || held.size < RELAYS) && performance.now() >= (next.get(session)?.at ?? 0)
   const tend = (): void => {
-    work = work.then(run)
+    const usable = needed ? candidates() : []
+    for (const session of held.keys()) {
+      if (usable.includes(session)) continue
+      held.delete(session)
+      next.delete(session)
+    }
+    if (addresses().join() !== announced) {
+      announced = addresses().join()
+      changed()
+    }
+    const [due] = isReserving ? [] : ranked(self, usable.filter(isDue))
+    if (due === undefined) return
+    isReserving = true
+    void reserve(due).then(() => {
+      isReserving = false
+      tend()
+    })
   }
 
   return {
-    addresses: () => [...held.values()].flat(),
+    addresses,
     need(now) {
       needed = now
-      if (now) return tend()
-      if (held.size === 0) return
-      held.clear()
-      changed()
+      tend()
     },
     tend,
-    ended(relay) {
-      const session = [...held.keys()].find(({ peer }) => peer === relay)
-      // During a renewal this waits for it, which avoids briefly withdrawing the address.
-      if (session !== undefined) circuits.reserve(session).catch(() => lost(session))
-    },
+    uses: relay => [...held.keys()].some(({ peer }) => peer === relay),
   }
 }
 

@@ -17,7 +17,14 @@ export async function libp2pMember(
     key = generateKeyPair(),
     prepare = () => {},
     ...options
-  }: { key?: KeyPair; prepare?: (network: Network) => void; advertise?: readonly string[]; relay?: boolean } = {},
+  }: {
+    key?: KeyPair
+    prepare?: (network: Network) => void
+    listen?: readonly string[]
+    advertise?: readonly string[]
+    relay?: boolean
+    addressesOf?: (node: NodeId) => readonly Address[]
+  } = {},
 ): Promise<Libp2pMember> {
   const admission = admissionOf(key, fleet)
   const network = libp2pNetwork(key, admission, options)

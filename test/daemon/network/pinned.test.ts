@@ -9,7 +9,7 @@ const PINNED: Record<string, readonly [version: string, users: string]> = {
   '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-limits.ts, latecomers.ts'],
   '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
   '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
-  '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts'],
+  '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts, relay/hop.ts, relay/slots.ts'],
   '@libp2p/crypto': ['5.1.8', 'ed25519-only.ts'],
   '@libp2p/mdns': ['11.0.47', 'mdns.ts'],
   '@libp2p/tcp': ['10.1.19', 'bulk/port-multiplexer.ts, encryption.ts'],

@@ -86,9 +86,56 @@ describe('whether others can dial this node', () => {
     reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(6_000)
     lost = false
+    await vi.advanceTimersByTimeAsync(6_000)
+    expect(asked.length).toBe(3)
     await vi.advanceTimersByTimeAsync(400_000)
     expect(told).toEqual([])
-    expect(asked.length).toBe(2)
+    expect(asked.length).toBe(4)
+  })
+
+  const silent = (): boolean => {
+    throw new Error('no answer')
+  }
+
+  test.each([0, 1])('is settled within seconds when check %i goes unanswered', async lost => {
+    let count = 0
+    const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
+    reachability.scheduleCheck()
+    await vi.advanceTimersByTimeAsync(9_000)
+    expect(told).toEqual([false])
+  })
+
+  test('backs off from a peer that never answers', async () => {
+    const { asked, reachability } = world(new Map([[peer(), silent]]))
+    reachability.scheduleCheck()
+    await vi.advanceTimersByTimeAsync(3_600_000)
+    expect(asked.length).toBeLessThan(30)
+  })
+
+  test('asks every new peer, since only one may be outside the NAT', async () => {
+    const answers = new Map(Array.from({ length: 9 }, (_, at) => [peer(), () => at < 8] as const))
+    const { told, asked, reachability } = world(answers)
+    for (const id of answers.keys()) reachability.scheduleCheck(id)
+    await vi.advanceTimersByTimeAsync(15_000)
+    expect([new Set(asked).size, told]).toEqual([9, [false]])
+  })
+
+  test.each([
+    ['silent', [false]],
+    ['gone', [false, true]],
+  ])('is not restored at once by a peer behind the same NAT when the one outside is %s', async (how, later) => {
+    const [inside, outside] = [peer(), peer()]
+    const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
+    const { told, reachability } = world(answers)
+    reachability.scheduleCheck()
+    await vi.advanceTimersByTimeAsync(6_000)
+    if (how === 'gone') answers.delete(outside)
+    else answers.set(outside, silent)
+    reachability.scheduleCheck(inside)
+    await vi.advanceTimersByTimeAsync(60_000)
+    expect(told).toEqual([false])
+    await vi.advanceTimersByTimeAsync(400_000)
+    expect(told).toEqual(later)
   })
 
   test('is believed again as soon as all who are asked can', async () => {

@@ -1,7 +1,11 @@
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { pipeline } from 'node:stream'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { parseRelayed } from '../../../daemon/network/relay/index.ts'
 import { decodeReached, encodeAddresses, REACH } from '../../../daemon/network/relay/reachability.ts'
 import type { Address } from '../../../protocol/index.ts'
+import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { type Libp2pMember, libp2pMember } from './fixtures.ts'
 import { bytes, soon, text } from './support.ts'
@@ -101,6 +105,42 @@ describe('a member that nobody can dial', () => {
     const open = await member({ relay: false })
     expect(await ask(open, open.addresses)).toBe(true)
     expect(await ask(await member({ relay: false }), ['/ip4/127.0.0.1/tcp/9' as Address])).toBe(false)
+  })
+
+  test('keeps its relay when the overlay releases the link at either end', async () => {
+    hidden.network.release(relay.id)
+    relay.network.release(hidden.id)
+    const { network } = await member(NOWHERE)
+    expect(await network.connect(hidden.id, hidden.network.addresses(), soon())).toBe(hidden.id)
+    expect([network.routeTo(hidden.id), network.routeTo(relay.id)]).toEqual(['relayed', 'direct'])
+  })
+
+  test('is dialled directly where that works, even if the relay is quicker', async () => {
+    const port = await freePort()
+    const mate = await member({ ...NOWHERE, listen: [`127.0.0.1:${port}`] })
+    await mate.network.connect(relay.id, relay.addresses, soon())
+    await eventually('its relay', () => mate.events.addresses.length === 2)
+    const slow = createServer(socket => {
+      socket.on('error', () => {})
+      setTimeout(() => pipeline(socket, connect(port, '127.0.0.1'), socket, () => {}), 1_000)
+    }).listen(0, '127.0.0.1')
+    onTestFinished(() => void slow.close())
+    await once(slow, 'listening')
+    const direct = `/ip4/127.0.0.1/tcp/${(slow.address() as AddressInfo).port}` as Address
+    await caller.network.connect(mate.id, [direct, mate.network.addresses()[1]!], soon())
+    expect(caller.network.routeTo(mate.id)).toBe('direct')
+  })
+
+  test('finds a relay in the addresses of its only neighbour', async () => {
+    const neighbour = await member({ relay: false })
+    const lonely = await member({
+      ...NOWHERE,
+      addressesOf: node => (node === neighbour.id ? hidden.network.addresses() : []),
+    })
+    await lonely.network.connect(neighbour.id, neighbour.addresses, soon())
+    await eventually('the relay', () =>
+      lonely.network.addresses().some(address => parseRelayed(address)?.relay === relay.id),
+    )
   })
 
   test('is found through nobody once the relay is gone, and told so', async () => {

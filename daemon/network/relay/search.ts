@@ -1,0 +1,38 @@
+import type { Address, NodeId } from '../../../protocol/index.ts'
+import { parseRelayed, type RelayedAddress } from './address.ts'
+
+/** The delay after a failed dial, or while this node needs a relay. It doubles up to the routine interval. */
+const RETRY_MS = 5_000
+const ROUTINE_RETRY_MS = 10 * 60_000
+const MAX_REMEMBERED = 256
+
+export interface RelaySearchState {
+  /** The addresses of the linked peers. */
+  readonly advertised: readonly Address[]
+  readonly linked: readonly NodeId[]
+  /** This node cannot be dialled and has no relay. */
+  readonly isUrgent: boolean
+}
+
+/**
+ * Picks a relay to link to among those that this node's neighbours use. In a fleet with few public hosts, the overlay
+ * may give a node no neighbour outside its NAT, to tell it that it cannot be dialled or to relay for it.
+ */
+export function createRelaySearch(self: NodeId): (now: number, state: RelaySearchState) => RelayedAddress | undefined {
+  const tried = new Map<NodeId, { readonly at: number; readonly waitMs: number; wasLinked: boolean }>()
+
+  return (now, { advertised, linked, isUrgent }) => {
+    for (const [relay, last] of tried) last.wasLinked ||= linked.includes(relay)
+    for (const via of advertised.flatMap(address => parseRelayed(address) ?? [])) {
+      if (via.relay === self || linked.includes(via.relay)) continue
+      const last = tried.get(via.relay)
+      if (last !== undefined && now - last.at < (last.wasLinked && !isUrgent ? ROUTINE_RETRY_MS : last.waitMs)) continue
+      const isRetry = last !== undefined && now - last.at < ROUTINE_RETRY_MS
+      if (tried.size >= MAX_REMEMBERED) tried.clear()
+      const waitMs = isRetry ? Math.min(ROUTINE_RETRY_MS, 2 * last.waitMs) : RETRY_MS
+      tried.set(via.relay, { at: now, waitMs, wasLinked: false })
+      return via
+    }
+    return undefined
+  }
+}

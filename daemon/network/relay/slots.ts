@@ -1,0 +1,56 @@
+import { setMaxListeners } from 'node:events'
+import type { PeerId } from '@libp2p/interface'
+import type { NodeId } from '../../../protocol/index.ts'
+
+/** Concurrent reservations. Each costs a few hundred bytes on an existing connection. */
+const RESERVATIONS = 64
+/** A departed member's slot is freed only when its reservation expires. */
+export const RESERVATION_TTL_MS = 60 * 60_000
+/** Limits on one relayed connection, in bytes and milliseconds, after which its ends reconnect. */
+const LIMIT = { data: 64n * 1024n ** 3n, duration: 12 * 60 * 60_000 } as const
+
+type Peer = PeerId | NodeId
+
+/**
+ * The reservations that this relay has granted. Replaces the library's store, which leaks a listener at each renewal
+ * (js-libp2p#3560), and lets a reservation expire one lifetime after its first renewal, whatever renewals follow.
+ */
+export interface RelaySlots {
+  /** Grants or renews a reservation. `expire` is in Unix seconds. */
+  reserve(peer: Peer): { readonly status: 'OK' | 'RESERVATION_REFUSED'; readonly expire?: number }
+  /** `signal` ends the connections that are relayed to the peer. */
+  get(peer: Peer): { readonly limit: typeof LIMIT; readonly signal: AbortSignal } | undefined
+  removeReservation(peer: Peer): void
+  clear(): void
+}
+
+export function createRelaySlots(): RelaySlots {
+  const slots = new Map<string, { readonly expired: AbortController; readonly timer: NodeJS.Timeout }>()
+  const remove = (peer: Peer | string): void => {
+    clearTimeout(slots.get(String(peer))?.timer)
+    slots.delete(String(peer))
+  }
+
+  return {
+    reserve(peer) {
+      const old = slots.get(String(peer))
+      if (old === undefined && slots.size >= RESERVATIONS) return { status: 'RESERVATION_REFUSED' }
+      clearTimeout(old?.timer)
+      const expired = old?.expired ?? new AbortController()
+      // Each relayed connection listens, and their number has its own limit.
+      setMaxListeners(0, expired.signal)
+      const timer = setTimeout(() => {
+        remove(peer)
+        expired.abort()
+      }, RESERVATION_TTL_MS).unref()
+      slots.set(String(peer), { expired, timer })
+      return { status: 'OK', expire: Math.round((Date.now() + RESERVATION_TTL_MS) / 1000) }
+    },
+    get(peer) {
+      const slot = slots.get(String(peer))
+      return slot && { limit: LIMIT, signal: slot.expired.signal }
+    },
+    removeReservation: remove,
+    clear: () => [...slots.keys()].forEach(remove),
+  }
+}
