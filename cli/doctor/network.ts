@@ -9,7 +9,8 @@ import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 const alivePeers = ({ checkup }: Facts): PeerCheck[] => checkup.peers.filter(({ status }) => status === 'alive')
 const nameOf = ({ name }: { readonly name: string }): string => name
 /** A relayed member advertises a circuit address, and need not be directly reachable. */
-const relayed = ({ addresses }: PeerCheck): boolean => addresses.some(address => address.includes('/p2p-circuit'))
+const relayed = ({ addresses }: Pick<PeerCheck, 'addresses'>): boolean =>
+  addresses.some(address => address.includes('/p2p-circuit'))
 const addressOf = ({ addresses }: PeerCheck): string =>
   addresses[0] === undefined ? 'its address' : hostPort(addresses[0])
 const START = 'systemctl start fleetd'
@@ -82,13 +83,12 @@ const INBOUND: Check = {
     const { info } = facts
     const tested = alivePeers(facts).filter(({ back }) => back !== null)
     const closed = tested.filter(({ back }) => back !== 'open')
-    if (closed.length === 0) return []
+    if (closed.length === 0 || relayed(info)) return []
     const where = info.addresses.map(hostPort).join(', ')
-    const byRelay = info.addresses.some(address => address.includes('/p2p-circuit'))
     return [
       {
-        severity: byRelay || closed.length < tested.length ? 'warning' : 'problem',
-        what: `${closed.length === tested.length ? 'no tested member' : `${names(closed.map(nameOf))} (${closed.length} of ${tested.length})`} can${closed.length === tested.length ? '' : 'not'} connect to this node at ${where}${byRelay ? '; its connections are relayed' : ''}`,
+        severity: closed.length < tested.length ? 'warning' : 'problem',
+        what: `${closed.length === tested.length ? 'no tested member' : `${names(closed.map(nameOf))} (${closed.length} of ${tested.length})`} can${closed.length === tested.length ? '' : 'not'} connect to this node at ${where}`,
         mend: "Open that TCP port for incoming connections in this host's and the network's firewalls, or set --advertise to a reachable address.",
         on: info.name,
         run: LISTENING,
@@ -96,6 +96,7 @@ const INBOUND: Check = {
     ]
   },
   good: facts => {
+    if (relayed(facts.info)) return 'members that cannot connect to this node reach it through a relay'
     const tested = alivePeers(facts).filter(({ back }) => back !== null)
     return tested.length === 0
       ? 'no other member to test from'

@@ -284,6 +284,14 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
+    'this host behind a relay',
+    facts({
+      info: { ...INFO, addresses: [`/p2p/${GAMMA.id}/p2p-circuit` as PeerCheck['addresses'][number]] },
+      checkup: { peers: [BETA, GAMMA].map(each => peer(each, { back: 'none' })) },
+    }),
+    [],
+  ],
+  [
     'a member behind a relay',
     facts({
       checkup: {
