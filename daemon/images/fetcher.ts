@@ -42,6 +42,7 @@ export function createImageFetcher(
     concurrent,
     providers: init.providers,
     isNear: init.isNear,
+    isRemote: init.isRemote,
     now: init.now,
     random: init.random,
     log,

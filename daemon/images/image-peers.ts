@@ -1,5 +1,7 @@
 import { type Digest, isReachable, type NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { needsRelay } from '../network/index.ts'
+import { type Distance, distanceBetween } from './distance.ts'
 
 /** What image transfer needs to know about other members. */
 export interface TransferPeers {
@@ -7,8 +9,10 @@ export interface TransferPeers {
   providers(image: Digest): NodeId[]
   /** Whether the peer has the whole image. */
   isSeed(peer: NodeId, image: Digest): boolean
-  /** Whether the peer is in this node's zone. An unknown peer is assumed to be. */
+  /** Whether the peer is in this node's zone, or without zones at its site. An unknown peer is assumed to be. */
   isNear(peer: NodeId): boolean
+  /** Whether this node and the peer are behind different NATs. */
+  isRemote(peer: NodeId): boolean
   knowsPatches(peer: NodeId): boolean
   groupSize(): number
 }
@@ -26,7 +30,21 @@ export const imagePeersOf = (
       .map(member => member.id)
   },
   isSeed: (peer, image) => directory.find(peer)?.whole.includes(image) === true,
-  isNear: peer => (directory.find(peer)?.zone ?? labels().zone) === labels().zone,
+  isNear: peer => distanceTo({ network, directory, labels }, peer) === 'near',
+  isRemote: peer => distanceTo({ network, directory, labels }, peer) === 'remote',
   knowsPatches: peer => directory.find(peer)?.features.includes('releases') === true,
   groupSize: () => directory.all().filter(({ group }) => group === labels().group).length,
 })
+
+function distanceTo(
+  { network, directory, labels }: Pick<NodeContext, 'network' | 'directory' | 'labels'>,
+  peer: NodeId,
+): Distance {
+  const member = directory.find(peer)
+  if (member === undefined) return 'near'
+  return distanceBetween(
+    { zone: labels().zone, isBehindNat: needsRelay(network.addresses()) },
+    { zone: member.zone, isBehindNat: needsRelay(member.addresses) },
+    network.routeTo(peer) === 'relayed',
+  )
+}

@@ -16,7 +16,7 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../base/time-limit.ts'
-import type { Network } from '../network/index.ts'
+import { type Network, needsRelay } from '../network/index.ts'
 import type { Holders } from './holders.ts'
 import type { ImageFetcher } from './types.ts'
 
@@ -50,7 +50,7 @@ export interface SpareCopies {
 }
 
 export interface SpareCopiesInit {
-  readonly network: Pick<Network, 'self' | 'serve' | 'request'>
+  readonly network: Pick<Network, 'self' | 'serve' | 'request' | 'routeTo'>
   readonly members: () => readonly MemberSnapshot[]
   readonly holders: Pick<Holders, 'live'>
   readonly images: Pick<ImageFetcher, 'learn' | 'fetch'>
@@ -89,7 +89,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
       const holders = live.map(({ name }) => name)
       if (live.length !== 1) return { holders, problems: [] }
       const problems: string[] = []
-      for (const member of candidates(init.members(), live[0]!.id, prefer)) {
+      for (const member of candidates(init, live[0]!.id, prefer)) {
         try {
           await copyTo(member, image, options)
           return { holders: [...holders, member.name], problems: [] }
@@ -106,13 +106,20 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
   }
 }
 
-/** The members to try, best first: those that need the image anyway, and among them those in the holder's zone. */
-function candidates(members: readonly MemberSnapshot[], holder: NodeId, prefer: readonly NodeId[]): MemberSnapshot[] {
-  const zone = members.find(({ id }) => id === holder)?.zone
+/** The members to try, best first: those that need the image anyway, and among them the closest to the holder. */
+function candidates(init: SpareCopiesInit, holder: NodeId, prefer: readonly NodeId[]): MemberSnapshot[] {
+  const { network } = init
+  const members = init.members()
+  const { zone, addresses = [] } = members.find(({ id }) => id === holder) ?? {}
+  /** How many NAT uplinks the copy would cross. */
+  const uplinks = (member: MemberSnapshot): number => {
+    const count = Number(needsRelay(addresses)) + Number(needsRelay(member.addresses))
+    return count === 2 && holder === network.self && network.routeTo(member.id) === 'direct' ? 0 : count
+  }
   const rank = (member: MemberSnapshot): number => {
     const place = prefer.indexOf(member.id)
     const tier = 4 * Number(member.status !== 'alive') + 2 * Number(place < 0) + Number(member.zone !== zone)
-    return tier * (prefer.length + 1) + Math.max(0, place)
+    return (3 * tier + uplinks(member)) * (prefer.length + 1) + Math.max(0, place)
   }
   return members
     .filter(member => member.id !== holder && isReachable(member) && member.class !== 'intermittent' && !member.full)

@@ -110,6 +110,8 @@ export interface ImageProviders {
   readonly isSeed: (peer: NodeId, image: Digest) => boolean
   /** Whether a peer is in this node's zone. */
   readonly isNear: (peer: NodeId) => boolean
+  /** Whether this node and a peer are behind different NATs. Default: false. */
+  readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Whether a peer's release exchanges patches. */
   readonly knowsPatches: (peer: NodeId) => boolean
   /** The number of hosts in this node's group, which will all want the same image. */

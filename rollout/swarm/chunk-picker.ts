@@ -45,7 +45,8 @@ export interface ChunkRun {
  * (super-seeding, BEP 16). Each segment has an owner among the downloaders, by rendezvous hash, to avoid duplicates.
  *
  * A chunk that is available in this zone is not requested from another. Otherwise the same hash elects one downloader
- * of the zone as its gateway and the others wait for it, so that each chunk crosses the zone border once.
+ * of the zone as its gateway and the others wait for it, so that each chunk crosses the zone border once. Likewise, a
+ * host behind NAT takes from public hosts what they have or are fetching, which spares the other sites' uplinks.
  */
 export interface ChunkPicker {
   /** Recomputes the active downloaders, among which owners and gateways are elected. */
@@ -55,8 +56,8 @@ export interface ChunkPicker {
    * segments, at least one. Undefined if there is nothing to request from this peer.
    */
   next(peer: SwarmPeer, mode: PickMode, most: number): ChunkRun | undefined
-  /** Whether a chunk should come from within the zone: a local peer has it, or another node is its gateway. */
-  isOfZone(index: number): boolean
+  /** Whether a peer that is closer than this one has the chunk, or is expected to fetch it. */
+  hasCloserSource(peer: SwarmPeer, index: number): boolean
   /** Records that a peer has sent this chunk to another downloader. */
   given(now: Millis, index: number): void
   /** Drops the state for a chunk that has arrived. */
@@ -79,6 +80,8 @@ export function createChunkPicker(init: {
   const awaited = new Float64Array(chunks.length)
   let time = 0
   let isEnding = false
+  /** The peers outside this zone that are reached without a relay. */
+  let publicPeers: SwarmPeer[] = []
   const segments = segmentsOf(chunks)
   /** A segment is identified by the digest of its first chunk. */
   const named = chunks.map((_, index) => chunks[segments.firsts[index]!]!)
@@ -86,6 +89,10 @@ export function createChunkPicker(init: {
   const gateways = createOwners(self, named)
 
   const isOfZone = (index: number): boolean => availability.near[index]! > 0 || gateways.isOther(index)
+  const isOfPublicPeer = (index: number): boolean =>
+    publicPeers.some(peer => time - peer.newsAt < IDLE_MS || holds(peer, index))
+  const hasCloserSource = (peer: SwarmPeer, index: number): boolean =>
+    !peer.near && (isOfZone(index) || (peer.remote && isOfPublicPeer(index)))
 
   /**
    * Each holder passes a chunk to one downloader at a time, so the holders double each round, which is optimal
@@ -102,14 +109,14 @@ export function createChunkPicker(init: {
     if (availability.among[index] === 0) return false
     for (const peer of peers.values()) {
       // A chunk that is available in this zone is not requested from another.
-      if (complete(peer) || (!peer.near && availability.near[index]! > 0)) continue
+      if (complete(peer) || peer.remote || (!peer.near && availability.near[index]! > 0)) continue
       if (peer.askedBytes < peer.window && holds(peer, index)) return true
     }
     return false
   }
 
   const rankOf = (peer: SwarmPeer, index: number, { patient, trusting }: PickMode): number => {
-    if (asked.has(index) || !holds(peer, index) || (trusting && !peer.near && isOfZone(index))) return RANK.never
+    if (asked.has(index) || !holds(peer, index) || (trusting && hasCloserSource(peer, index))) return RANK.never
     if (init.isTaken(index)) return RANK.never
     if (!patient) return RANK.timely
     const idle = peer.askedBytes === 0
@@ -155,7 +162,9 @@ export function createChunkPicker(init: {
       isEnding = missing.total - missing.done <= ENDING_BYTES
       const active: NodeId[] = []
       const bringing: NodeId[] = []
+      publicPeers = []
       peers.forEach((peer, id) => {
+        if (!peer.near && !peer.remote) publicPeers.push(peer)
         if (complete(peer)) return
         if (now - peer.newsAt < IDLE_MS) active.push(id)
         // A peer that gains only chunks that this node already has is evidently not fetching across zones.
@@ -188,7 +197,7 @@ export function createChunkPicker(init: {
         firstCopy: best.rank <= RANK.firstCopy,
       }
     },
-    isOfZone,
+    hasCloserSource,
     given(now, index) {
       awaited[index] ||= now + IDLE_MS
     },

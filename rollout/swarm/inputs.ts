@@ -13,7 +13,7 @@ export function createInputHandler(
   scheduler: RequestScheduler,
   output: { readonly effects: SwarmEffect[] },
 ): (now: Millis, input: SwarmInput) => void {
-  const { chunks, isNear = () => true } = init
+  const { chunks, isNear = () => true, isRemote = () => false } = init
   const { peers, availability, missing, requests, picker } = state
   const { holds, complete } = availability
   const banned = new Set<NodeId>()
@@ -75,6 +75,7 @@ export function createInputHandler(
         const bitfield = availability.join(input.has, isNear(input.peer))
         peers.set(input.peer, {
           ...bitfield,
+          remote: isRemote(input.peer),
           offers: complete(bitfield) ? [] : missing.indexes.filter(index => holds(bitfield, index)),
           asked: new Map(),
           askedBytes: 0,

@@ -142,7 +142,7 @@ export function createRequestScheduler(init: SwarmInit, state: SwarmState): Requ
       for (const index of missing.indexes) {
         const by = asked.get(index)
         if (by === undefined || by.length >= ENDGAME_COPIES || by.includes(id) || !holds(peer, index)) continue
-        if (trusting && !peer.near && picker.isOfZone(index)) continue
+        if (trusting && picker.hasCloserSource(peer, index)) continue
         const slow = by.some(other => {
           const { heardAt, asked } = peers.get(other)!
           const { at, queue } = asked.get(index)!

@@ -8,6 +8,8 @@ export interface SwarmInit {
   readonly random: Random
   /** Whether a peer is in this node's zone. Default: true. */
   readonly isNear?: (peer: NodeId) => boolean
+  /** Whether this node and a peer are behind different NATs. Default: false. */
+  readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Whether this node's link has proved fast. */
   readonly isFast?: () => boolean
   /** Whether the same content is already requested, at another position or by another download of this node. */
@@ -49,6 +51,8 @@ export type SwarmEffect =
 
 /** A downloader's state for one connected peer. */
 export interface SwarmPeer extends Bitfield {
+  /** Whether this node and the peer are behind different NATs. */
+  readonly remote: boolean
   /** Chunks that a non-seed peer has and this node lacked, unordered. Stale entries are removed lazily. */
   offers: number[]
   readonly asked: Map<number, PendingRequest>

@@ -4,8 +4,9 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { lacks } from '../support/needs.ts'
-import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
+import { createWorld, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
+import { natSite } from './nat-site.ts'
 import { allSee, allSeeAlive, everFailed, fleetOn, hostsOn, lasting, passed, statuses } from './support.ts'
 
 const IMAGE = 4 * 2 ** 20
@@ -20,7 +21,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     world = createWorld()
     box = await sandbox()
     const wan = world.lan()
-    const hosts = [...hostsOn(world, wan, 2), behindRouter(world, wan, 2), behindRouter(world, wan, 3)]
+    const hosts = [...hostsOn(world, wan, 2), ...[2, 3].flatMap(at => natSite(world, wan, at, [`n${at}`]).hosts)]
     const app = { driver: 'process', command: ['sleep', '3600'] }
     daemons = (await fleetOn(box, hosts, { group: 'web', layers: { app } })) as typeof daemons
   }, 120_000)
@@ -120,19 +121,3 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
 })
 
 const idOf = (daemon: Daemon): string => /"id":"(12D3Koo[^"]+)"/.exec(daemon.log())![1]!
-
-/** A host at 192.168.N.2, which nobody outside can dial, and its router at 10.77.0.(N + 1). */
-function behindRouter(world: World, wan: Lan, index: number): Host {
-  const home = world.lan()
-  const router = world.host(`router${index}`)
-  router.plug(wan, 'wan', [`10.77.0.${index + 1}/24`])
-  router.plug(home, 'home', [`192.168.${index}.1/24`])
-  router.run('sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-  router.run('nft', 'add table ip nat')
-  router.run('nft', 'add chain ip nat post { type nat hook postrouting priority 100; }')
-  router.run('nft', 'add rule ip nat post oifname "wan" masquerade')
-  const host = world.host(`n${index}`)
-  host.plug(home, 'eth0', [`192.168.${index}.2/24`])
-  host.run('ip', 'route', 'add', 'default', 'via', `192.168.${index}.1`)
-  return host
-}

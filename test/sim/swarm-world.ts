@@ -26,6 +26,8 @@ export interface SwarmWorldInit {
   readonly idlers?: number
   /** The zone of a peer, by its number; the seed is 0. All are of one where it is left out. */
   readonly zoneOf?: (peer: number) => number
+  /** Whether a peer's zone is behind NAT. */
+  readonly isBehindNat?: (peer: number) => boolean
   /** Whether a receiver is connected to a peer; each is to all where it is left out. */
   readonly sees?: (receiver: number, peer: number) => boolean
   /** False: senders know nothing of first copies, as older daemons. */
@@ -115,6 +117,9 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
             random: seededRandom(init.seed * 1_000 + index),
             isFast: () => rateOf(index) > 256,
             isNear: peer => zoneOf(indexOf.get(peer)!) === zoneOf(index),
+            isRemote: peer =>
+              zoneOf(indexOf.get(peer)!) !== zoneOf(index) &&
+              [index, indexOf.get(peer)!].every(end => init.isBehindNat?.(end)),
           })
     const rest = { turn: 0, sending: false, downFreeAt: 0, wakeAt: Number.POSITIVE_INFINITY, finishedAt: undefined }
     return { id, swarm, has, waiting: new Map(), news: [], ...rest }

@@ -103,6 +103,18 @@ test('into each zone comes little more than one copy, however many there want it
   }
 })
 
+test('a seed behind NAT sends about one copy, because other sites fetch from the public hosts', () => {
+  const size = 20 * 2 ** 20
+  const zoneOf = (peer: number): number => Math.ceil(peer / 2)
+  for (const seed of [1, 2, 3]) {
+    const world = { seed, receivers: 6, chunks: someChunks(seed, size), rate: RATE, latency: 5, tellEvery: 100, zoneOf }
+    const { finished, uploaded } = runSwarm({ ...world, isBehindNat: peer => zoneOf(peer) !== 1 })
+    expect(finished).toHaveLength(6)
+    expect(uploaded / size).toBeLessThanOrEqual(1.15)
+    expect(uploaded).toBeLessThan(runSwarm(world).uploaded)
+  }
+})
+
 describe('receivers that each see the seed and six of 23 others', () => {
   const size = 32 * 2 ** 20
   const world = {

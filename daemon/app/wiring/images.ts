@@ -69,6 +69,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     log,
     providers: peers.providers,
     isNear: peers.isNear,
+    isRemote: peers.isRemote,
     isSeed: peers.isSeed,
     knowsPatches: peers.knowsPatches,
     groupSize: peers.groupSize,

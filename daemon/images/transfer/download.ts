@@ -10,6 +10,8 @@ export interface DownloadInit
     Pick<SourcesInit, 'store' | 'throttle' | 'writeWindow' | 'partCame'> {
   /** The node's other downloads. Default: none. */
   readonly concurrent?: ConcurrentDownloads
+  /** Whether this node and a peer are behind different NATs. Default: false. */
+  readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Selects the chunks to download. Default: all. */
   readonly wanted?: (index: number) => boolean
   /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
@@ -32,6 +34,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     have,
     random: init.random,
     isNear: init.isNear,
+    isRemote: init.isRemote,
     isFast: () => init.pacer.free,
     // This runs for every candidate of every pick, and usually there is nothing to look up.
     isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
