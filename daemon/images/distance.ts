@@ -1,4 +1,5 @@
-import { DEFAULT_LABELS } from '../config/index.ts'
+/** The zone in the record of a host that was given none. */
+const DEFAULT_ZONE = 'default'
 
 export interface Place {
   readonly zone: string
@@ -15,6 +16,6 @@ export type Distance = 'near' | 'far' | 'remote'
 export function distanceBetween(self: Place, peer: Place, isRelayed: boolean): Distance {
   const bothBehindNat = self.isBehindNat && peer.isBehindNat
   const crossesNat = bothBehindNat ? isRelayed : self.isBehindNat !== peer.isBehindNat
-  if (self.zone === peer.zone && !(self.zone === DEFAULT_LABELS.zone && crossesNat)) return 'near'
+  if (self.zone === peer.zone && !(self.zone === DEFAULT_ZONE && crossesNat)) return 'near'
   return bothBehindNat && isRelayed ? 'remote' : 'far'
 }

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
+import { DEFAULT_LABELS } from '../../../daemon/config/index.ts'
 import { distanceBetween, type Place } from '../../../daemon/images/distance.ts'
 
-const open = (zone = 'default'): Place => ({ zone, isBehindNat: false })
-const hidden = (zone = 'default'): Place => ({ zone, isBehindNat: true })
+const open = (zone: string = DEFAULT_LABELS.zone): Place => ({ zone, isBehindNat: false })
+const hidden = (zone: string = DEFAULT_LABELS.zone): Place => ({ zone, isBehindNat: true })
 
 test.each([
   ['two public hosts', 'near', open(), open(), false],
