@@ -66,7 +66,7 @@ export function createLayer(init: LayerInit): Layer {
   )
   const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
-  const watchContact = createContactWatch(init.members, { spawn, signal }, () => machine.view().isInDoubt)
+  const contact = createContactWatch(init.members, { spawn, signal }, () => machine.view().isInDoubt)
   let consent: Consent | null = null
   /** A permit request is in flight. */
   let asking = false
@@ -81,10 +81,11 @@ export function createLayer(init: LayerInit): Layer {
       ahead += by
       input({ type: 'clock-jumped', by })
     }
+    if (next.type !== 'cut-off' && contact.wasFrozen()) input({ type: 'cut-off' })
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
     for (const effect of machine.step(steady(), next)) perform(effect)
     if (!asking && machine.view().token === null) hostLock.end(layer)
-    watchContact()
+    contact.update()
   }
 
   /** Passes the current slot's marks to the machine, and again when the next one is due. */
