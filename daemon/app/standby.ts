@@ -13,6 +13,7 @@ import type { Config } from '../config/index.ts'
 import { createLiveConfig } from '../config/live-config.ts'
 import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../host/drivers/index.ts'
 import { openStoredSecrets } from '../host/secrets/stored.ts'
+import { usableAddresses } from '../network/advertised.ts'
 import { createProgramHost } from '../rollout/apps/index.ts'
 import { openBootRecord } from '../rollout/index.ts'
 import { storedReleaseLayers } from '../rollout/layer/release-layers.ts'
@@ -87,7 +88,8 @@ async function programHostOf(config: Config, view: DataDirView, log: Logger): Pr
   })
   const live = createLiveConfig(config, { store: view, trust, directory: createMemberDirectory(seededRandom(0)), log })
   const secrets = await openStoredSecrets(view.path, trust.authority(), log)
-  return createProgramHost({ config, labels: live.expectedLabels, images: { get: () => undefined }, secrets })
+  const host = createProgramHost({ config, labels: live.expectedLabels, images: { get: () => undefined }, secrets })
+  return { ...host, usableAddresses: () => usableAddresses(config) }
 }
 
 /** Whether a shutdown drained the host, and neither an operator's drain nor a reboot lock keeps it out of service. */

@@ -64,6 +64,27 @@ export const expandWildcard = (
   host: HostNetwork = readHostNetwork(),
 ): readonly Endpoint[] => expand([endpoint], rankAddresses(host, { interfaces, lanOnly: false }))
 
+/**
+ * The addresses at which other hosts can reach this one: those that the settings name, and those of the interfaces that
+ * have a carrier and lead out of the host.
+ */
+export function usableAddresses(
+  settings: Readonly<Record<'advertise' | 'listen' | 'interface', readonly string[]>>,
+  addresses: readonly HostAddress[] = interfaceAddresses(),
+  routes: () => readonly DefaultRoute[] = defaultRoutes,
+): string[] {
+  const named = [...settings.advertise, ...settings.listen].map(address => endpointOf(parseAddress(address)).host)
+  const leadsOut = ({ iface, internal }: HostAddress): boolean =>
+    !internal && (!CONTAINER_INTERFACE.test(deviceOf(iface)) || routes().some(route => route.iface === deviceOf(iface)))
+  const own = addresses.filter(
+    each => !needsZone(each) && (positionIn(settings.interface, each) >= 0 || leadsOut(each)),
+  )
+  return [...named.filter(host => !isWildcard(host)), ...own.map(({ address }) => address)]
+}
+
+/** An IPv6 link-local address needs a zone, which means nothing on another host. */
+const needsZone = ({ address }: HostAddress): boolean => /^fe[89ab]/i.test(address)
+
 function expand(bound: readonly Endpoint[], ranked: readonly HostAddress[]): readonly Endpoint[] {
   const expanded = ranked.flatMap(({ address, family }) =>
     bound
@@ -106,10 +127,7 @@ function rankAddresses(host: HostNetwork, settings: Omit<AdvertiseSettings, 'adv
 /** Container interfaces count only if the host has nothing better, and loopback only if it has nothing else. */
 function candidatesOf(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
   const { interfaces = [], lanOnly } = settings
-  // An IPv6 link-local address needs a zone, which means nothing on another host.
-  const all = host.addresses
-    .filter(({ address }) => !/^fe[89ab]/i.test(address))
-    .map(own => ({ ...own, kind: kindOf(own, host) }))
+  const all = host.addresses.filter(own => !needsZone(own)).map(own => ({ ...own, kind: kindOf(own, host) }))
   if (interfaces.length > 0) return all.filter(own => positionIn(interfaces, own) >= 0)
   const outward = all.filter(({ kind }) => kind !== 'loopback')
   if (outward.length === 0) return all

@@ -2,6 +2,7 @@ import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
+import { usableAddresses } from '../../network/advertised.ts'
 import {
   type AppPeers,
   createAppPeers,
@@ -97,7 +98,10 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   }
 
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
-  const programHost = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
+  const programHost = {
+    ...createProgramHost({ config, labels: live.expectedLabels, images, secrets }),
+    usableAddresses: () => usableAddresses(config),
+  }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
   const evacuation = createEvacuation(node, {
     value: () => ledger.known(node.labels().group),

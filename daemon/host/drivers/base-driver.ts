@@ -223,7 +223,7 @@ export function createBaseDriver(
             .catch(error => log.error({ err: error, image }, 'cannot repair a slot that was edited; using it as it is'))
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
-        else if (restartFor !== restartedFor) await runner.restart()
+        else if (restartFor !== restartedFor || active().outdated !== undefined) await runner.restart()
         if (restartFor === undefined || restartFor === restartedFor) return
         await writeDurably(restartFile, restartFor)
         restartedFor = restartFor

@@ -55,6 +55,8 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly fromRelease: boolean
   /** The host's configuration has other run settings by now. The next rollout or restart applies them. */
   readonly changed: boolean
+  /** Names a variable of the host that has changed under a program that still serves. Any flip restarts it. */
+  readonly outdated?: string | undefined
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
   /** Set if systemd runs the program. */

@@ -2,7 +2,8 @@
 // then run and check the new program. The replacement machine decides when; every step is idempotent.
 // Drivers do not use the fleet's network or the ledger.
 //
-// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/ and logs/.
+// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/, logs/ and
+// variables/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'

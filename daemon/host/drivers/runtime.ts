@@ -4,10 +4,14 @@ import type { Shell } from '../../base/command.ts'
 import type { Invocation } from './process/program.ts'
 import type { Workload } from './workload.ts'
 
+export type Variables = Readonly<Record<string, string>>
+
 /** What the host gives to the programs that it supervises, and what it allows them. */
 export interface ProgramHost {
   /** The FLEET_ variables that describe the host. */
   variables(): Promise<Record<string, string>>
+  /** The addresses at which other hosts can reach this one. Without any, no program moves to another address. */
+  usableAddresses?(): readonly string[]
   /** FLEET_DATA of a layer. */
   dataDirectory(layer: string): string
   manifestOf(image: Digest): Manifest | undefined

@@ -1,7 +1,7 @@
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
-import type { ProgramInstance, Runtime, RuntimeInit } from './runtime.ts'
+import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 
 /** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
@@ -17,7 +17,9 @@ export interface RuntimePlacement {
   readonly image: Digest
   readonly slot: string
   /** The FLEET_ variables that describe the layer. */
-  readonly variables: Readonly<Record<string, string>>
+  readonly variables: Variables
+  /** Values to use in place of the host's present ones. */
+  readonly given: Variables
 }
 
 export function createRuntimes(init: RuntimeInit): Runtimes {
@@ -39,8 +41,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
         )
       await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
     },
-    async instance({ run: template, secrets, fromRelease }, { image, slot, variables }, signal) {
-      const ofHost = await hostVariables()
+    async instance({ run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
+      const ofHost = { ...(await hostVariables()), ...given }
       const run = expandRun(template, { ...ofHost, ...variables })
       const env = { ...ofHost, ...run.env, ...(await host.secrets.resolve(secrets, signal)), ...variables }
       return { image, slot, run, fromRelease, env }

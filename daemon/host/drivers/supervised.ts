@@ -15,15 +15,17 @@ import {
 } from './base-driver.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
-import type { ProgramHost, ProgramInstance } from './runtime.ts'
+import type { ProgramHost, ProgramInstance, Variables } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
 import type { Sharing } from './slots/slot-writer.ts'
+import { VariableFollower } from './variables/follower.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
 /** After this long in good health, a program's settings count as proven. */
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
+const VARIABLES_POLL_MS = 2_000
 /** Exists during a removal, so that the next daemon neither adopts a drained program nor starts a stopped one. */
 const REMOVAL_FILE = 'removing'
 
@@ -43,8 +45,11 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   private readonly pins
   private readonly program: Program
   private readonly runtimes: Runtimes
+  private readonly follower: VariableFollower
   /** What the current run was started with. */
-  private started: { readonly instance: ProgramInstance; readonly shell: Shell } | undefined
+  private started: { readonly instance: ProgramInstance; readonly shell: Shell; readonly given: Variables } | undefined
+  private outdated: string | undefined
+  private following: NodeJS.Timeout | undefined
   private proving: NodeJS.Timeout | undefined
 
   constructor(
@@ -56,11 +61,13 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS), files)
     this.program = createProgram({ directory, files, random, now, log, onChange: context.changed })
     this.runtimes = createRuntimes(init)
+    this.follower = new VariableFollower(init.host, now)
   }
 
   async start(): Promise<void> {
     await this.pins.load()
     await this.pinMissing()
+    this.following = setTimeout(() => void this.pollVariables(), VARIABLES_POLL_MS).unref()
     if (existsSync(join(this.init.directory, REMOVAL_FILE))) {
       await this.program.endLeftover(this.active().stopTimeout)
       return this.empty()
@@ -72,12 +79,17 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       return this.context.changed()
     }
     // A program that is adopted is not started, and its checks still need their shell.
-    await this.resolve().catch(error => this.init.log.error({ err: error }, "cannot resolve the program's settings"))
+    const recorded = await this.program.leftoverVariables()
+    await this.resolve(recorded).catch(error =>
+      this.init.log.error({ err: error }, "cannot resolve the program's settings"),
+    )
     await this.program.adoptOrStart({ ...spec, uid: this.started?.shell.account?.uid }, stopTimeout)
   }
 
   async stop(leaveRunning: boolean): Promise<void> {
     clearTimeout(this.proving)
+    clearTimeout(this.following)
+    this.following = undefined
     await (leaveRunning ? this.program.release() : this.stopProgram())
   }
 
@@ -192,6 +204,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       shell: this.started?.shell,
       fromRelease: this.configured === undefined,
       changed: comparable && !isSameWorkload(workload, this.configured),
+      outdated: this.outdated,
       undeployed,
     }
   }
@@ -210,6 +223,28 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
 
   output(bytes: number): Promise<string> {
     return this.program.output(bytes, this.init.host.secrets.redact)
+  }
+
+  private async pollVariables(): Promise<void> {
+    await this.context
+      .inTurn(() => this.followVariables())
+      .catch(error => this.init.log.warn({ err: error }, "cannot follow the host's variables"))
+    this.following?.refresh()
+  }
+
+  /** Restarts a program that has lost its address. One that still serves is only reported, since it needs a permit. */
+  private async followVariables(): Promise<void> {
+    const change = await this.follower.check()
+    const { state } = this.program.state()
+    if (state !== 'running' && state !== 'backoff') return
+    if (change?.isUnreachable === true) {
+      this.init.log.warn({ event: 'address-changed' }, `${change.reason}; restarting the program`)
+      return this.restart()
+    }
+    if (change?.reason === this.outdated) return
+    this.outdated = change?.reason
+    if (change !== undefined) this.init.log.warn(`${change.reason}; the program has the old value until it restarts`)
+    this.context.changed()
   }
 
   /** How an image would be run if it were started now. */
@@ -258,17 +293,19 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }
 
-  private instanceOf(workload: Workload, image: Digest, slot: string): Promise<ProgramInstance> {
-    const placement = { image, slot, variables: this.context.variables(image) }
+  private instanceOf(workload: Workload, image: Digest, slot: string, given: Variables = {}): Promise<ProgramInstance> {
+    const placement = { image, slot, variables: this.context.variables(image), given }
     return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
   }
 
-  private async resolve(): Promise<ProgramInstance> {
+  private async resolve(recorded?: Variables): Promise<ProgramInstance> {
     const { digest, directory } = this.context.slots.current()
     const workload = this.current()!
-    const instance = await this.instanceOf(workload, digest!, directory!)
+    const given = await this.follower.begin(workload.run, recorded)
+    this.outdated = undefined
+    const instance = await this.instanceOf(workload, digest!, directory!, given)
     const shell = await this.runtimes.of(workload)!.shell(instance)
-    this.started = { instance, shell: { ...shell, redact: this.init.host.secrets.redact } }
+    this.started = { instance, given, shell: { ...shell, redact: this.init.host.secrets.redact } }
     return instance
   }
 
@@ -282,7 +319,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
       return runtime.invocation(await this.resolve())
     }
-    return { cwd, stopTimeout: this.active().stopTimeout, invocation }
+    return { cwd, stopTimeout: this.active().stopTimeout, invocation, variables: () => this.started?.given }
   }
 
   private async startProgram(): Promise<void> {
@@ -296,6 +333,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.program.stop(this.active().stopTimeout)
     if (workload !== undefined) await this.runtimes.of(workload)?.stopped()
     this.started = undefined
+    this.outdated = undefined
   }
 
   private async empty(): Promise<void> {

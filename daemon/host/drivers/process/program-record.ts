@@ -14,6 +14,8 @@ const schema = z.object({
   cwd: z.string(),
   /** Null from the decision to start the program until its pid is known. */
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
+  /** The host's variables that the run uses, as it got them. fleetd 0.2 does not record them. */
+  variables: z.record(z.string(), z.string()).optional(),
 })
 type Entry = z.infer<typeof schema>
 
@@ -22,10 +24,18 @@ export interface ProgramRecord {
   /** Call before spawning the program. */
   begin(run: string, cwd: string): Promise<void>
   /** Call once the program has a pid. */
-  complete(run: string, cwd: string, process: ProcessIdentity): Promise<void>
+  complete(run: string, cwd: string, process: ProcessIdentity, variables?: Entry['variables']): Promise<void>
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
-  find(): Promise<{ readonly process: ProcessIdentity; readonly cwd: string; readonly run: string } | undefined>
+  find(): Promise<
+    | {
+        readonly process: ProcessIdentity
+        readonly cwd: string
+        readonly run: string
+        readonly variables?: Entry['variables']
+      }
+    | undefined
+  >
   /** The name of the recorded run, from whichever boot. */
   name(): Promise<string | undefined>
   /** The last run that was started since the host booted, whether or not its first process still runs. */
@@ -45,14 +55,14 @@ export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FIL
     last,
     name: async () => (await read(path, files))?.run,
     begin: (run, cwd) => write({ run, cwd, process: null }),
-    complete: (run, cwd, process) => write({ run, cwd, process }),
+    complete: (run, cwd, process, variables) => write({ run, cwd, process, variables }),
     clear: () => files.remove(path),
     async find() {
       const entry = await last()
       if (entry === undefined) return undefined
-      const { cwd, run } = entry
+      const { cwd, run, variables } = entry
       const process = entry.process ?? (await findByEnvironment(RUN_VARIABLE, run))
-      return process !== undefined && (await isAlive(process)) ? { process, cwd, run } : undefined
+      return process !== undefined && (await isAlive(process)) ? { process, cwd, run, variables } : undefined
     },
   }
 }

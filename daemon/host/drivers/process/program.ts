@@ -9,6 +9,7 @@ import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
 import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
+import type { Variables } from '../runtime.ts'
 import { processInfo } from './process-table.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { createRunRecovery } from './run-recovery.ts'
@@ -28,6 +29,8 @@ export interface ProgramSpec {
   readonly uid?: number | undefined
   /** Called before each start. If it rejects, the start has failed and is retried. */
   invocation(): Promise<Invocation>
+  /** The host's variables that the current run uses. They are recorded with it. */
+  variables?(): Variables | undefined
 }
 
 /** A supervised program. */
@@ -36,6 +39,8 @@ export interface Program {
    * Adopts the program that an earlier daemon left running, or starts it. One from another directory is stopped first.
    */
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
+  /** The variables of the program that an earlier daemon left running. */
+  leftoverVariables(): Promise<Variables | undefined>
   /** Stops whatever an earlier daemon left running, and starts nothing. */
   endLeftover(grace: number): Promise<void>
   /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
@@ -123,7 +128,7 @@ export function createProgram(init: ProgramInit): Program {
     if ('why' in spawned) return input({ type: 'ended', run, why: spawned.why })
     const { process, ended } = spawned
     const processes = runs.track(run, name, process)
-    await recovery.recordRun(name, next.cwd, process)
+    await recovery.recordRun(name, next.cwd, process, next.variables?.())
     input({ type: 'spawned', run })
     void ended.then(async why => {
       const isUnasked = why === 'exit 0' && machine.view().state === 'running'
@@ -150,10 +155,13 @@ export function createProgram(init: ProgramInit): Program {
         return program.start(next)
       }
       spec = next
+      if (found.variables === undefined)
+        await recovery.recordRun(found.run, found.cwd, found.process, next.variables?.())
       await output.adopt(found.process.pid)
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
     },
+    leftoverVariables: recovery.variables,
     async endLeftover(grace) {
       lastGrace = grace
       const found = await recovery.findRunning(grace)

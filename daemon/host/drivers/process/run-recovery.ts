@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
+import type { Variables } from '../runtime.ts'
 import { createProgramRecord, type ProgramRecord } from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
@@ -9,7 +10,9 @@ import { findUnrecordedRun } from './unrecorded-run.ts'
 export interface RunRecovery {
   /** Call before the run is spawned. */
   begin(name: string, cwd: string): Promise<unknown>
-  recordRun(name: string, cwd: string, process: ProcessIdentity): Promise<void>
+  recordRun(name: string, cwd: string, process: ProcessIdentity, variables?: Variables): Promise<void>
+  /** What was recorded for the run that an earlier daemon left running. */
+  variables(): Promise<Variables | undefined>
   /** Tries again to record the current run, if that failed. */
   flush(): Promise<void>
   clear(): Promise<void>
@@ -35,9 +38,14 @@ export function createRunRecovery(
         return false
       },
     )
-  const recordRun = async (name: string, cwd: string, process: ProcessIdentity): Promise<void> => {
-    const isRecorded = await recorded(record.complete(name, cwd, process))
-    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process)
+  const recordRun = async (
+    name: string,
+    cwd: string,
+    process: ProcessIdentity,
+    variables?: Variables,
+  ): Promise<void> => {
+    const isRecorded = await recorded(record.complete(name, cwd, process, variables))
+    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process, variables)
   }
 
   /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
@@ -64,6 +72,7 @@ export function createRunRecovery(
   return {
     begin: (name, cwd) => recorded(record.begin(name, cwd)),
     recordRun,
+    variables: async () => (await record.find())?.variables,
     flush: async () => recordAgain?.(),
     async clear() {
       recordAgain = undefined
