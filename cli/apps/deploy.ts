@@ -25,7 +25,7 @@ import { writeDeployFile } from './init.ts'
 import { deployedEarlier } from './legacy/earlier-release.ts'
 import { leftRunning, USE_PLACEMENT } from './misplaced.ts'
 import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend } from './placement.ts'
-import { type Host, listed, preflight, warn } from './preflight.ts'
+import { type Host, listed, preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
@@ -98,10 +98,10 @@ export async function deploy(context: Context, place: string | undefined, option
     const image = await publish(context, signer, candidate.measured, candidate.manifest)
     context.show(
       summaryOf(candidate, true),
-      () => `deploying ${labelOf(candidate.manifest)} to ${plural(hosts.length, 'host')} of group ${group}`,
+      () => `deploying ${labelOf(candidate.manifest)} to ${plural(takingPart(hosts).length, 'host')} of group ${group}`,
     )
     for (const line of placementLines(candidate)) announce(context, line)
-    return { signer, image }
+    return { signer, image, hosts }
   })
   if ('code' in outcome) return outcome.code
   return rollOut(context, outcome.signer, {
@@ -109,6 +109,7 @@ export async function deploy(context: Context, place: string | undefined, option
     group,
     layer,
     image: outcome.image,
+    hosts: rosterOf(outcome.hosts),
     placement,
     onFailure: 'stop',
     options: { ...pace, ...flags },

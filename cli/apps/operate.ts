@@ -6,12 +6,12 @@ import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { findNode } from '../nodes/find.ts'
 import { plural, short } from '../output/text.ts'
 import { readRollout } from '../rollouts/find.ts'
-import { goBack, type Image } from '../rollouts/go-back.ts'
+import { goBack, type Image, type Prepared } from '../rollouts/go-back.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { type Signer, signerOf } from '../trust/signer.ts'
 import { findApp, requireApp } from './group.ts'
-import { preflight } from './preflight.ts'
+import { preflight, rosterOf, takingPart } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
@@ -101,10 +101,13 @@ export async function rollback(
     return 0
   }
   const manifest = await requireManifest(context, image)
-  const prepare = async (): Promise<RolloutStartOptions> => {
+  const prepare = async (): Promise<Prepared> => {
     const hosts = await preflight(context, { group, layer: name }, manifest)
-    announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
-    return withQuickPace(paceOf(app, flags))
+    announce(
+      context,
+      `rolling back to ${labelOf(manifest)} on ${plural(takingPart(hosts).length, 'host')} of group ${group}`,
+    )
+    return { ...withQuickPace(paceOf(app, flags)), hosts: rosterOf(hosts) }
   }
   return goBack(context, signer, { group, app: name, from: target ?? image, to: image, repeat, prepare }, options)
 }
@@ -163,7 +166,8 @@ export async function undeploy(
   const isUp = ({ node }: { readonly node: string }): boolean =>
     app.hosts.find(host => host.node === node)?.reachable !== false
   // A plan needs a host to run on, even if the app's own are all gone or never started it.
-  const hosts = (holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]).map(({ node }) => node)
+  const chosen = holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]
+  const hosts = rosterOf(chosen) ?? chosen.map(({ node }) => node)
   const image = await publish(context, signer, measured, manifest)
   announce(
     context,

@@ -1,17 +1,12 @@
 import { FleetError } from '../../protocol/errors.ts'
-import type { Manifest, NodeId, Plan } from '../../protocol/index.ts'
+import type { CheckedHost, Manifest, NodeId, Plan } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 
 const MAX_NAMES = 20
 
-export interface Host {
-  readonly node: NodeId
-  readonly name: string
-  /** It has the layer, if only as what an undeploy left behind. */
-  readonly hasLayer: boolean
-}
+export type Host = Omit<CheckedHost, 'problem' | 'notes'>
 
 /**
  * Asks the target hosts whether they can run an image. Prints their notes, and throws `refused` naming those that
@@ -43,6 +38,16 @@ export async function preflight(
   if (first !== undefined) throw new FleetError('refused', first, more.length > 0 ? { detail: { more } } : {})
   return hosts
 }
+
+/** The hosts that the rollout waits for. A plan needs one, so those out of range count if there is no other. */
+export function takingPart(hosts: readonly Host[]): readonly Host[] {
+  const present = hosts.filter(({ leftOut }) => leftOut === undefined)
+  return present.length > 0 ? present : hosts.filter(({ leftOut }) => leftOut === 'out-of-range')
+}
+
+/** Narrows a plan's roster if hosts are out of range. The daemon's draft leaves out the other absent ones itself. */
+export const rosterOf = (hosts: readonly Host[]): NodeId[] | undefined =>
+  hosts.some(({ leftOut }) => leftOut === 'out-of-range') ? takingPart(hosts).map(({ node }) => node) : undefined
 
 /** One line for each distinct text, after the hosts that it is about. */
 function byText(entries: readonly { readonly name: string; readonly text: string }[]): string[] {

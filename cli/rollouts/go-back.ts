@@ -9,10 +9,12 @@ import type { Signer } from '../trust/signer.ts'
 import { flagsFor, type RolloutRef } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
-import { draftPlan, hintAtRisks, type RolloutStartOptions, warnOfDelays } from './start.ts'
+import { draftPlan, hintAtRisks, type PlanScope, type RolloutStartOptions, warnOfDelays } from './start.ts'
 import { signAndSubmit } from './submit.ts'
 
 export type Image = AppView['earlier'][number]
+
+export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts'>
 
 interface ToImage extends RolloutRef {
   readonly app: string
@@ -22,7 +24,7 @@ interface ToImage extends RolloutRef {
   /** The repeat that is taken back. It is aborted if it has not ended. */
   readonly repeat?: RolloutStatusView | undefined
   /** Called once the way back is known to be allowed. Returns the settings for a plan of this many hosts. */
-  prepare(hosts: number): Promise<RolloutStartOptions> | RolloutStartOptions
+  prepare(hosts: number): Promise<Prepared> | Prepared
 }
 
 export const imageName = ({ digest, version }: Image): string => version ?? short(digest)
@@ -50,16 +52,14 @@ export async function goBack(
     return 0
   }
   // Check first, so that a refusal leaves an active rollout as it is.
-  const settings = await way.prepare(await assertAllowed(context, signer, way, options))
+  const { hosts, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
   if (way.repeat !== undefined && !hasEnded(way.repeat) && sign === undefined)
     await giveOrder(context, { group, generation: way.repeat.generation, verb: 'abort', reason }, signer)
   const request = { ...options, ...settings, group, layer: way.app, image: way.to.digest }
-  const drafted = await draftPlan(
-    context,
-    signer.authority,
-    request,
-    way.from && { purpose: 'rollback', forceIfDenied: true },
-  )
+  const drafted = await draftPlan(context, signer.authority, request, {
+    hosts,
+    ...(way.from && { purpose: 'rollback', forceIfDenied: true }),
+  })
   if (report === undefined) hintAtRisks(context, signer.authority, drafted)
   else warnOfDelays(context, drafted)
   return signAndSubmit(context, signer, drafted, options)

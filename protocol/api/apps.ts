@@ -93,6 +93,14 @@ export const hostVerdictSchema = z.object({
 })
 export type HostVerdict = z.infer<typeof hostVerdictSchema>
 
+const checkedHostSchema = hostVerdictSchema.extend({
+  node: nodeId,
+  name: z.string(),
+  /** Why the rollout should not wait for it. `out-of-range`: an intermittent host is listed as alive, but is silent. */
+  leftOut: z.enum(['down', 'too-old', 'out-of-range']).optional(),
+})
+export type CheckedHost = z.infer<typeof checkedHostSchema>
+
 /** `release` is absent for an image that has no run settings. */
 export const preflightSchema = z.strictObject({
   layer: label,
@@ -148,7 +156,7 @@ export const APP_ROUTES = {
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,
     events: z.object({ asked: counter, total: counter }),
-    result: z.object({ hosts: list(hostVerdictSchema.extend({ node: nodeId, name: z.string() })) }),
+    result: z.object({ hosts: list(checkedHostSchema) }),
   },
   'GET /v1/rollouts/:group/hosts': {
     summary: "Get each host's stage in a group's newest rollout, and the output of failed programs",

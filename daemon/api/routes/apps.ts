@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type APP_ROUTES,
+  type CheckedHost,
   FleetError,
   type HostProgress,
   type HostSharedUser,
@@ -31,7 +32,10 @@ const MAX_ALIKE = 16
 /** After this long without a quorum, the cached ledger value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
 
+const CATCHES_UP = '; it catches up later'
 const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
+
+type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
@@ -58,15 +62,31 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
   async function verdictOf(
     member: MemberSnapshot,
     question: Preflight,
-    perApp: boolean,
+    { perApp, hasReplicas }: { perApp: boolean; hasReplicas: boolean },
     signal: AbortSignal,
-  ): Promise<HostVerdict> {
+  ): Promise<Verdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
-    if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
+    // A restart binds only its roster, and a replica must be healthy before the one that it replaces stops.
+    const catchesUp = member.features.includes('converge') && !question.restart && !hasReplicas
+    if (!isReachable(member))
+      return {
+        problem: null,
+        hasLayer,
+        leftOut: 'down',
+        notes: [`it is ${member.status}, and is left out${catchesUp ? CATCHES_UP : ''}`],
+      }
     if (perApp && !readsAppLedger(member))
-      return { problem: null, hasLayer, notes: ["its fleetd is too old for the group's ledger, so it is left out"] }
+      return {
+        problem: null,
+        hasLayer,
+        leftOut: 'too-old',
+        notes: ["its fleetd is too old for the group's ledger, so it is left out"],
+      }
     if (canBeAsked(member))
-      return askHost(member, question, signal).catch(error => ({ ...withoutAnswer(toFleetError(error)), hasLayer }))
+      return askHost(member, question, signal).catch(error => ({
+        ...withoutAnswer(toFleetError(error), catchesUp && member.class === 'intermittent'),
+        hasLayer,
+      }))
     if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
     return {
       problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
@@ -130,9 +150,11 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
         value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
+      const placement = query.placement === undefined ? value && appState(value, layer).placement : query.placement
+      const app = { perApp: value !== undefined && isPerApp(value), hasReplicas: placement?.replicas != null }
       let asked = 0
-      const ask = async (member: MemberSnapshot): Promise<HostVerdict & { node: NodeId; name: string }> => {
-        const verdict = await verdictOf(member, body, value !== undefined && isPerApp(value), signal)
+      const ask = async (member: MemberSnapshot): Promise<CheckedHost> => {
+        const verdict = await verdictOf(member, body, app, signal)
         void update({ asked: ++asked, total: involved.length })
         return { node: member.id, name: member.name, ...verdict }
       }
@@ -164,11 +186,16 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
   }
 }
 
-/** A host that has just died still counts as alive. It must not stop a deploy that would start a few seconds later. */
-function withoutAnswer({ code, message }: FleetError): Pick<HostVerdict, 'problem' | 'notes'> {
-  return code === 'unavailable' || code === 'timeout'
-    ? { problem: null, notes: ['it did not answer, so it was not checked; if it is down, it catches up later'] }
-    : { problem: `it could not be checked: ${message}`, notes: [] }
+/**
+ * A host that has just died still counts as alive, and must not stop a deploy. An intermittent one counts as alive for
+ * minutes, so the rollout does not wait for it either.
+ */
+function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omit<Verdict, 'hasLayer'> {
+  if (code !== 'unavailable' && code !== 'timeout') return { problem: `it could not be checked: ${message}`, notes: [] }
+  const notes = [
+    `it did not answer, so it was not checked${mayLeaveOut ? CATCHES_UP : '; if it is down, it catches up later'}`,
+  ]
+  return { problem: null, notes, ...(mayLeaveOut ? { leftOut: 'out-of-range' } : {}) }
 }
 
 /** fleetd 0.2 does not announce whether it accepts releases. */

@@ -1,0 +1,123 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { deploy, expectExit, PATIENT } from '../../process/deploy/fleet.ts'
+import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../../support/netns.ts'
+import { votersBecome } from '../../support/voters.ts'
+import { eventually } from '../../support/wait.ts'
+import { addressOf, allSee, allSeeAlive, hostsOn, on } from '../support.ts'
+
+/** A failed host takes one place in the budget. */
+const ROLLOUT = { ...PATIENT, maxUnavailable: 2 }
+const COMMAND = 'echo $VERSION $TOKEN > $FLEET_DATA/index.html; exec busybox httpd -f -p 8080 -h $FLEET_DATA'
+
+describe.skipIf(lacks(...NAMESPACES, 'busybox'))('deploy and rollback', { timeout: 480_000 }, () => {
+  let world: World
+  let box: Sandbox
+  let hosts: Host[]
+  let daemons: Daemon[]
+  beforeEach(async () => {
+    world = createWorld()
+    box = await sandbox()
+    hosts = hostsOn(world, world.lan(), 4)
+  })
+  afterEach(async () => {
+    await box?.close()
+    world?.close()
+  })
+
+  /** Four hosts that run v1. The last is of this class. */
+  async function startFleet(lastClass: string): Promise<void> {
+    const first = await box.start({ ...on(hosts[0]!), group: 'web', init: true })
+    const { token } = await first.json<{ token: string }>('invite', '--group', 'web')
+    daemons = [first]
+    for (const host of hosts.slice(1))
+      daemons.push(await box.start({ ...on(host), join: [token], class: host === hosts[3] ? lastClass : 'cloud' }))
+    await allSeeAlive(daemons)
+    await votersBecome(first, 3)
+    await release('v1')
+  }
+
+  async function accepted(command: Promise<CtlResult>): Promise<string> {
+    const result = await command
+    expectExit(result, 0)
+    return result.stdout + result.stderr
+  }
+
+  async function release(version: string, secret?: string): Promise<string> {
+    if (secret !== undefined) {
+      const file = join(box.dir, 'token')
+      writeFileSync(file, secret)
+      await accepted(daemons[0]!.ctl('secret', 'set', 'TOKEN', '--from-file', file))
+    }
+    const run = { command: COMMAND, env: { VERSION: version }, secrets: secret === undefined ? [] : ['TOKEN'] }
+    return accepted(
+      deploy(daemons[0]!, join(box.dir, 'shop'), { name: 'shop', run, rollout: ROLLOUT }, '--version', version),
+    )
+  }
+
+  const rollBack = (): Promise<string> => accepted(daemons[0]!.ctl('rollback', 'shop'))
+
+  const allServe = (text: string): Promise<boolean> =>
+    eventually(
+      `every host to serve ${text}`,
+      () => hosts.every(host => host.run('busybox', 'wget', '-Yoff', '-qO-', 'http://127.0.0.1:8080/').trim() === text),
+      { seconds: 120, everyMs: 500 },
+    )
+
+  /** A device that leaves during its turn keeps its permit, which is another case. */
+  async function goOutOfRange(): Promise<void> {
+    const isIdle = async () =>
+      (await daemons[0]!.json<{ permits: unknown[] }>('ledger', 'show', 'web')).permits.length === 0
+    await eventually('every permit to be released', isIdle, { seconds: 120, everyMs: 500 })
+    await allSeeAlive(daemons)
+    hosts[3]!.cable('eth0', 'down')
+  }
+
+  test('name a device that has just gone out of range, and it catches up', async () => {
+    await startFleet('intermittent')
+    for (const [command, served] of [
+      [() => release('v2'), 'v2'],
+      [() => release('v3', 'password'), 'v3 password'],
+      [rollBack, 'v2'],
+    ] as const) {
+      await goOutOfRange()
+      expect(await command()).toMatch(/n3: .*catches up/)
+      hosts[3]!.cable('eth0', 'up')
+      await allServe(served)
+    }
+
+    await goOutOfRange()
+    await accepted(daemons[0]!.ctl('undeploy', 'shop'))
+    hosts[3]!.cable('eth0', 'up')
+    await eventually('the device to stop the app', () => !hosts[3]!.run('ss', '-ltn').includes(':8080 '), {
+      seconds: 120,
+      everyMs: 500,
+    })
+  })
+
+  test('reach a live host through the others when it cannot be reached from here', async () => {
+    await startFleet('cloud')
+    hosts[0]!.deafTo(addressOf(3))
+    hosts[3]!.deafTo(addressOf(0))
+    expect(await release('v2')).toMatch(/n3: .*catches up/)
+    await allServe('v2')
+    await release('v3', 'password')
+    await allServe('v3 password')
+    await rollBack()
+    await allServe('v2')
+  })
+
+  test('do not count a failed host', async () => {
+    await startFleet('cloud')
+    hosts[3]!.cable('eth0', 'down')
+    await allSee(daemons.slice(0, 3), { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'failed' })
+    expect(await release('v2')).toContain('deploying shop:v2 to 3 hosts')
+    await release('v3')
+    expect(await rollBack()).toContain('rolling back to shop:v2 on 3 hosts')
+    hosts[3]!.cable('eth0', 'up')
+    await allServe('v2')
+  })
+})
