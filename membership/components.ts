@@ -89,7 +89,6 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     overlay,
     timers,
     book,
-    linked: redial.linked,
     start: init.now,
     leadMs,
     notify: (event, member) => emit({ type: 'event', event, member }),

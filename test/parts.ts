@@ -11,6 +11,7 @@ const PARTS: Readonly<Record<string, RegExp>> = {
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
   rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,
   host: /^test\/process\/(damage|discovery|drivers\/|handlers|keep|reload|shutdown)/,
+  unattended: /^test\/netns\/unattended\//,
   network: /^test\/netns\//,
   membership: /^test\/process\/(clocks|events|first-meeting|leave|members\/|power-cut|queries|rtt|stranger|twenty)/,
   interfaces: /^test\//,

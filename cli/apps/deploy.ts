@@ -15,6 +15,7 @@ import { checked } from '../input/checked.ts'
 import { warnOfIgnored } from '../input/flag-warnings.ts'
 import { plain, plural, short, size } from '../output/text.ts'
 import { follow } from '../rollouts/follow.ts'
+import { requireQuorum } from '../rollouts/quorum-watch.ts'
 import type { RolloutStartOptions as PlanOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { signerOf } from '../trust/signer.ts'
@@ -60,6 +61,8 @@ export async function deploy(context: Context, place: string | undefined, option
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))
     throw new FleetError('bad-input', `--version ${version} is reserved for "fleetctl undeploy"; choose another`)
   const pace = paceIn(file)
+  // A local plan must name the absent devices too, so that it can reach them in a bundle.
+  const isLocal = pace.coordination === 'local'
   const group = await groupFor(context, file, options.group)
   const signer = dryRun === true ? undefined : await signerOf(context)
   if (signer !== undefined)
@@ -69,6 +72,7 @@ export async function deploy(context: Context, place: string | undefined, option
       { app: name, layer, group, secrets: file.run.secrets },
       context.keyFile,
     )
+  await requireQuorum(context, group)
   const release = await releaseOf(context, file, group)
   const placement = await placementToSend(
     context,
@@ -98,7 +102,8 @@ export async function deploy(context: Context, place: string | undefined, option
     const image = await publish(context, signer, candidate.measured, candidate.manifest)
     context.show(
       summaryOf(candidate, true),
-      () => `deploying ${labelOf(candidate.manifest)} to ${plural(takingPart(hosts).length, 'host')} of group ${group}`,
+      () =>
+        `deploying ${labelOf(candidate.manifest)} to ${plural((isLocal ? hosts : takingPart(hosts)).length, 'host')} of group ${group}`,
     )
     for (const line of placementLines(candidate)) announce(context, line)
     return { signer, image, hosts }
@@ -109,7 +114,7 @@ export async function deploy(context: Context, place: string | undefined, option
     group,
     layer,
     image: outcome.image,
-    hosts: rosterOf(outcome.hosts),
+    hosts: isLocal ? undefined : rosterOf(outcome.hosts),
     placement,
     onFailure: 'stop',
     options: { ...pace, ...flags },

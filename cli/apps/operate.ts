@@ -7,6 +7,7 @@ import { findNode } from '../nodes/find.ts'
 import { plural, short } from '../output/text.ts'
 import { readRollout } from '../rollouts/find.ts'
 import { goBack, type Image, type Prepared } from '../rollouts/go-back.ts'
+import { requireQuorum } from '../rollouts/quorum-watch.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { type Signer, signerOf } from '../trust/signer.ts'
@@ -18,9 +19,11 @@ import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
 
 // restart, rollback and undeploy. Each is a rollout, so each keeps the app's budget.
 
+/** Throws if the key may not change the app, or its group has no quorum. */
 export async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
   const signer = await signerOf(context)
   assertMayDeploy(signer.authority, signer.key.publicKey, { app, layer: app, group, secrets: [] }, context.keyFile)
+  await requireQuorum(context, group)
   return signer
 }
 

@@ -19,10 +19,11 @@ export function createPresence(
   function isAbsent(node: NodeId, { select, deadline }: Plan): boolean {
     const member = members.find(node)
     if (member === undefined) return monotonicMs() - listedSince! > SYNC_MS
-    if (member.status !== 'failed') return member.status === 'left'
+    if (member.status === 'left') return true
+    if (isReachable(member)) return false
     // Only a host that will catch up by itself may be left behind.
     const catchesUp = select !== undefined && member.features.includes('converge')
-    return catchesUp && now() - member.since > Math.min(deadline, MAX_FAILED_MS)
+    return catchesUp && (member.status !== 'failed' || now() - member.since > Math.min(deadline, MAX_FAILED_MS))
   }
 
   const hasSuccessor = (node: NodeId): boolean =>

@@ -61,7 +61,6 @@ export interface StatusTrackerInit {
   readonly overlay: Overlay
   readonly timers: SuspicionTimers
   readonly book: AddressBook
-  readonly linked: (node: NodeId) => boolean
   readonly start: Millis
   /** How far `now` is ahead of the dates in statements. */
   leadMs(): number
@@ -191,7 +190,6 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     for (const node of intermittent) {
       const member = members.get(node)!
       if (member.id === self || member.entry.record.body.presence === 'left') continue
-      if (init.linked(member.id)) member.heardAt = now
       const status = statusOf(now, member)
       if (status === member.status) continue
       setStatus(now, member, status)

@@ -140,7 +140,12 @@ export function createLayer(init: LayerInit): Layer {
   return {
     ...createLayerView(init, shared, { machine, staging, progress }),
     start() {
+      let outdated: string | undefined
       driver.onHealth(() => {
+        if (outdated !== driver.settings().outdated) {
+          outdated = driver.settings().outdated
+          checkMarks()
+        }
         // During a surge, the successor's health is what is being verified.
         const seen = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
         input({ type: 'health', health: seen.health, reason: seen.reason })

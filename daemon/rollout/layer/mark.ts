@@ -9,10 +9,13 @@ export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string):
 
 /**
  * Why a layer has to be replaced even by a plan for the image that it runs: its slot is marked, its run settings have
- * changed, or the plan is a restart. Only marks of the slot make it ask for a permit without a plan.
+ * changed, or the plan is a restart. Marks of the slot and changed variables make it ask for a permit without a plan.
  */
 export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now: Millis): Mark | null {
-  const marked = markOf(driver.current().marks, now)
+  const { outdated } = driver.settings()
+  const marked =
+    markOf(driver.current().marks, now) ??
+    (outdated === undefined ? null : { reason: outdated, due: true, ordered: false })
   const waiting = (reason: string): Mark => marked ?? { reason, due: false, ordered: false }
   if (driver.settings().changed) return { ...waiting('its run settings have changed'), reconfigures: true }
   if (restartPlan !== undefined && restartPlan !== driver.restartedFor()) return waiting('it is to be restarted')

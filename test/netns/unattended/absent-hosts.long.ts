@@ -98,6 +98,20 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('deploy and rollback', { timeou
     })
   })
 
+  test('pass over a device that goes out of range after it was checked', async () => {
+    await startFleet('intermittent')
+    const gate = join(box.dir, 'gate')
+    const run = { command: COMMAND, env: { VERSION: 'v2' }, hooks: { ready: `test -e ${gate} || exit 75` } }
+    await accepted(deploy(daemons[0]!, join(box.dir, 'shop'), { name: 'shop', run }))
+    const rollback = daemons[0]!.ctl('rollback', 'shop')
+    await rollback.prints('on 4 hosts')
+    hosts[3]!.cable('eth0', 'down')
+    writeFileSync(gate, '')
+    expect(await accepted(rollback)).toContain('1 passed over')
+    hosts[3]!.cable('eth0', 'up')
+    await allServe('v1')
+  })
+
   test('reach a live host through the others when it cannot be reached from here', async () => {
     await startFleet('cloud')
     hosts[0]!.deafTo(addressOf(3))

@@ -117,9 +117,10 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDR
     expect(await pageAt(client, addressOf(0))).toEqual([addressOf(0)])
 
     for (const other of others) await other.restart()
-    await untilHealthy(restarted)
-    expectExit(await restarted.ctl('restart', 'bound'), 0)
     expect(await pageAt(host, '10.78.0.1')).toEqual([addressOf(0), '10.78.0.1'])
+    await untilHealthy(restarted)
+    await release(restarted, 'bound', { ...BOUND, env: { VERSION: '2' } })
+    expect(await pageAt(host, '10.78.0.1')).toHaveLength(3)
   })
 
   test.skipIf(lacks(...PODMAN_NEEDS, 'nsenter'))('publishes the ports of its container on a new lease', async () => {
