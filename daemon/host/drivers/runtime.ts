@@ -2,9 +2,10 @@ import type { Logger } from 'pino'
 import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
 import type { Shell } from '../../base/command.ts'
 import type { Invocation } from './process/program.ts'
+import type { Variables } from './process/program-record.ts'
 import type { Workload } from './workload.ts'
 
-export type Variables = Readonly<Record<string, string>>
+export type { Variables }
 
 /** What the host gives to the programs that it supervises, and what it allows them. */
 export interface ProgramHost {

@@ -6,6 +6,8 @@ import { RUN_VARIABLE } from './run-markers.ts'
 
 export { RUN_VARIABLE }
 
+export type Variables = Readonly<Record<string, string>>
+
 const schema = z.object({
   /** The boot id. A pid and start time are valid only within one boot. */
   boot: z.string(),
@@ -24,7 +26,7 @@ export interface ProgramRecord {
   /** Call before spawning the program. */
   begin(run: string, cwd: string): Promise<void>
   /** Call once the program has a pid. */
-  complete(run: string, cwd: string, process: ProcessIdentity, variables?: Entry['variables']): Promise<void>
+  complete(run: string, cwd: string, process: ProcessIdentity, variables?: Variables): Promise<void>
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
   find(): Promise<
@@ -32,7 +34,7 @@ export interface ProgramRecord {
         readonly process: ProcessIdentity
         readonly cwd: string
         readonly run: string
-        readonly variables?: Entry['variables']
+        readonly variables?: Variables | undefined
       }
     | undefined
   >

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
-import type { Variables } from '../runtime.ts'
+import type { Variables } from './program-record.ts'
 import { createProgramRecord, type ProgramRecord } from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
