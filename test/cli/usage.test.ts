@@ -150,6 +150,7 @@ test('nothing that signs or checks is loaded before it is needed', async () => {
     'cli/rollouts/follow.ts',
     'cli/rollouts/host-stages.ts',
     'cli/rollouts/legacy/one-rollout.ts',
+    'cli/rollouts/quorum-watch.ts',
     'cli/rollouts/quorum.ts',
     'cli/rollouts/status.ts',
     'cli/trust/audit/log.ts',
