@@ -4,15 +4,15 @@ import type { EffectRunner } from '../effect-runner.ts'
 import type { LayerMembers } from './members.ts'
 
 const INTERVAL_MS = 2_000
-/** A check that takes this long shows that the host was frozen, and so out of reach. */
+/** Every check ends with an input, so a longer gap between inputs shows that the host was frozen. */
 const FROZEN_MS = 8_000
 
 /** While a layer's health is in doubt, keeps checking whether its host is cut off. */
 export interface ContactWatch {
   /** Call after each input. */
   update(): void
-  /** Call before each input, since any of them may be the first after the host has thawed. */
-  wasFrozen(): boolean
+  /** Call before each input with its monotonic time, since any of them may be the first after a freeze. */
+  wasFrozen(atMs: number): boolean
 }
 
 export function createContactWatch(
@@ -20,21 +20,25 @@ export function createContactWatch(
   { spawn, signal }: Pick<EffectRunner<ReplacementInput>, 'spawn' | 'signal'>,
   isInDoubt: () => boolean,
 ): ContactWatch {
-  let checkingSince: number | undefined
-  const wasFrozen = (): boolean => checkingSince !== undefined && performance.now() - checkingSince > FROZEN_MS
-  const update = (): void => {
-    if (checkingSince !== undefined || signal.aborted || !isInDoubt()) return
-    checkingSince = performance.now()
-    spawn(async () => {
-      try {
-        await pause(INTERVAL_MS, signal)
-        const isCutOff = !signal.aborted && isInDoubt() && (await members.isCutOff(signal))
-        return isCutOff || wasFrozen() ? { type: 'cut-off' } : undefined
-      } finally {
-        checkingSince = undefined
-        update()
-      }
-    })
+  let isChecking = false
+  let lastInputMs = Number.POSITIVE_INFINITY
+  return {
+    wasFrozen(atMs) {
+      const gapMs = atMs - lastInputMs
+      lastInputMs = atMs
+      return gapMs > FROZEN_MS && isInDoubt()
+    },
+    update() {
+      if (isChecking || !isInDoubt()) return
+      isChecking = true
+      spawn(async () => {
+        try {
+          await pause(INTERVAL_MS, signal)
+          return { type: !signal.aborted && isInDoubt() && (await members.isCutOff(signal)) ? 'cut-off' : 'wake' }
+        } finally {
+          isChecking = false
+        }
+      })
+    },
   }
-  return { update, wasFrozen }
 }

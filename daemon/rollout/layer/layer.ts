@@ -81,9 +81,10 @@ export function createLayer(init: LayerInit): Layer {
       ahead += by
       input({ type: 'clock-jumped', by })
     }
-    if (next.type !== 'cut-off' && contact.wasFrozen()) input({ type: 'cut-off' })
+    const at = steady()
+    if (contact.wasFrozen(at - ahead)) machine.step(at, { type: 'cut-off' }).forEach(perform)
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
-    for (const effect of machine.step(steady(), next)) perform(effect)
+    for (const effect of machine.step(at, next)) perform(effect)
     if (!asking && machine.view().token === null) hostLock.end(layer)
     contact.update()
   }
