@@ -1,6 +1,6 @@
 import type { Digest, Plan } from '../../../../protocol/index.ts'
 import type { LedgerValue } from '../../../../rollout/index.ts'
-import { hasApps, isActive, isPastFailureLimit, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
+import { appOf, hasApps, isActive, isPastFailureLimit, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 /** What operators have signed. */
 export interface Signed {
@@ -27,7 +27,7 @@ export function* violationsBetween(before: LedgerValue, value: LedgerValue, sign
       yield 'I3: a plan has begun that no two operators meant'
       continue
     }
-    if (rollout.phase === 'aborted' && !signed.wasOrdered('abort', generation) && !stopsItself(rollout, plan))
+    if (rollout.phase === 'aborted' && !signed.wasOrdered('abort', generation) && !stopsItself(value, rollout, plan))
       yield `I4: generation ${generation} is aborted, and nobody has said so`
     const earlier = rolloutOf(before, rollout.layer)
     if (earlier?.plan !== rollout.plan) {
@@ -41,5 +41,7 @@ export function* violationsBetween(before: LedgerValue, value: LedgerValue, sign
   }
 }
 
-const stopsItself = (rollout: Rollout, plan: Plan): boolean =>
-  plan.onFailure === 'stop' && plan.previous === null && isPastFailureLimit(rollout, plan)
+const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean =>
+  plan.onFailure === 'stop' &&
+  plan.previous === null &&
+  (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)
