@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
 import { dueForReclaim, isRefusal, trackAbsences } from '../../../rollout/index.ts'
+import { stepper } from '../replacement/stepper.ts'
 import { later, NODES } from './fixtures.ts'
 import { attempt } from './formats.ts'
 import { type Group, grant, group } from './group.ts'
@@ -46,6 +47,14 @@ test.each([1, 2])('an image that kills hosts during or after their turn costs at
     expect(killed.size).toBeLessThanOrEqual(2 * k)
     expect(ledger.app()).toMatchObject({ reason: { code: 'hosts-lost' }, denied: [] })
   }
+})
+
+test('a first release that loses too many hosts is stopped on the others', () => {
+  const ledger = group().start('v1', { onFailure: 'stop' }).step(a)
+  for (const node of [b, c]) ledger.act(grant(node)).act(reclaim(ledger, node))
+  const { machine, observe } = stepper()
+  observe(ledger)
+  expect(machine.view().stage).toBe('removing')
 })
 
 test('hosts that never had the image do not count against it', () => {
