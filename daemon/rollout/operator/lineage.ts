@@ -6,6 +6,8 @@ import type { Draft } from './draft.ts'
 
 /** How long to wait for peers to send a manifest. */
 const MANIFEST_TIMEOUT_MS = 3_000
+/** For an image that a plan needs and a member offers: long enough to pass over a silent holder, within fleetctl's 10 s. */
+const OFFERED_TIMEOUT_MS = 8_000
 
 /** The barrier and reversible flags of a layer's past images. Without a manifest, they are false and null. */
 export const lineageOf = (
@@ -22,12 +24,13 @@ export const lineageOf = (
 
 /** An image of this host, or one that a peer has if `reference` is a whole digest. Throws `not-found` or `conflict`. */
 export async function findImage(
-  images: Pick<Images, 'get' | 'learn' | 'resolve'>,
+  images: Pick<Images, 'get' | 'learn' | 'resolve' | 'isOffered'>,
   reference: string,
   signal: AbortSignal,
 ): Promise<StoredImage> {
   const digest = fields.digest.safeParse(reference).data
-  if (digest !== undefined) await manifestOf(images, digest, signal)
+  if (digest !== undefined)
+    await manifestOf(images, digest, signal, images.isOffered(digest) ? OFFERED_TIMEOUT_MS : MANIFEST_TIMEOUT_MS)
   return images.resolve(reference)
 }
 
@@ -35,11 +38,12 @@ async function manifestOf(
   images: Pick<Images, 'get' | 'learn'>,
   image: Digest,
   signal: AbortSignal,
+  timeoutMs: number = MANIFEST_TIMEOUT_MS,
 ): Promise<Manifest | undefined> {
   const known = images.get(image)
   if (known !== undefined) return known.manifest
   try {
-    return (await images.learn(image, timeLimit(MANIFEST_TIMEOUT_MS, signal))).manifest
+    return (await images.learn(image, timeLimit(timeoutMs, signal))).manifest
   } catch {
     return undefined
   }
