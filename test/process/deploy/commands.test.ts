@@ -235,7 +235,12 @@ test.skipIf(lacks('root')).each([
   [{ source: './dist' }, 'build it first'],
   [{ rollout: { select: { role: 'db' } } }, 'rollout.select matches no host'],
 ])('%j is refused before anything is uploaded', async (file, message) => {
-  const state = async () => [await generation(), await hosts[0].json('image', 'list')]
+  // A drift scan can begin at any time, and marks its image as busy.
+  const state = () =>
+    eventually('no image to be busy', async () => {
+      const list = await hosts[0].json('image', 'list')
+      return list.images.every(({ kept }) => !kept.includes('busy')) && [await generation(), list]
+    })
   const before = await state()
   const { code, stderr } = await (await appNamed('refused')).deploy('', file)
   expect(code).not.toBe(0)
