@@ -4,7 +4,7 @@ import type { ActionOf, LedgerValue, Refusal } from './value.ts'
 
 // Undoes a write-off. Members may keep both signed orders, and must not be able to use either again.
 
-/** How many readmissions are told apart. Any order that was signed before all of those counts as superseded. */
+/** How many readmissions are recorded. Any order that was signed before all of those counts as superseded. */
 export const MAX_READMITTED = 32
 
 export const WRITTEN_OFF = 'this host was written off, and gets no update until "fleetctl node readmit" is run for it'
