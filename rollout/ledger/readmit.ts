@@ -24,11 +24,12 @@ export function refuseIfSuperseded(
 export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): LedgerValue | Refusal {
   const { node, signedAt } = action
   if (signedAt === undefined) return refuse('phase', 'a readmission needs a signed order')
-  if (!isFenced(value, node)) return refuse('unchanged', 'this node is not written off')
+  const superseded = refuseIfSuperseded(value, action)
+  if (superseded !== undefined)
+    return isFenced(value, node) ? superseded : refuse('unchanged', 'this node is not written off')
+  // Recorded even if the node is not written off, or the order could undo a later write-off.
   const readmitted = [...(value.readmitted ?? []).filter(entry => entry.node !== node), { node, signedAt }]
     .sort((a, b) => a.signedAt - b.signedAt)
     .slice(-MAX_READMITTED)
-  return (
-    refuseIfSuperseded(value, action) ?? { ...value, ...unfence(value, node), readmitted, version: value.version + 1 }
-  )
+  return { ...value, ...unfence(value, node), readmitted, version: value.version + 1 }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decodeValue, draftRecovery, encodeValue, isFenced, recovered } from '../../../rollout/index.ts'
+import { decodeValue, draftRecovery, encodeValue, isFenced, isRefusal, recovered } from '../../../rollout/index.ts'
 import { fence, MAX_LISTED } from '../../../rollout/ledger/exclusions.ts'
 import { MAX_READMITTED } from '../../../rollout/ledger/readmit.ts'
 import { later, NODES, NOW } from './fixtures.ts'
@@ -29,6 +29,15 @@ test('neither order can be replayed', () => {
   ledger.act(order('write-off', b, 1)).act(order('write-off', a, 3))
   expect(ledger.attempt(order('readmit', a, 2))).toMatchObject({ refused: 'stale' })
   expect(ledger.act(order('readmit', a, 4)).value.fenced).toEqual([b])
+})
+
+test('a readmission of a host that was not written off cannot undo a later write-off', () => {
+  const ledger = readmitted()
+  const repeated = ledger.attempt(order('readmit', a, 3))
+  if (!isRefusal(repeated)) ledger.value = repeated
+  expect(ledger.attempt(order('readmit', a, 3))).toMatchObject({ refused: 'unchanged' })
+  ledger.act(order('write-off', a, 4))
+  expect(ledger.attempt(order('readmit', a, 3))).toMatchObject({ refused: 'stale' })
 })
 
 test('a write-off cannot be replayed once its readmission is no longer listed', () => {
