@@ -15,7 +15,7 @@ import { findApp, requireApp } from './group.ts'
 import { preflight, rosterOf, takingPart } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
-import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
+import { isUnderWay, paceOf, rollOut, settledTarget, withQuickPace } from './roll-out.ts'
 
 // restart, rollback and undeploy. Each is a rollout, so each keeps the app's budget.
 
@@ -45,7 +45,8 @@ export async function restart(
   { node, ...flags }: RolloutStartOptions & { readonly node?: string },
 ): Promise<number> {
   const app = await requireApp(context, name, flags.group)
-  const { group, target } = app
+  const { group } = app
+  const target = settledTarget(app)
   if (target === null)
     throw new FleetError('refused', `no rollout of ${name} has completed in group ${group}; deploy it instead`)
   const only = node === undefined ? undefined : await findNode(context, node)

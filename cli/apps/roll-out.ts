@@ -50,6 +50,10 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
 export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
 
+/** The target as the app's next plan finds it. That plan completes a local rollout which still waits for devices. */
+export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
+  rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target
+
 /** The pace of the app's last deploy, for a command that has no deploy file. Flags override it. */
 export function paceOf(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },

@@ -7,7 +7,7 @@ import { USE_PLACEMENT } from './misplaced.ts'
 import { requireManifest, signerFor } from './operate.ts'
 import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend } from './placement.ts'
 import { listed, preflight } from './preflight.ts'
-import { isUnderWay, paceOf, rollOut } from './roll-out.ts'
+import { isUnderWay, paceOf, rollOut, settledTarget } from './roll-out.ts'
 
 /** Rolls out the app's target with another number of replicas. Hosts that run it already have nothing to do. */
 export async function scale(
@@ -18,7 +18,8 @@ export async function scale(
 ): Promise<number> {
   const replicas = parseReplicas(name, count)
   const app = await requireApp(context, name, flags.group)
-  const { group, target } = app
+  const { group } = app
+  const target = settledTarget(app)
   const refusal = (why: string): FleetError => new FleetError('refused', `cannot scale ${name}: ${why}`)
   if (target === null) throw refusal(`no rollout of it has completed in group ${group}; deploy it first`)
   const manifest = await requireManifest(context, target)

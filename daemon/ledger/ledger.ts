@@ -35,8 +35,11 @@ export interface Ledger extends GroupLedgers {
   stop(): void
 }
 
-/** `holdsPermit`: whether a layer of this host holds a permit. */
-export function createLedger(node: NodeContext, holdsPermit: () => boolean, voterTimeoutMs: number): Ledger {
+export function createLedger(
+  node: NodeContext,
+  holdsPermit: (layer: string) => boolean,
+  voterTimeoutMs: number,
+): Ledger {
   const { network, trust, directory, subscriptions, now, latest, random, log } = node
   const values = createListeners<[LedgerValue]>()
   const validator = createPlanValidator(node)
@@ -66,7 +69,7 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
   const succession = new Succession(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, holdsPermit })
   const recoveries = createRecoveries(node, groups, plans)
-  const isLocal = (): boolean => host.local() !== undefined
+  const isLocal = (): boolean => host.local().size > 0
 
   subscriptions.topic('rollouts', groups.gossip)
   // A host that was disconnected has results to report, or has missed decisions.

@@ -1,24 +1,27 @@
-import { type FleetId, type NodeId, open, PLAN, toFleetError } from '../../protocol/index.ts'
+import { type Digest, type FleetId, type NodeId, open, PLAN, toFleetError } from '../../protocol/index.ts'
 import {
   applyLocally,
   decodeLocal,
+  emptyLocalState,
   encodeLocal,
   isRefusal,
   type LedgerAction,
-  type LocalLedger,
-  localGenesis,
+  type LocalState,
+  localLedgerOf,
   type ProposerOutcome,
+  withLocalLedger,
 } from '../../rollout/index.ts'
 import { createSerialQueue } from '../base/serial-queue.ts'
 
-/** This node's local ledger on disk. Each group that it has been in has its own, so generations never repeat. */
+/** This node's local ledgers on disk. Each group that it has been in has its own, so generations never repeat. */
 export interface LocalLedgerStore {
   /** Reads the disk on first use. Throws `corrupt`. */
-  load(): Promise<LocalLedger>
+  load(): Promise<LocalState>
   /** Undefined until it is loaded. */
-  known(): LocalLedger | undefined
+  known(): LocalState | undefined
   /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
-  propose(action: LedgerAction): Promise<ProposerOutcome>
+  propose(layer: string, action: LedgerAction): Promise<ProposerOutcome>
+  setDismissed(plans: readonly Digest[]): Promise<void>
 }
 
 export function createLocalLedgerStore(init: {
@@ -32,33 +35,38 @@ export function createLocalLedgerStore(init: {
   readonly onChange: () => void
 }): LocalLedgerStore {
   const { node, store } = init
-  const loaded = new Map<string, LocalLedger>()
+  const loaded = new Map<string, LocalState>()
   const enqueue = createSerialQueue()
 
-  const load = async (): Promise<LocalLedger> => {
+  const load = async (): Promise<LocalState> => {
     const group = init.group()
-    let ledger = loaded.get(group)
-    if (ledger === undefined) {
+    let state = loaded.get(group)
+    if (state === undefined) {
       const bytes = await store.load(group)
       // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
-      ledger =
-        bytes === undefined ? localGenesis(group, node) : decodeLocal(bytes, plan => open(PLAN, init.fleet(), plan))
-      loaded.set(group, ledger)
+      state =
+        bytes === undefined ? emptyLocalState(group, node) : decodeLocal(bytes, plan => open(PLAN, init.fleet(), plan))
+      loaded.set(group, state)
     }
-    return ledger
+    return state
   }
 
-  const write = async (action: LedgerAction): Promise<ProposerOutcome> => {
-    const before = await load()
+  const save = async (state: LocalState): Promise<void> => {
+    const { group } = state.initial.value
+    await store.save(group, encodeLocal(state))
+    loaded.set(group, state)
+  }
+
+  const write = async (layer: string, action: LedgerAction): Promise<ProposerOutcome> => {
+    const state = await load()
+    const before = localLedgerOf(state, layer)
     const result = applyLocally(before, action, node)
     if (isRefusal(result)) return { type: 'refused', refusal: result, value: before.value }
-    const { group } = result.value
     try {
-      await store.save(group, encodeLocal(result))
+      await save(withLocalLedger(state, result))
     } catch (error) {
       return { type: 'no-quorum', reason: `failed to write this node's local ledger: ${toFleetError(error).message}` }
     }
-    loaded.set(group, result)
     init.onChange()
     return { type: 'committed', value: result.value }
   }
@@ -66,6 +74,7 @@ export function createLocalLedgerStore(init: {
   return {
     load,
     known: () => loaded.get(init.group()),
-    propose: action => enqueue(() => write(action)),
+    propose: (layer, action) => enqueue(() => write(layer, action)),
+    setDismissed: dismissed => enqueue(async () => save({ ...(await load()), dismissed })),
   }
 }

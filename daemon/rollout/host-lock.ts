@@ -1,5 +1,5 @@
 import type { NodeId } from '../../protocol/index.ts'
-import { isHostPermit, isPerApp, type LedgerValue, type Permit } from '../../rollout/index.ts'
+import { isHostPermit, isLocalToken, isPerApp, type LedgerValue, type Permit } from '../../rollout/index.ts'
 
 /** The lock holder while the whole host is drained. No layer can have this name. */
 export const HOST = ''
@@ -52,7 +52,7 @@ export function createHostLock(): HostLock {
 /** How a layer must lock the host to ask for a permit, given the last known value. */
 export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockMode =>
   value !== undefined &&
-  isPerApp(value) &&
+  (isPerApp(value) || isLocalToken(value.nextToken)) &&
   !value.permits.some(permit => permit.node === node && permit.app === undefined)
     ? 'shared'
     : 'exclusive'

@@ -22,10 +22,10 @@ import type { EffectiveLedger, Ledger } from '../ledger/index.ts'
 import { createPresence } from './absences.ts'
 import { compileSelectors, isCompiled, labelsOf } from './host-labels.ts'
 import type { HostLock } from './host-lock.ts'
-import type { ObservedLedger } from './layer/init.ts'
+import type { ObservedLedger, ObservedLedgers } from './layer/init.ts'
 import type { LayerSet } from './layer/layer-set.ts'
 import type { Drains } from './maintenance/drains.ts'
-import { createRolloutTimers } from './rollout-timers.ts'
+import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
@@ -51,16 +51,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   const { network, directory: members, audit, now, latest, random, log } = node
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger
-  const localTimers = createRolloutTimers({
-    groups: {
-      // If the group's ledger has taken over, `host.propose` would send it an action that is meant for the local one.
-      propose: async (_group, action, signal) =>
-        host.local() === undefined
-          ? { type: 'no-quorum', reason: "this host follows its group's ledger" }
-          : host.propose(action, signal),
-    },
-    ...{ members, now: latest, random, log },
-  })
+  const localTimers = new Map<string, RolloutTimers>()
   const presence = createPresence(members, now)
   const duties = createVoterDuties(node, ledger, presence)
   const requestedPlans = new Set<Digest>()
@@ -81,13 +72,25 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
 
   function observeLocal(): void {
     updateLayers()
-    const local = host.local()
-    if (local === undefined) return
-    const rollout = newestRollout(local.value, local.plans)
-    localTimers.observe(rollout, rollout.plan === null ? undefined : local.plans(rollout.plan))
-    releaseOrphanedPermits(local.value)
+    for (const [layer, { value, plans }] of host.local()) {
+      if (!localTimers.has(layer)) localTimers.set(layer, createLocalTimers(layer))
+      localTimers.get(layer)!.observe(newestRollout(value, plans), plans(value.plan!))
+      releaseOrphanedPermits(value)
+    }
     host.reconcile()
   }
+
+  const createLocalTimers = (layer: string): RolloutTimers =>
+    createRolloutTimers({
+      groups: {
+        // If the group's ledger has taken over, it must not get an action that is meant for the local one.
+        propose: async (_group, action, signal) =>
+          host.localKeyOf(layer) === layer
+            ? host.of(layer).propose(action, signal)
+            : { type: 'no-quorum', reason: "this layer follows its group's ledger" },
+      },
+      ...{ members, now: latest, random, log },
+    })
 
   /** This node may have refused a plan because the current policy would not let it start, or dropped it as too old. */
   function requestMissingPlans(value: LedgerValue): void {
@@ -97,11 +100,15 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   }
 
   function updateLayers(): void {
-    const effective = host.effective()
-    if (effective === undefined) return
-    auditProgress(effective)
-    // A local ledger has missed the group's other plans, so its targets may be outdated.
-    layers.observe(host.local() === undefined ? inGroup(effective) : effective)
+    const value = ledger.known(node.labels().group)
+    const group = value && inGroup({ value, plans: plans.get })
+    const local = host.local()
+    const ledgers: ObservedLedgers = {
+      all: [...(group === undefined ? [] : [group]), ...local.values()],
+      of: layer => local.get(layer) ?? group ?? local.get(host.localKeyOf(layer) ?? layer),
+    }
+    auditProgress(ledgers, group !== undefined)
+    layers.observe(ledgers)
   }
 
   function inGroup(effective: EffectiveLedger): ObservedLedger {
@@ -125,9 +132,11 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   }
 
   /** Of the rollouts that ended before this host saw them, only the newest is recorded. */
-  function auditProgress({ value, plans }: EffectiveLedger): void {
-    const seen = new Map<string, string>()
-    for (const app of rolloutsIn(value, plans)) {
+  function auditProgress({ all, of }: ObservedLedgers, isComplete: boolean): void {
+    const seen = new Map<string, string>(isComplete ? [] : audited)
+    const rollouts = all.flatMap(each => rolloutsIn(each.value, each.plans).filter(({ layer }) => of(layer) === each))
+    for (const app of rollouts) {
+      const { value, plans } = of(app.layer)!
       const plan = plans(app.plan!)
       if (plan === undefined || (isOver(app.phase) && plan.id !== value.plan && !audited.has(plan.id))) continue
       if (!audited.has(plan.id)) planAccepted(audit.note, plan)
@@ -156,6 +165,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     if (app === undefined && hostLock.reason() !== undefined) return
     const reason = 'this host has no layer that needs it'
     host
+      .of()
       .propose(
         { type: 'release', node: network.self, token, outcome: 'skipped', reason, now: wallClock() },
         timeLimit(PROPOSE_TIMEOUT_MS),
@@ -170,7 +180,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     tagsChanged: updateLayers,
     stop() {
       duties.stop()
-      localTimers.stop()
+      for (const timers of localTimers.values()) timers.stop()
     },
   }
 }

@@ -69,6 +69,8 @@ const appSchema = z.object({
       image,
       reason: z.string(),
       blocked: blockedSchema.optional(),
+      /** It has `coordination: local`. */
+      local: z.boolean().optional(),
     })
     .nullable(),
   /** Other images whose rollout completed, newest first. */

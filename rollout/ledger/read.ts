@@ -1,6 +1,5 @@
 import type { Digest, Plan } from '../../protocol/index.ts'
 import { operatorReason, stateOf } from './apps/app.ts'
-import { rolloutInTheWay } from './apps/start.ts'
 import { settled } from './apps/target.ts'
 import { convert, legacyStateOf, summariesOf } from './legacy/convert.ts'
 import { generationsOf } from './legacy/history.ts'
@@ -59,16 +58,9 @@ export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS):
   return { ...stateOf(ledger, ''), generation, permits, progressAt, phase, reason: operatorReason(recovery) }
 }
 
-/** The rollout that must end before such a plan can start. In a ledger that is not `perApp` by then, that is any. */
-export function rolloutBefore(
-  value: LedgerValue,
-  plan: Pick<Plan, 'layer' | 'coordination'>,
-  perApp: boolean,
-  plans: PlanLookup,
-): App | undefined {
-  const apps = appsOf(value, plans)
-  return perApp ? rolloutInTheWay(apps, plan) : apps.find(app => !isOver(settled(app).phase))
-}
+/** The rollout that must end before the layer's next can start. In a ledger that is not `perApp` by then, that is any. */
+export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean, plans: PlanLookup): App | undefined =>
+  appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
 export const targetsOf = (value: LedgerValue): Record<string, Digest> =>
   Object.fromEntries(appsOf(value).flatMap(({ layer, target }) => (target === null ? [] : [[layer, target.image]])))

@@ -199,7 +199,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       giveUpPermit({
         node: network.self,
         layers: layers.all,
-        ledger: ledger.host,
+        ledger: ledger.host.of(),
         drains,
         hostLock,
         now: node.now,

@@ -73,6 +73,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
             phase: value.phase,
             image: { digest: rollout.image, version: rollout.version },
             reason,
+            ...(value.local ? { local: true } : {}),
             ...(blocked === undefined ? {} : { blocked }),
           },
     earlier: earlierOf(value, group, involved),

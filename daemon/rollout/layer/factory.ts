@@ -100,7 +100,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,
-      ledger: ledger.host,
+      ledger: ledger.host.of(name),
       images,
       members: createLayerMembers(node, ledger, position, name),
       evidence: createLayerEvidence(shared, name),

@@ -3,7 +3,7 @@ import type { Digest, LayerState, Millis, NodeId, Plan, Random, Statement } from
 import type { AppState, HostLabels, Intent, LedgerValue } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
-import type { EffectiveLedger, HostLedger } from '../../ledger/index.ts'
+import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock, LockMode } from '../host-lock.ts'
 import type { Consents } from './consents.ts'
 import type { LayerEvidence } from './evidence.ts'
@@ -22,7 +22,7 @@ export interface LayerInit {
   readonly layer: string
   readonly node: NodeId
   readonly driver: Driver
-  readonly ledger: Pick<HostLedger, 'propose' | 'read'>
+  readonly ledger: FollowedLedger
   readonly images: LayerImages
   readonly members: LayerMembers
   readonly evidence: LayerEvidence
@@ -60,12 +60,19 @@ export interface LayerHost {
   onRetired(): void
 }
 
-/** The ledger that a host follows, as its layers get it. */
+/** A ledger as the layers that follow it get it. */
 export interface ObservedLedger extends EffectiveLedger {
   /** Absent for a local ledger, under which the host follows only the current plan. */
   readonly host?: HostLabels
   /** The roster entry of a host that is gone, if this one is to try the image in its place. */
   standIn?(app: AppState, plan: Plan): NodeId | undefined
+}
+
+export interface ObservedLedgers {
+  /** The group's ledger if it is known, and the local ones. */
+  readonly all: readonly ObservedLedger[]
+  /** The one that a layer follows. */
+  of(layer: string): ObservedLedger | undefined
 }
 
 /** State that the parts of a layer share. Only layer.ts and steps.ts write it. */

@@ -2,7 +2,7 @@ import type { Digest } from '../../../protocol/index.ts'
 import { createListeners } from '../../base/listeners.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { RetentionReason } from '../../images/index.ts'
-import type { ObservedLedger } from './init.ts'
+import type { ObservedLedgers } from './init.ts'
 import type { Layer } from './layer.ts'
 
 /** The layers of this host with their drivers. It grows when a release creates a layer. */
@@ -13,9 +13,9 @@ export interface LayerSet {
   add(layer: Layer, driver: Driver): void
   /** Call when all layers that exist at startup have been added. */
   markLoaded(): void
-  /** Passes the effective ledger to every layer, and then to the subscribers. */
-  observe(effective: ObservedLedger): void
-  subscribe(listener: (effective: ObservedLedger) => void): void
+  /** Passes its ledger to every layer, and then all ledgers to the subscribers. */
+  observe(ledgers: ObservedLedgers): void
+  subscribe(listener: (ledgers: ObservedLedgers) => void): void
   /** Passes the last observed ledger to a layer that was added after it. */
   catchUp(layer: Layer): void
   consentChanged(): void
@@ -23,7 +23,7 @@ export interface LayerSet {
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
   /** Tells the other layers that this one runs another image. */
   flipped(layer: string): void
-  holdsPermit(): boolean
+  holdsPermit(layer: string): boolean
   /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
   imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
   /** Without `leave` the programs keep running. */
@@ -33,10 +33,15 @@ export interface LayerSet {
 export function createLayerSet(): LayerSet {
   const all: Layer[] = []
   const drivers = new Map<string, Driver>()
-  const observations = createListeners<[ObservedLedger]>()
-  let last: ObservedLedger | undefined
+  const observations = createListeners<[ObservedLedgers]>()
+  let last: ObservedLedgers | undefined
   let isLoaded = false
   const others = (name: string): Layer[] => all.filter(layer => layer.name !== name)
+
+  function catchUp(layer: Layer): void {
+    const ledger = last?.of(layer.name)
+    if (ledger !== undefined) layer.observe(ledger)
+  }
 
   function* imagesInUse(): Generator<readonly [Digest, RetentionReason]> {
     for (const driver of drivers.values()) {
@@ -61,15 +66,13 @@ export function createLayerSet(): LayerSet {
     markLoaded() {
       isLoaded = true
     },
-    observe(effective) {
-      last = effective
-      for (const layer of all) layer.observe(effective)
-      observations.emit(effective)
+    observe(ledgers) {
+      last = ledgers
+      for (const layer of all) catchUp(layer)
+      observations.emit(ledgers)
     },
     subscribe: observations.subscribe,
-    catchUp(layer) {
-      if (last !== undefined) layer.observe(last)
-    },
+    catchUp,
     consentChanged() {
       for (const layer of all) layer.consentChanged()
     },
@@ -78,7 +81,7 @@ export function createLayerSet(): LayerSet {
       // An idle layer looks at its siblings once it has staged an image.
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
-    holdsPermit: () => all.some(layer => layer.holdsPermit()),
+    holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit()),
     imagesInUse: () => (isLoaded ? imagesInUse() : undefined),
     async stop({ leave }) {
       for (const layer of all) await layer.stop()

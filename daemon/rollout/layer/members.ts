@@ -25,7 +25,7 @@ export interface LayerMembers {
 
 export function createLayerMembers(
   { network, directory, labels }: NodeContext,
-  { host, voters }: Pick<Ledger, 'host' | 'voters'>,
+  { host, voters, known }: Pick<Ledger, 'host' | 'voters' | 'known'>,
   position: RosterPosition,
   layer: string,
 ): LayerMembers {
@@ -39,14 +39,18 @@ export function createLayerMembers(
     },
     confirm: (node, signal) =>
       askForConfirmation(network, node, directory.alivePeers(), signal, {
-        alone: host.local() !== undefined,
+        alone: host.localKeyOf(layer) !== undefined,
         layer: node === network.self ? { name: layer, isKnownTo } : undefined,
-        hasQuorum: async () => (await host.read(null, signal).catch(() => null)) !== null,
+        hasQuorum: async () =>
+          (await host
+            .of(layer)
+            .read(null, signal)
+            .catch(() => null)) !== null,
       }),
     async isCutOff(signal) {
       // A local plan is meant to work without a network.
-      if (host.local() !== undefined || process.uptime() < CONNECTING_SECONDS) return false
-      const all = host.effective()?.value.voters ?? []
+      if (host.localKeyOf(layer) !== undefined || process.uptime() < CONNECTING_SECONDS) return false
+      const all = known(labels().group)?.voters ?? []
       if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return true
       const neighbours = directory.alivePeers()
       return neighbours.length > 0 && !(await reachesAny(network, neighbours, signal))

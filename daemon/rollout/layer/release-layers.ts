@@ -8,14 +8,14 @@ import { pause } from '../../base/time-limit.ts'
 import { PINNED_SETTINGS, readPins } from '../../host/drivers/index.ts'
 import type { AppPeers } from '../apps/peers.ts'
 import { selectorOf } from '../apps/selector.ts'
-import type { ObservedLedger } from './init.ts'
+import type { ObservedLedgers } from './init.ts'
 
 /** Between attempts to get a manifest. Gossip about who has a new image takes a moment. */
 const RETRY_MS = { first: 50, last: 10_000 }
 
 /** Creates a layer when the group's ledger wants a release, or a fleetd, in it that is for this host. */
 export interface ReleaseLayers {
-  observe(ledger: ObservedLedger): void
+  observe(ledgers: ObservedLedgers): void
   stop(): Promise<void>
 }
 
@@ -82,10 +82,12 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   }
 
   return {
-    observe({ value, plans, host }) {
+    observe({ all, of }) {
       const images = new Map<string, Digest>()
       named.clear()
-      for (const app of appsOf(value, plans)) {
+      const apps = all.flatMap(ledger => appsOf(ledger.value, ledger.plans).filter(({ layer }) => of(layer) === ledger))
+      for (const app of apps) {
+        const { plans, host } = of(app.layer)!
         const plan = isOver(app.phase) ? undefined : plans(app.plan!)?.body
         if (plan?.roster.includes(node) || app.assignment?.includes(node)) named.add(app.layer)
         if (plan?.roster.includes(node)) images.set(app.layer, plan.image)

@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import { isHostPermit } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
-import type { HostLedger } from '../../ledger/index.ts'
+import type { FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Layer } from '../layer/layer.ts'
 import type { Drains } from './drains.ts'
@@ -15,7 +15,7 @@ export interface GiveUpInit {
   readonly layers: readonly Layer[]
   readonly drains: Pick<Drains, 'leave'>
   readonly hostLock: HostLock
-  readonly ledger: Pick<HostLedger, 'read' | 'propose'>
+  readonly ledger: FollowedLedger
   readonly now: () => Millis
   readonly log: Logger
 }

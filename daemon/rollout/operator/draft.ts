@@ -89,7 +89,7 @@ export function draftOf(
 ): Draft {
   const value = settled(appState(ledger, layer, plans))
   const perApp = isPerApp(ledger) || mayConvert(ledger, layer, members)
-  const active = rolloutBefore(ledger, { layer, coordination }, perApp, plans)
+  const active = rolloutBefore(ledger, layer, perApp, plans)
   const hasLayer = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer)
   const { group } = value

@@ -17,6 +17,7 @@ import {
   type LedgerValue,
   newestRollout,
   rolloutsIn,
+  settled,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -96,7 +97,9 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
+    // A local rollout that only waits for devices must not make the orders for later rollouts ambiguous.
     const otherActive = activeIn(whole)
+      .filter(other => !isOver(settled(other).phase))
       .map(({ layer }) => layer)
       .filter(layer => layer !== value.layer)
     return {
@@ -108,13 +111,16 @@ export function createRolloutReports(
   }
   const statusIn: RolloutReports['statusIn'] = (value, app) => viewOf({ value, plans }, app)
 
-  /** Reads the group's ledger. Falls back to the local one if that is effective and no voter can be reached. */
-  async function readEffective(group: string, signal: AbortSignal): Promise<EffectiveLedger & { note?: string }> {
-    const own = group === node.labels().group ? ledger.host.local() : undefined
-    if (own === undefined) return { value: await readOrThrow(ledger, group, signal), plans }
+  /** Reads the group's ledger. Falls back to the local ones in effect, oldest first, if no voter can be reached. */
+  async function readEffective(
+    group: string,
+    signal: AbortSignal,
+  ): Promise<{ ledgers: EffectiveLedger[]; note?: string }> {
+    const own = group === node.labels().group ? [...ledger.host.local().values()] : []
+    if (own.length === 0) return { ledgers: [{ value: await readOrThrow(ledger, group, signal), plans }] }
     const value = await ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
     const note = "no voter of the group can be reached; this is the status in this host's local ledger"
-    return value === null ? { ...own, note } : { value, plans }
+    return value === null ? { ledgers: own, note } : { ledgers: [{ value, plans }] }
   }
 
   function blockersOf(id: NodeId, layer: string): Blocked | undefined {
@@ -142,9 +148,9 @@ export function createRolloutReports(
     statusIn,
     blockersOf,
     async status(group, signal, app) {
-      const effective = await readEffective(group, signal)
-      const status = viewOf(effective, app)
-      return { ...status, reason: joined(status.reason, effective.note) }
+      const { ledgers, note } = await readEffective(group, signal)
+      const status = ledgers.map(each => viewOf(each, app)).reduce((a, b) => (b.generation > a.generation ? b : a))
+      return { ...status, reason: joined(status.reason, note) }
     },
     list: () =>
       cached()
@@ -162,10 +168,10 @@ export function createRolloutReports(
       await Promise.allSettled(uncached.map(group => ledger.read(group, limit)))
     },
     async history(group, signal, app) {
-      const { value, plans } = await readEffective(group, signal)
+      const { ledgers } = await readEffective(group, signal)
       return historyOf(
         group,
-        appsOf(value, plans).filter(({ layer }) => layer === (app ?? layer)),
+        ledgers.flatMap(({ value, plans }) => appsOf(value, plans)).filter(({ layer }) => layer === (app ?? layer)),
         nameOf,
       )
     },

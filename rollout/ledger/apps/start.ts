@@ -4,7 +4,7 @@ import { budgetAfter } from '../budget.ts'
 import { isDenied, isFenced } from '../exclusions.ts'
 import { refuse } from '../refusal.ts'
 import { isOver, phaseOf } from '../stages.ts'
-import type { ActionOf, App, AppLedger, AppState, Refusal } from '../value.ts'
+import type { ActionOf, AppLedger, AppState, Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { advance, withoutFenced } from './progress.ts'
@@ -17,29 +17,19 @@ export const MAX_REMOVED = 1024
 /** Beyond this size the apps give up history, so that there is room for permits and for the next plan. */
 const APPS_BYTES = 128 * 1024
 
-/**
- * The rollout that must end before this plan can start: its app's own. A host that runs a local plan follows nothing
- * else meanwhile, so such a plan has the group to itself.
- */
-export const rolloutInTheWay = (
-  apps: readonly App[],
-  { layer, coordination }: Pick<Plan, 'layer' | 'coordination'>,
-): App | undefined =>
-  apps.find(app => !isOver(settled(app).phase) && (app.layer === layer || app.local || coordination === 'local'))
-
 export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppLedger | Refusal {
   const { id, body } = plan
   const { generation, layer, image, version, roster } = body
   if (before.apps.some(app => app.plan === id))
     return refuse('unchanged', `generation ${generation} has been started already`)
-  const active = rolloutInTheWay(before.apps, body)
+  const active = before.apps.find(app => app.layer === layer && !isOver(settled(app).phase))
   if (active !== undefined)
     return refuse(
       'conflict',
       `generation ${active.generation} of ${active.layer} is active (${active.phase}); wait for it, or abort or undo it first`,
     )
   const local = body.coordination === 'local'
-  const apps = before.apps.map(app => (app.layer === layer || app.local || local ? archived(settled(app)) : app))
+  const apps = before.apps.map(app => (app.layer === layer ? archived(settled(app)) : app))
   const ledger = compacted({ ...before, apps }, layer)
   const app = stateOf(ledger, layer)
   const refusal = refusePlan(ledger, app, body, now)
@@ -73,8 +63,8 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
     return refuse('conflict', `the plan was drafted when layer ${layer} ran another image; draft it again`)
   if (plan.roster.every(node => isFenced(ledger, node)))
     return refuse('fenced', 'every node in the plan has been written off')
-  if (plan.coordination === 'local' && [plan, ...ledger.apps].some(({ placement }) => placement != null))
-    return refuse('conflict', 'local coordination cannot be used in a group whose apps have a placement')
+  if (plan.coordination === 'local' && [plan, app].some(({ placement }) => placement != null))
+    return refuse('conflict', 'local coordination cannot be used for an app that has a placement')
   return ledger.apps.length < LIMITS.apps || ledger.apps.some(other => other.layer === layer)
     ? undefined
     : refuse('conflict', `group ${group} has ${LIMITS.apps} apps, which is the limit; undeploy one, or use a new group`)

@@ -1,12 +1,6 @@
-// A node's local ledger, for plans with `coordination: local`, and its reconciliation with the group's ledger.
-export {
-  applyLocally,
-  decodeLocal,
-  effectiveLedger,
-  encodeLocal,
-  isLocalToken,
-  type LocalLedger,
-  localGenesis,
-} from './ledger.ts'
-export { nextReconcileStep, type ReconcileInput, type ReconcileStep, refusalOf } from './reconcile.ts'
+// A node's local ledgers, for plans with `coordination: local`, and their reconciliation with the group's ledger.
+export { applyLocally, isLocalToken, type LocalLedger, localGenesis } from './ledger.ts'
+export { followedLedgers, type LocalView, plansToDismiss } from './precedence.ts'
+export { type ReconcileInput, type ReconcileStep, reconcileSteps, refusalOf } from './reconcile.ts'
 export { singleNodePlan } from './single-node-plan.ts'
+export { decodeLocal, emptyLocalState, encodeLocal, type LocalState, localLedgerOf, withLocalLedger } from './state.ts'

@@ -1,16 +1,14 @@
-import { decode, encode, FleetError, LIMITS, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
+import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import { applyLegacy, genesis } from '../legacy/apply.ts'
 import type { LegacyValue } from '../legacy/value.ts'
-import { decodeValue, encodeValue } from '../messages.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { isOver } from '../stages.ts'
-import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
-import { isPerApp } from '../value.ts'
+import type { LedgerAction, Refusal } from '../value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
- * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It has one rollout
- * and one permit at a time, so it keeps the format and the reducer of fleetd 0.1.
+ * A node's local ledger for one app. The node is its only voter and proposer, so its own disk is the quorum. It has one
+ * rollout and one permit at a time, so it keeps the format and the reducer of fleetd 0.1.
  */
 export interface LocalLedger {
   readonly value: LegacyValue
@@ -36,7 +34,11 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
   // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
-  return isRefusal(result) ? result : { value: result, plan }
+  if (isRefusal(result)) return result
+  // The reducer of 0.1 grants the whole host, which would keep the other apps waiting.
+  const app = action.type === 'grant' ? action.app : undefined
+  const permits = app === undefined ? result.permits : result.permits.map(permit => ({ ...permit, app }))
+  return { value: { ...result, permits }, plan }
 }
 
 /** A newer plan replaces one that is still running, because the node may have missed any number of plans. */
@@ -62,33 +64,4 @@ function begin(
   const part = singleNodePlan(plan, node)
   const result = applyLegacy({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
   return isRefusal(result) ? result : { value: result, plan }
-}
-
-/**
- * Which ledger the node follows. The group's takes over once it has a later generation, unless that one is also local.
- * `newest` is the plan that the group's ledger names, if known.
- */
-export function effectiveLedger(
-  own: LedgerValue,
-  group: LedgerValue | undefined,
-  newest: Plan | undefined,
-): 'own' | 'group' {
-  if (own.generation === 0) return 'group'
-  if (group === undefined || group.generation <= own.generation) return 'own'
-  return newest?.coordination === 'local' ? 'own' : 'group'
-}
-
-export const encodeLocal = ({ value, plan }: LocalLedger): Uint8Array =>
-  encode([encodeValue(value), plan?.bytes ?? null])
-
-/** Throws `corrupt` unless the bytes came from `encodeLocal`. `open` decodes the plan. */
-export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalLedger {
-  try {
-    const [value, plan] = decode(bytes, LIMITS.ledgerValue + LIMITS.plan + 1024) as [Uint8Array, Uint8Array | null]
-    const decoded = decodeValue(value)
-    if (isPerApp(decoded)) throw new TypeError("it has the format of a group's ledger")
-    return { value: decoded, plan: plan === null ? null : open(plan) }
-  } catch (cause) {
-    throw new FleetError('corrupt', "cannot decode this node's local ledger", { cause })
-  }
 }

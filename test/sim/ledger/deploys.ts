@@ -18,9 +18,7 @@ export function startPlan(world: World): void {
   const value = watch.newest()
   if (value.generation >= MAX_GENERATIONS.first + MAX_GENERATIONS.perOtherApp * (schedule.apps.length - 1)) return
   const spec = random.pick(
-    schedule.apps.filter(
-      ({ name }) => !rolloutBefore(value, { layer: name, coordination: 'group' }, isUpgraded(world), world.plan),
-    ),
+    schedule.apps.filter(({ name }) => !rolloutBefore(value, name, isUpgraded(world), world.plan)),
   )
   const live = world.all.filter(
     ({ node, alive, member }) => alive && member.state === 'member' && !value.fenced.includes(node),

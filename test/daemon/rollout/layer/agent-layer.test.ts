@@ -54,7 +54,8 @@ test.each<[string, Partial<Manifest>, boolean]>([
     ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, create },
     ...{ acceptsReleases: false, hasAgent: true, log: pino({ enabled: false }) },
   })
-  layers.observe({ value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans })
+  const ledger = { value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans }
+  layers.observe({ all: [ledger], of: () => ledger })
   // Nothing here does I/O, so one turn of the event loop settles it.
   await new Promise(setImmediate)
   await layers.stop()

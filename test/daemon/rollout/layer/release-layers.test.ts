@@ -18,6 +18,7 @@ test("an assigned host creates the app's layer even if the release selects other
     create,
     log: quiet,
   })
-  layers.observe({ value: group().roll('v1', placedOn(node)).value, plans: knownPlans, host: labels })
+  const ledger = { value: group().roll('v1', placedOn(node)).value, plans: knownPlans, host: labels }
+  layers.observe({ all: [ledger], of: () => ledger })
   await vi.waitFor(() => expect(create).toHaveBeenCalledWith('app'), 20_000).finally(layers.stop)
 })

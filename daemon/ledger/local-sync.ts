@@ -1,0 +1,175 @@
+import type { Digest, Plan, Statement } from '../../protocol/index.ts'
+import {
+  type LedgerValue,
+  type LocalState,
+  localLedgerOf,
+  type ProposerOutcome,
+  plansToDismiss,
+  type ReconcileInput,
+  type ReconcileStep,
+  reconcileSteps,
+  refusalOf,
+  refuse,
+} from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { GroupLedgers } from './group-ledgers.ts'
+import type { LocalLedgerStore } from './local-ledger.ts'
+import type { PlanValidator } from './plan-validator.ts'
+import type { Plans } from './plans.ts'
+
+/** How long to wait for the voters before continuing without them. */
+const VOTER_TIMEOUT_MS = 5_000
+/** Backoff between attempts to reach the voters while the two ledgers differ. */
+const RETRY_MS = { first: 5_000, last: 60_000 }
+
+/** Starts the plans with `coordination: local`, and reconciles the local ledgers with the group's. */
+export interface LocalSync {
+  /** Starts a plan in the local ledger, for when no voter can be reached. */
+  begin(plan: Statement<Plan>): Promise<ProposerOutcome>
+  /** Call when the plans, either ledger or a layer's permit may have changed. */
+  reconcile(): void
+  /** Loads the local ledgers from disk. */
+  start(): Promise<void>
+  stop(): void
+}
+
+export interface LocalSyncInit {
+  readonly groups: Pick<GroupLedgers, 'known' | 'propose' | 'read'>
+  readonly plans: Plans
+  readonly validator: Pick<PlanValidator, 'checkStart'>
+  /** Whether the layer holds a permit. That replacement is finished before its next local plan starts. */
+  readonly holdsPermit: (layer: string) => boolean
+}
+
+export function createLocalSync(context: NodeContext, own: LocalLedgerStore, init: LocalSyncInit): LocalSync {
+  const { latest, random, log } = context
+  const { groups, plans } = init
+  const node = context.network.self
+  const ownGroup = (): string => context.labels().group
+  const stopping = new AbortController()
+  const refused = new Set<Digest>()
+  let timer: NodeJS.Timeout | undefined
+  /** False until all stored plans are loaded. Before that, a superseded plan could be started. */
+  let started = false
+  let reconciling = false
+  let again = false
+  let attempts = 0
+
+  const inputOf = (state: LocalState, group: LedgerValue | undefined, hasQuorum: boolean): ReconcileInput => ({
+    node,
+    state,
+    group,
+    hasQuorum,
+    plans: plans.of(ownGroup()).filter(({ id }) => !refused.has(id)),
+    now: latest(),
+  })
+
+  const begin = async (plan: Statement<Plan>): Promise<ProposerOutcome> => {
+    const { generation, group, layer, version } = plan.body
+    const state = await own.load()
+    const refusal =
+      refusalOf(plan, inputOf(state, groups.known(ownGroup()), false)) ??
+      (init.holdsPermit(layer)
+        ? refuse('turn', `layer ${layer} holds a permit; this plan starts after it is released`)
+        : undefined)
+    const answer: ProposerOutcome =
+      refusal === undefined
+        ? await own.propose(layer, { type: 'start', plan, now: latest() })
+        : { type: 'refused', refusal, value: localLedgerOf(state, layer).value }
+    if (answer.type === 'committed')
+      log.info({ group, generation, image: version }, `running plan ${generation} locally, without the group's voters`)
+    return answer
+  }
+
+  /** Takes one step to reconcile the two ledgers. Returns whether it made progress. */
+  const performStep = async (step: ReconcileStep): Promise<boolean> => {
+    switch (step.type) {
+      case 'begin': {
+        const refusal = init.validator.checkStart(step.plan)
+        const answer = refusal === undefined ? await begin(step.plan) : undefined
+        if (answer?.type === 'committed') return true
+        const reason = refusal?.reason ?? (answer?.type === 'refused' ? answer.refusal.reason : answer?.reason)
+        // A plan that is only blocked for now is retried later.
+        const waits = answer?.type === 'no-quorum' || (answer?.type === 'refused' && answer.refusal.refused === 'turn')
+        if (waits) return false
+        refused.add(step.plan.id)
+        log.warn({ event: 'plan-refused', plan: step.plan.id, reason }, `refused to run the plan locally: ${reason}`)
+        return answer?.type === 'refused'
+      }
+      case 'announce': {
+        const { plan } = step
+        const started = await groups.propose(ownGroup(), { type: 'start', plan, now: wallClock() }, stopping.signal)
+        return started.type === 'committed'
+      }
+      case 'apply-order': {
+        const order = { type: step.action, reason: step.reason, now: latest() }
+        return (await own.propose(step.layer, order)).type === 'committed'
+      }
+      case 'report': {
+        const action = { ...step.action, now: wallClock() }
+        return (await groups.propose(ownGroup(), action, stopping.signal)).type === 'committed'
+      }
+      default:
+        return step satisfies never
+    }
+  }
+
+  const reconcileOnce = async (): Promise<void> => {
+    const state = await own.load()
+    const cached = groups.known(ownGroup())
+    const dismissed = plansToDismiss(inputOf(state, cached, false))
+    if (dismissed !== undefined) await own.setDismissed(dismissed)
+    const wanted = [true, false].flatMap(hasQuorum => reconcileSteps(inputOf(state, cached, hasQuorum)))
+    // The voters have not learned of a local plan, or this node's copy of their value is stale.
+    const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
+    if (wanted.length === 0 && !isAhead) return
+    const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)
+    for (const step of reconcileSteps(inputOf(await own.load(), read ?? groups.known(ownGroup()), read !== null)))
+      if (!stopping.signal.aborted && (await performStep(step))) again = true
+    if (!again) retryLater()
+  }
+
+  const retryLater = (): void => {
+    const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(attempts, 10))
+    attempts += 1
+    clearTimeout(timer)
+    if (!stopping.signal.aborted) timer = setTimeout(() => void run(), wait / 2 + random.int(wait)).unref()
+  }
+
+  /** Runs one pass at a time. A change during a pass causes another. */
+  const run = async (): Promise<void> => {
+    again = true
+    if (reconciling || !started) return
+    reconciling = true
+    while (again && !stopping.signal.aborted) {
+      again = false
+      await reconcileOnce().catch(error => {
+        if (stopping.signal.aborted) return
+        log.warn({ err: error }, "failed to reconcile the local ledger with the group's ledger; retrying")
+        retryLater()
+      })
+    }
+    reconciling = false
+  }
+
+  const reconcile = (): void => {
+    attempts = 0
+    void run()
+  }
+
+  return {
+    begin,
+    reconcile,
+    async start() {
+      await own.load()
+      started = true
+      reconcile()
+    },
+    stop() {
+      stopping.abort()
+      clearTimeout(timer)
+    },
+  }
+}

@@ -1,0 +1,75 @@
+import {
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  type NodeId,
+  type Plan,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { initialAfter } from '../legacy/shared-local-ledger.ts'
+import { decodeValue, encodeValue } from '../messages.ts'
+import { isPerApp } from '../value.ts'
+import { type LocalLedger, localGenesis } from './ledger.ts'
+
+/** All that a node stores about the local plans of one group. */
+export interface LocalState {
+  /** What an app's first local plan starts from. No plan up to its generation is accepted. */
+  readonly initial: LocalLedger
+  /** One for each app, by ascending generation. */
+  readonly ledgers: readonly LocalLedger[]
+  /** Plans that the group has withdrawn or superseded. After a restart, its ledger may be out of reach. */
+  readonly dismissed: readonly Digest[]
+}
+
+export const emptyLocalState = (group: string, node: NodeId): LocalState => ({
+  initial: localGenesis(group, node),
+  ledgers: [],
+  dismissed: [],
+})
+
+/** The app's ledger. All of a node's ledgers draw their tokens from one sequence. */
+export function localLedgerOf({ initial, ledgers }: LocalState, layer: string): LocalLedger {
+  const own = ledgers.find(({ plan }) => plan?.body.layer === layer) ?? initial
+  const nextToken = Math.max(own.value.nextToken, ...ledgers.map(({ value }) => value.nextToken))
+  return nextToken === own.value.nextToken ? own : { ...own, value: { ...own.value, nextToken } }
+}
+
+export const withLocalLedger = (state: LocalState, ledger: LocalLedger): LocalState => ({
+  ...state,
+  ledgers: [...state.ledgers.filter(({ plan }) => plan?.body.layer !== ledger.plan?.body.layer), ledger].sort(
+    (a, b) => a.value.generation - b.value.generation,
+  ),
+})
+
+type Packed = [value: Uint8Array, plan: Uint8Array | null]
+type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest[] }?]
+
+const pack = ({ value, plan }: LocalLedger): Packed => [encodeValue(value), plan?.bytes ?? null]
+
+/** fleetd 0.1 and 0.2 read the first ledger and ignore the rest, so a host can go back to them during a replacement. */
+export function encodeLocal({ initial, ledgers, dismissed }: LocalState): Uint8Array {
+  const first = ledgers.findLast(({ value }) => value.permits.length > 0) ?? ledgers.at(-1) ?? initial
+  const others = ledgers.filter(ledger => ledger !== first).map(pack)
+  return encode([...pack(first), { initial: pack(initial), others, dismissed }])
+}
+
+/** Throws `corrupt` unless the bytes came from `encodeLocal`, or from an earlier release. `open` decodes a plan. */
+export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalState {
+  const unpack = ([packed, plan]: Packed): LocalLedger => {
+    const value = decodeValue(packed)
+    if (isPerApp(value)) throw new TypeError("it has the format of a group's ledger")
+    return { value, plan: plan === null ? null : open(plan) }
+  }
+  try {
+    const [value, plan, rest] = decode(bytes, bytes.byteLength) as Stored
+    const first = unpack([value, plan])
+    const state =
+      rest === undefined
+        ? { initial: initialAfter(first.value), ledgers: [], dismissed: [] }
+        : { initial: unpack(rest.initial), ledgers: rest.others.map(unpack), dismissed: rest.dismissed }
+    return first.plan === null ? state : withLocalLedger(state, first)
+  } catch (cause) {
+    throw new FleetError('corrupt', "cannot decode this node's local ledger", { cause })
+  }
+}

@@ -1,0 +1,104 @@
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import type { Imported, RolloutHistory } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
+import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
+
+// Several apps with local coordination, on one device that is online and one that stays away.
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
+
+let box: Sandbox
+let shore: Daemon
+let device: Daemon
+
+const kill = (daemon: Daemon) => {
+  daemon.kill('SIGKILL')
+  return daemon.exited()
+}
+const deploy = async (app: string, version: string, options: ReleaseOptions = {}) => {
+  const rollout = { coordination: 'local', ...options.rollout }
+  expectExit(await shore.ctl(...deployOf(box, app, version, { ...options, rollout }), '--detach'), 0)
+}
+const order = async (verb: string, ...flags: string[]) =>
+  expectExit(await shore.ctl('rollout', verb, '--group', 'web', ...flags), 0)
+const reaches = (app: string, status: object, through = shore) =>
+  vi.waitFor(async () => expect(await getJson(through, `/v1/rollouts/web?app=${app}`)).toMatchObject(status), POLL)
+const runs = (app: string, ...versions: string[]) => expect.poll(() => running([device], app), POLL).toEqual(versions)
+
+beforeAll(async () => {
+  box = await sandbox()
+  const hosts = await webFleet(box, 3, index => (index === 0 ? { group: 'shore' } : { class: 'intermittent' }))
+  ;[shore, device] = hosts
+  for (const app of ['nav', 'radio']) {
+    await deploy(app, 'v1')
+    await reaches(app, { phase: 'done', ok: 2 })
+  }
+  await kill(hosts[2]!)
+})
+afterAll(() => box?.close())
+
+test('an app that is paused in the middle of its update holds up no other', async () => {
+  const ready = gate(box, 'nav')
+  await deploy('nav', 'v2', { check: ready.isOpen, rollout: { deadline: '5m' } })
+  await runs('nav', 'v2')
+  await order('pause')
+
+  await deploy('radio', 'v2')
+  await reaches('radio', { phase: 'rolling', ok: 1 })
+  await deploy('chart', 'v1', { rollout: { coordination: 'group' }, placement: { hosts: [device.name] } })
+  await reaches('chart', { phase: 'done', ok: 1 })
+
+  ready.open()
+  await order('resume', '--app', 'nav')
+  await reaches('nav', { phase: 'rolling', ok: 1 })
+})
+
+test('restart uses the release of a rollout that only waits for absent devices', async () => {
+  const before = startsOf(device, 'radio').length
+  expectExit(await shore.ctl('restart', 'radio'), 0)
+  expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2' }])
+})
+
+test('a broken release rolls back alone, although another app was deployed after it', async () => {
+  await kill(device)
+  await deploy('nav', 'v3', { check: 'false', rollout: IMPATIENT })
+  await deploy('radio', 'v3')
+  // Rollouts that only wait for devices do not make an order ambiguous.
+  await order('pause')
+  await order('resume')
+  device = await device.restart()
+  await reaches('nav', { phase: 'rolled-back', failed: 1 })
+  await reaches('radio', { ok: 1 })
+  await runs('nav', 'v2')
+  await runs('radio', 'v3')
+})
+
+test('a first release that fails is stopped', async () => {
+  await deploy('sonar', 'v1', { check: 'false', rollout: IMPATIENT })
+  await reaches('sonar', { stopped: true })
+  await runs('sonar')
+})
+
+test('an offline device takes the bundles of two apps in either order, and reports both later', async () => {
+  await kill(device)
+  const apps = ['nav', 'radio']
+  const bundleOf = (app: string) => join(box.dir, `${app}.bundle`)
+  for (const app of apps) {
+    await deploy(app, 'v4')
+    await shore.json('image', 'export', `${app}:v4`, '--with-plan', '-o', bundleOf(app))
+  }
+  await kill(shore)
+  device = await device.restart()
+  for (const app of apps.toReversed())
+    expect((await device.json<Imported>('image', 'import', bundleOf(app))).plans).toMatchObject([{ started: true }])
+  for (const app of apps) await reaches(app, { phase: 'done', image: { version: `${app}:v4` } }, device)
+  const { generations } = await device.json<RolloutHistory>('rollout', 'history')
+  expect(generations.slice(0, 2)).toMatchObject([{ layer: 'radio' }, { layer: 'nav' }])
+  await runs('sonar')
+
+  shore = await shore.restart()
+  for (const app of apps) await reaches(app, { ok: 1, image: { version: `${app}:v4` } })
+})
