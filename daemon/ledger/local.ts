@@ -1,9 +1,12 @@
 import {
+  emptyLocalState,
   followedLedgers,
   isLocalToken,
   type LedgerAction,
   type LedgerValue,
   type LocalLedger,
+  type LocalView,
+  localKeyOf,
   localLedgerOf,
   type PlanLookup,
   type ProposerOutcome,
@@ -54,18 +57,13 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
   })
   const sync = createLocalSync(context, own, init)
 
-  function followed(): LocalLedger[] {
-    const state = own.known()
-    if (state === undefined) return []
-    return followedLedgers({ node, state, group: groups.known(ownGroup()), plans: plans.of(ownGroup()) })
-  }
-
-  function localKeyOf(layer: string): string | undefined {
-    const apps = followed().map(({ plan }) => plan!.body.layer)
-    if (apps.includes(layer)) return layer
-    // A device that never reaches its group still needs permits to reinstall its other layers.
-    return groups.known(ownGroup()) === undefined ? apps.at(-1) : undefined
-  }
+  const view = (): LocalView => ({
+    node,
+    state: own.known() ?? emptyLocalState(ownGroup(), node),
+    group: groups.known(ownGroup()),
+    plans: plans.of(ownGroup()),
+  })
+  const keyOf = (layer: string | undefined): string | undefined => layer && localKeyOf(view(), layer)
 
   /** The key of the local ledger that granted a permit. For one that has been released, the layer's own will do. */
   async function keyOfPermit(token: number, layer: string | undefined): Promise<string | undefined> {
@@ -83,18 +81,18 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
     ...sync,
     of: layer => ({
       async propose(action, signal) {
-        const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : layer && localKeyOf(layer)
+        const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : keyOf(layer)
         if (key !== undefined) return own.propose(key, action)
         // Layers stamp actions with the trusted clock. The group's ledger uses wall clocks, as other hosts do.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },
       async read(token, signal) {
-        const key = token === null ? layer && localKeyOf(layer) : await keyOfPermit(token, layer)
+        const key = token === null ? keyOf(layer) : await keyOfPermit(token, layer)
         return key === undefined ? groups.read(ownGroup(), signal) : localLedgerOf(await own.load(), key).value
       },
     }),
-    local: () => new Map(followed().map(entryOf)),
-    localKeyOf,
+    local: () => new Map(followedLedgers(view()).map(entryOf)),
+    localKeyOf: keyOf,
     subscribe: changes.subscribe,
     async start() {
       await sync.start()

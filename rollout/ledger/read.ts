@@ -62,8 +62,15 @@ export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS):
 export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean, plans: PlanLookup): App | undefined =>
   appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
+/** A local rollout may wait for devices for months, so its image is shown as the target once a later plan has started. */
+export const asShown = <T extends App>(value: LedgerValue, app: T): T => (app.plan === value.plan ? app : settled(app))
+
 export const targetsOf = (value: LedgerValue): Record<string, Digest> =>
-  Object.fromEntries(appsOf(value).flatMap(({ layer, target }) => (target === null ? [] : [[layer, target.image]])))
+  Object.fromEntries(
+    appsOf(value)
+      .map(app => asShown(value, app))
+      .flatMap(({ layer, target }) => (target === null ? [] : [[layer, target.image]])),
+  )
 
 export const layerOf = (value: LedgerValue, generation: number): string | undefined =>
   appsOf(value).find(({ history }) => history.some(past => past.generation === generation))?.layer

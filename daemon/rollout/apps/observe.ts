@@ -15,6 +15,7 @@ import {
 import {
   type AppState,
   appState,
+  asShown,
   convergenceOf,
   isOver,
   isPlaced,
@@ -55,7 +56,7 @@ export async function observeLayer(
   { asks, signal }: { readonly asks: 'all' | 'off-target'; readonly signal: AbortSignal },
 ): Promise<{ value: AppState; manifest: Manifest | undefined; involved: Observed[] }> {
   const { members } = group
-  const value = appState(group.value, name, group.plan)
+  const value = asShown(group.value, appState(group.value, name, group.plan))
   const plan = value.plan === null ? undefined : group.plan(value.plan)?.body
   const target = value.target?.image
   const expected = target ?? (value.plan === null ? undefined : value.history.at(-1)?.image)

@@ -114,9 +114,11 @@ export function createRolloutReports(
   /** Reads the group's ledger. Falls back to the local ones in effect, oldest first, if no voter can be reached. */
   async function readEffective(
     group: string,
+    app: string | undefined,
     signal: AbortSignal,
   ): Promise<{ ledgers: EffectiveLedger[]; note?: string }> {
-    const own = group === node.labels().group ? [...ledger.host.local().values()] : []
+    const isLocal = group === node.labels().group && (app === undefined || ledger.host.localKeyOf(app) !== undefined)
+    const own = isLocal ? [...ledger.host.local().values()] : []
     if (own.length === 0) return { ledgers: [{ value: await readOrThrow(ledger, group, signal), plans }] }
     const value = await ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
     const note = "no voter of the group can be reached; this is the status in this host's local ledger"
@@ -148,7 +150,7 @@ export function createRolloutReports(
     statusIn,
     blockersOf,
     async status(group, signal, app) {
-      const { ledgers, note } = await readEffective(group, signal)
+      const { ledgers, note } = await readEffective(group, app, signal)
       const status = ledgers.map(each => viewOf(each, app)).reduce((a, b) => (b.generation > a.generation ? b : a))
       return { ...status, reason: joined(status.reason, note) }
     },
@@ -168,7 +170,7 @@ export function createRolloutReports(
       await Promise.allSettled(uncached.map(group => ledger.read(group, limit)))
     },
     async history(group, signal, app) {
-      const { ledgers } = await readEffective(group, signal)
+      const { ledgers } = await readEffective(group, app, signal)
       return historyOf(
         group,
         ledgers.flatMap(({ value, plans }) => appsOf(value, plans)).filter(({ layer }) => layer === (app ?? layer)),

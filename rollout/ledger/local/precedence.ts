@@ -40,18 +40,13 @@ export const laterPlans = (
     .map(({ body }) => body)
 
 /** Whether the group's ledger has taken the app over: it has stopped it, forgotten it, or gone on with permits. */
-function isTakenOver({ id, body }: Statement<Plan>, { group, plans }: LocalView): boolean {
+function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): boolean {
   if (group === undefined || group.generation < body.generation) return false
-  const { history, stopped } = appState(group, body.layer)
-  const last = history.at(-1)
-  if (last?.plan === id) return stopped
-  if (group.generation === body.generation) return false
-  const since = history.filter(({ generation }) => generation >= body.generation)
-  return (
-    since.length === 0 ||
-    stopped ||
-    plans.some(plan => plan.body.coordination !== 'local' && since.some(past => past.plan === plan.id))
-  )
+  const { history, stopped, target, isRemoved } = appState(group, body.layer)
+  if (history.length === 0) return isRemoved || target !== null
+  return history
+    .filter(({ generation }) => generation >= body.generation)
+    .some(past => stopped || plans.find(({ id }) => id === past.plan)?.body.coordination === 'group')
 }
 
 export const isDismissed = (plan: Statement<Plan>, view: LocalView): boolean =>
@@ -64,6 +59,16 @@ export const followedLedgers = (view: LocalView): LocalLedger[] =>
       !isDismissed(plan!, view) &&
       (view.group !== undefined || laterPlans(plan!, view).every(({ coordination }) => coordination === 'local')),
   )
+
+/** The app whose local ledger a layer follows. Undefined if it follows the group's. */
+export function localKeyOf(view: LocalView, layer: string): string | undefined {
+  const apps = followedLedgers(view).map(({ plan }) => plan!.body.layer)
+  if (apps.includes(layer)) return layer
+  // A device that never reaches its group still needs permits to reinstall its other layers.
+  const isFree = (plan: Statement<Plan>): boolean =>
+    plan.body.layer !== layer || (plan.body.coordination === 'local' && !isDismissed(plan, view))
+  return view.group === undefined && view.plans.every(isFree) ? apps.at(-1) : undefined
+}
 
 const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase) || phase === 'aborted'
 

@@ -7,9 +7,10 @@ import {
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'
+import { withExclusionsOf } from '../exclusions.ts'
 import { initialAfter } from '../legacy/shared-local-ledger.ts'
 import { decodeValue, encodeValue } from '../messages.ts'
-import { isPerApp } from '../value.ts'
+import { isPerApp, type LedgerValue } from '../value.ts'
 import { type LocalLedger, localGenesis } from './ledger.ts'
 
 /** All that a node stores about the local plans of one group. */
@@ -28,12 +29,16 @@ export const emptyLocalState = (group: string, node: NodeId): LocalState => ({
   dismissed: [],
 })
 
-/** The app's ledger. All of a node's ledgers draw their tokens from one sequence. */
-export function localLedgerOf({ initial, ledgers }: LocalState, layer: string): LocalLedger {
-  const own = ledgers.find(({ plan }) => plan?.body.layer === layer) ?? initial
-  const nextToken = Math.max(own.value.nextToken, ...ledgers.map(({ value }) => value.nextToken))
-  return nextToken === own.value.nextToken ? own : { ...own, value: { ...own.value, nextToken } }
+/** A node's ledgers share one sequence of tokens, and their denied images. */
+function withShared(own: LocalLedger, { ledgers }: LocalState): LocalLedger {
+  const values = ledgers.map(({ value }) => value)
+  const nextToken = Math.max(own.value.nextToken, ...values.map(value => value.nextToken))
+  const { denied, overflow } = values.reduce<LedgerValue>(withExclusionsOf, own.value)
+  return { ...own, value: { ...own.value, nextToken, denied, ...(overflow && { overflow }) } }
 }
+
+export const localLedgerOf = (state: LocalState, layer: string): LocalLedger =>
+  withShared(state.ledgers.find(({ plan }) => plan?.body.layer === layer) ?? state.initial, state)
 
 export const withLocalLedger = (state: LocalState, ledger: LocalLedger): LocalState => ({
   ...state,
@@ -48,10 +53,11 @@ type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest
 const pack = ({ value, plan }: LocalLedger): Packed => [encodeValue(value), plan?.bytes ?? null]
 
 /** fleetd 0.1 and 0.2 read the first ledger and ignore the rest, so a host can go back to them during a replacement. */
-export function encodeLocal({ initial, ledgers, dismissed }: LocalState): Uint8Array {
+export function encodeLocal(state: LocalState): Uint8Array {
+  const { initial, ledgers, dismissed } = state
   const first = ledgers.findLast(({ value }) => value.permits.length > 0) ?? ledgers.at(-1) ?? initial
   const others = ledgers.filter(ledger => ledger !== first).map(pack)
-  return encode([...pack(first), { initial: pack(initial), others, dismissed }])
+  return encode([...pack(withShared(first, state)), { initial: pack(initial), others, dismissed }])
 }
 
 /** Throws `corrupt` unless the bytes came from `encodeLocal`, or from an earlier release. `open` decodes a plan. */

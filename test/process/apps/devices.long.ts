@@ -57,9 +57,13 @@ test('an app that is paused in the middle of its update holds up no other', asyn
 })
 
 test('restart uses the release of a rollout that only waits for absent devices', async () => {
+  // The fleetctl of 0.2 restarts the target.
+  expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
+  await deploy('radio', 'v2.1')
+  await reaches('radio', { phase: 'rolling', ok: 1 })
   const before = startsOf(device, 'radio').length
   expectExit(await shore.ctl('restart', 'radio'), 0)
-  expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2' }])
+  expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2.1' }])
 })
 
 test('a broken release rolls back alone, although another app was deployed after it', async () => {
@@ -98,6 +102,7 @@ test('an offline device takes the bundles of two apps in either order, and repor
   const { generations } = await device.json<RolloutHistory>('rollout', 'history')
   expect(generations.slice(0, 2)).toMatchObject([{ layer: 'radio' }, { layer: 'nav' }])
   await runs('sonar')
+  expectExit(await device.ctl('rollout', 'status', '--app', 'chart'), 7)
 
   shore = await shore.restart()
   for (const app of apps) await reaches(app, { ok: 1, image: { version: `${app}:v4` } })

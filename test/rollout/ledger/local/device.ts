@@ -10,6 +10,7 @@ import {
   isRefusal,
   type LedgerAction,
   type LedgerValue,
+  localKeyOf,
   localLedgerOf,
   phaseOfPlan,
   plansToDismiss,
@@ -85,6 +86,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     ...{ device, app, own, act, reconcile },
     began: () => device.began.map(({ generation }) => generation),
     followed: () => followedLedgers(input(false)).map(({ plan }) => plan!.body.layer),
+    keyOf: (layer: string) => localKeyOf(input(false), layer),
     pass(ms: number): void {
       time += ms
     },

@@ -1,6 +1,15 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { type AppState, hasBit, isOver, type LocalLedger, settled } from '../../../../rollout/index.ts'
+import { decode } from '../../../../protocol/index.ts'
+import {
+  type AppState,
+  decodeValue,
+  encodeLocal,
+  hasBit,
+  isOver,
+  type LocalLedger,
+  settled,
+} from '../../../../rollout/index.ts'
 import { image, NOW, plan } from '../fixtures.ts'
 import { group } from '../group.ts'
 import { DEVICE, deviceAndGroup, VOTER } from './device.ts'
@@ -149,4 +158,37 @@ test('a device that missed a release, and a later one that was rolled back, take
   world.order('undo')
   connected(world)
   expect(world.began()).toEqual([1])
+})
+
+test("other apps' plans do not take a device back from a plan that the voters never saw", () => {
+  const world = deviceAndGroup()
+  world.start(true, 'v1')
+  const changes = { generation: 2, image: image('v2'), previous: image('v1'), roster: [DEVICE] }
+  world.device.seen = [plan({ coordination: 'local', strategy: 'at-once', maxUnavailable: 1, ...changes })]
+  world.reconcile(false)
+  world.replace(true)
+  for (const version of ['b1', 'b2']) world.start(true, version, 'base')
+  world.connect()
+  expect(world.followed()).toEqual(['app'])
+})
+
+test("offline, a layer may use another app's local ledger only if the group's budget does not cover it", () => {
+  const world = deviceAndGroup()
+  world.start(true, 'v1', 'base')
+  world.start(false, 'v1')
+  connected(world)
+  const layers = ['base', 'app', 'unplanned']
+  expect(layers.map(world.keyOf)).toEqual(['base', undefined, undefined])
+  world.restartOffline()
+  expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
+})
+
+test("the ledger that 0.1 and 0.2 read has every app's denied images and the next token", () => {
+  const world = deviceAndGroup()
+  for (const name of LAYERS) world.start(true, name, name)
+  connected(world)
+  world.replace(true, 'base')
+  world.replace(false)
+  const [first] = decode(encodeLocal(world.device.state), 1e6)
+  expect(decodeValue(first)).toMatchObject({ denied: [image('app')], nextToken: world.device.tokens.at(-1) + 1 })
 })
