@@ -103,7 +103,7 @@ export async function deploy(context: Context, place: string | undefined, option
     context.show(
       summaryOf(candidate, true),
       () =>
-        `deploying ${labelOf(candidate.manifest)} to ${plural((isLocal ? hosts : takingPart(hosts)).length, 'host')} of group ${group}`,
+        `${options.sign === undefined ? 'deploying' : 'planning to deploy'} ${labelOf(candidate.manifest)} to ${plural((isLocal ? hosts : takingPart(hosts)).length, 'host')} of group ${group}`,
     )
     for (const line of placementLines(candidate)) announce(context, line)
     return { signer, image, hosts }

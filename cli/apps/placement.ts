@@ -54,7 +54,8 @@ export function placementOf(section: z.output<typeof placementSection>, release:
 }
 
 export function placementLine(placement: Placement | null, release: Release): string {
-  const note = placement?.replicas != null && keepsData(release) ? ' (the app keeps data, which does not move)' : ''
+  if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
+  const note = placement !== null && keepsData(release) ? ' (the app keeps data, which does not move)' : ''
   return `placement: ${describePlacement(placement)}${note}`
 }
 

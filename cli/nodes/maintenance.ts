@@ -2,6 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, stamp } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
 import { readRollout } from '../rollouts/find.ts'
 import { oneLine } from '../rollouts/follow.ts'
 import { giveOrder } from '../rollouts/order.ts'
@@ -28,7 +29,9 @@ interface Verb {
   isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
   /** Messages printed after the node's name, with --detach and on completion. */
   readonly begun: string
-  readonly over: string
+  over(name: string): string
+  /** Printed on completion. */
+  warnings?(context: Context, member: MemberView): Promise<string[]>
 }
 
 /** Builds an action that sends the order and follows it until it completes. */
@@ -60,7 +63,8 @@ const command =
         context.hint(`The operation continues; check it with: fleetctl rollout explain ${member.name}`)
       throw error
     }
-    context.show(kept, () => `${member.name} ${verb.over}`)
+    context.show(kept, () => `${member.name} ${verb.over(member.name)}`)
+    if (!context.json) printWarnings(context, (await verb.warnings?.(context, member)) ?? [])
     return
   }
 
@@ -78,6 +82,15 @@ function progressReporter(context: Context, { id, name, group }: MemberView): (k
   }
 }
 
+async function unservedApps({ client }: Context, { id, group }: MemberView): Promise<string[]> {
+  // The drain has succeeded, even if the daemon is too old to list apps.
+  const { apps } = await client.call('GET /v1/apps', { query: { group } }).catch(() => ({ apps: [] }))
+  return apps
+    .filter(({ hosts }) => hosts.some(({ node, digest }) => node === id && digest !== null))
+    .filter(({ hosts }) => hosts.every(({ node, health }) => node === id || health !== 'passing'))
+    .map(({ app }) => `no other host serves ${app}`)
+}
+
 export const drain = command({
   act: 'drain',
   isOver(_context, { name, drain, drainFailure }) {
@@ -88,7 +101,8 @@ export const drain = command({
     throw new FleetError('conflict', `${name} stays in service: ${why}`)
   },
   begun: 'holds a permit and is being drained',
-  over: 'is drained; put it back into service with: fleetctl node undrain',
+  over: name => `is drained; put it back into service with: fleetctl node undrain ${name}`,
+  warnings: unservedApps,
 })
 
 export const undrain = command({
@@ -99,7 +113,7 @@ export const undrain = command({
     return drain === null
   },
   begun: 'is returning to service, and releases its permit once it is healthy',
-  over: 'is in service again',
+  over: () => 'is in service again',
 })
 
 export const replace = command({
@@ -110,7 +124,7 @@ export const replace = command({
     return rollouts.every(({ permits }) => permits.every(({ node }) => node !== id))
   },
   begun: 'will be reinstalled when the disruption budget allows',
-  over: 'was reinstalled and is healthy',
+  over: () => 'was reinstalled and is healthy',
 })
 
 export async function consent(

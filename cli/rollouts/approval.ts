@@ -1,15 +1,25 @@
 import {
   type Authority,
   approvalsMissing,
+  isUndeployment,
   type Plan,
   type RolloutStatusView,
   type Statement,
   toDocument,
+  UNDEPLOY_VERSIONS,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { describePlacement } from '../output/placement.ts'
 import { plain, plural, span, stamp } from '../output/text.ts'
 import { follow, type Report, reportOr } from './follow.ts'
+
+/** What a plan does that its image's name does not show. */
+function effectsOf({ layer, version, purpose, placement }: Plan): string[] {
+  if (isUndeployment(version))
+    return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
+  if (purpose === 'restart') return [`restarts ${layer}`]
+  return placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop it`]
+}
 
 /** Summarizes a plan for the operator who is about to sign it. */
 export function describe({ body, signers }: Statement<Plan>, names: readonly string[]): string {
@@ -17,7 +27,10 @@ export function describe({ body, signers }: Statement<Plan>, names: readonly str
     `plan ${body.generation} for group ${body.group}: layer ${body.layer} to ${body.version} (${body.image.slice(0, 12)})`,
     `  ${plural(body.roster.length, 'node')}, at most ${body.maxUnavailable} down at once; ${body.strategy}; rolls back after ${plural(body.maxFailed, 'failure')}`,
     `  each host must stay healthy for ${span(body.minHealthy)}, with a deadline of ${span(body.deadline)}; expires on ${stamp(body.notAfter)}`,
-    ...(body.placement === undefined ? [] : [`  placement: ${describePlacement(body.placement)}; other hosts stop it`]),
+    ...effectsOf(body).map(effect => `  ${effect}`),
+    ...(body.coordination === 'local'
+      ? ['  each host updates itself, and no budget applies (--coordination local)']
+      : []),
     ...(body.force ? ['  even if this image failed before (--force)'] : []),
     ...(body.reason === '' ? [] : [`  reason: ${body.reason}`]),
     `  ${names.join(', ')}`,

@@ -71,13 +71,11 @@ export function noPermitFree(
     return `the host is drained under permit ${own.token}; run "fleetctl node undrain" to continue`
   if (own !== undefined) return undefined
   const permits = value.permits.filter(permit => disrupts(value, permit))
-  if (permits.length >= budget) return `${permits.length} of ${budget} permits are held; waiting for one to be released`
+  if (permits.length >= budget) return `other hosts use up the budget of ${budget}`
   if (zones === null) return undefined
   const zone = zoneIn(plan, seat)
   const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
-  return beside < zones.cap
-    ? undefined
-    : `${beside} of ${zones.cap} permits for zone ${zone} are held; waiting for one to be released`
+  return beside < zones.cap ? undefined : `other hosts use up the budget of ${zones.cap} for zone ${zone}`
 }
 
 /**

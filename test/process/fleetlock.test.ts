@@ -107,7 +107,7 @@ test('a rollout and a restart share the budget: nobody is replaced beside a host
   expect((await start('v2', '--detach')).code).toBe(0)
   await eventually('the others to wait', async () => {
     const { reason } = await hosts[0]!.json<{ reason: string }>('rollout', 'explain', 'n0')
-    return /1 of 1 permits are held/.test(reason)
+    return /other hosts use up the budget of 1/.test(reason)
   })
   expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('is rolling') })
   expect(watched.list()).toEqual([])

@@ -225,9 +225,11 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
   if (phase !== 'idle' && phase !== 'done' && phase !== 'rolled-back' && phase !== 'aborted') {
     const generation = waitsFor?.generation ?? draft.generation - 1
     const what = waitsFor === undefined ? '' : `a rollout of ${waitsFor.app} has not ended: `
+    const flags = flagsFor({ group, app: waitsFor?.app })
+    const finish = phase === 'paused' ? `continue it with "fleetctl rollout resume ${flags}"` : 'wait for it'
     throw new FleetError(
       'conflict',
-      `${what}generation ${generation} of group ${group} is ${phase}; wait for it, or end it with: fleetctl rollout abort ${flagsFor({ group, app: waitsFor?.app })}`,
+      `${what}generation ${generation} of group ${group} is ${phase}; ${finish}, or end it with: fleetctl rollout abort ${flags}`,
       { detail: { generation, phase } },
     )
   }

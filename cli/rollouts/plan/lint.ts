@@ -61,8 +61,8 @@ export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']
   const left = maxUnavailable - down.length
   return `${down.length} of the group ${down.length === 1 ? 'is' : 'are'} down (${who}) and ${down.length === 1 ? 'counts' : 'count'} against the budget of ${maxUnavailable}: ${
     left > 0
-      ? `only ${left} can upgrade at a time`
-      : 'no host can upgrade until enough of them are back, or no longer count'
+      ? `only ${left} can be updated at a time`
+      : 'no host can be updated until enough of them are back, or no longer count'
   }`
 }
 

@@ -73,7 +73,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
         problem: null,
         hasLayer,
         leftOut: 'down',
-        notes: [`it is ${member.status}, and is left out${catchesUp ? CATCHES_UP : ''}`],
+        notes: [`it is ${member.status}, so it was not checked${catchesUp ? CATCHES_UP : ''}`],
       }
     if (perApp && !readsAppLedger(member))
       return {

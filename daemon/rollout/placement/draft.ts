@@ -53,6 +53,8 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null): P
   return isSame && (!wanted.pinned || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
 
+const MAX_NAMED = 10
+
 function assertPossible(
   { value: { group }, members }: PlacementView,
   placement: Placement,
@@ -75,8 +77,11 @@ function assertPossible(
     fail(
       `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and each runs one at most`,
     )
-  if (assignment.length < replicas)
-    fail(
-      `the placement needs ${replicas} of the ${matching} matching hosts, but only ${assignment.length} of them are in service`,
-    )
+  if (assignment.length >= replicas) return
+  const absent = members
+    .filter(({ id }) => hosts.some(({ node, matches, state }) => node === id && matches && state !== 'up'))
+    .slice(0, MAX_NAMED)
+  fail(
+    `the placement needs ${replicas} of the ${matching} matching hosts, but too many are out of service: ${absent.map(({ name }) => name).join(', ')}`,
+  )
 }

@@ -16,7 +16,7 @@ afterAll(() => ctl.close())
 test('drain names its node by id, is followed until it is out, and shown among the members', async () => {
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain/),
+    stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),
   })
   const node = fake.members[1]!.id
   expect(fake.marks).toMatchObject([{ act: 'drain', node, layer: null, reason: 'new disk' }])

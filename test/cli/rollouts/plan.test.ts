@@ -270,10 +270,10 @@ test('what is unwise about a plan is said before it is signed', () => {
   expect(said({ force: true })).toMatch(/--force/)
   const down = [{ node: NODES[0]!, name: 'old' }]
   expect(warnings(compose(9, { maxUnavailable: 2 }), draft(9, { down }))).toEqual([
-    expect.stringMatching(/^1 of the group is down \(old\) .* budget of 2: only 1 can upgrade/),
+    expect.stringMatching(/^1 of the group is down \(old\) .* budget of 2: only 1 can be updated/),
   ])
   expect(warnings(compose(9, {}), draft(9, { down }))).toEqual([
-    expect.stringMatching(/budget of 1: no host can upgrade until/),
+    expect.stringMatching(/budget of 1: no host can be updated until/),
   ])
   const first = composePlan(
     draft(9, { previous: null }),

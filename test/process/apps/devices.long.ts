@@ -45,6 +45,10 @@ test('an app that is paused in the middle of its update holds up no other', asyn
   await deploy('nav', 'v2', { check: ready.isOpen, rollout: { deadline: '5m' } })
   await runs('nav', 'v2')
   await order('pause')
+  expect(await shore.ctl(...deployOf(box, 'nav', 'other'))).toMatchObject({
+    code: 6,
+    stderr: expect.stringContaining('fleetctl rollout resume --group web --app nav'),
+  })
 
   await deploy('radio', 'v2')
   await reaches('radio', { phase: 'rolling', ok: 1 })

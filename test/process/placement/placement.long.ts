@@ -52,6 +52,19 @@ test('a worker runs on any two hosts, and starts on another when one of them die
     .toMatchObject({ healthy: 2, hosts: after.map(at => ({ name: `n${at}` })) })
 })
 
+test('a drain of one of two replicas loses no request', async () => {
+  const [from] = await worker.settlesOn(2)
+  const failures = await worker.failuresDuring(async () => {
+    expect(await hosts[0].ctl('node', 'drain', `n${from}`, '--reason', 'maintenance')).toMatchObject({
+      code: 0,
+      stderr: '',
+    })
+    expect(await worker.settlesOn(2)).not.toContain(from)
+    await ctl('node', 'undrain', `n${from}`)
+  })
+  expect(failures).toEqual([])
+})
+
 test('a placement that cannot be met is refused before anything stops', async () => {
   const pids = async (): Promise<number[]> => Promise.all((await worker.answering()).map(worker.pidOn))
   const before = await pids()
@@ -148,7 +161,13 @@ test('a host that leaves serves until its replica has moved, and one with nowher
   expect(await worker.settlesOn(1)).toEqual([to])
 
   const logged = hosts[to]!.log().length
-  await ctl('node', 'drain', `n${to}`, '--reason', 'maintenance')
+  expect(await hosts[0].ctl('node', 'drain', `n${to}`, '--reason', 'maintenance')).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('no other host serves worker'),
+  })
+  expect((await database.deploy({ placement: { replicas: 1, hosts: [`n${to}`] } })).stderr).toContain(
+    `out of service: n${to}`,
+  )
   expect(hosts[to]!.log().slice(logged)).not.toContain('"event":"evacuating"')
   await expect.poll(() => inDns(hosts[0], 'worker'), SOON).toEqual([])
 })
