@@ -3,7 +3,7 @@ import { appsOf, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { compileSelectors, labelsOf } from '../host-labels.ts'
+import { compileSelectors, isCompiled, labelsOf } from '../host-labels.ts'
 import { reassignment } from './hosts.ts'
 
 const INTERVAL_MS = 500
@@ -41,6 +41,8 @@ export function createFailover(
     let latest = value
     for (const app of appsOf(value)) {
       const { layer, placement, assignment: from } = app
+      // The cache may have been emptied meanwhile, and no host matches a pattern that is not compiled.
+      if (placement !== null && !isCompiled(placement.tags)) continue
       const to = reassignment({ value: latest, members: directory.all(), labelsOf, now: now(), watchingSince }, app)
       if (to === undefined || from === null) {
         dueSince.delete(layer)

@@ -36,12 +36,12 @@ export function replicaHosts(view: PlacementView, app: App, placement: Placement
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const isServing = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const assigned = others.filter(other => other.assignment?.includes(node))
+      // A downgraded daemon keeps its program running, so a replica with data must not start a second time elsewhere.
+      const mayRun =
+        features.includes(RUNS_RELEASES) || (placement.failover === null && assignment?.includes(node) === true)
       return {
         ...{ node, zone, state: stateOf(view, member, placement) },
-        matches:
-          group === value.group &&
-          features.includes(RUNS_RELEASES) &&
-          matchesPlacement(placement, view.labelsOf(member)),
+        matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
         load: new Set([...layers, ...assigned].map(each => each.layer).filter(name => name !== layer)).size,
       }

@@ -1,0 +1,22 @@
+import { expect, test } from 'vitest'
+import { reassignment } from '../../../../daemon/rollout/placement/hosts.ts'
+import { RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
+import { labels } from '../../../rollout/ledger/formats.ts'
+import { group, placedOn } from '../../../rollout/ledger/group.ts'
+
+const [downgraded, other] = [NODES[0]!, NODES[1]!]
+
+test.each([
+  ['with data stays on', null, undefined],
+  ['without data leaves', 60_000, [other]],
+])('a replica %s a host whose fleetd was downgraded', (_, failover, moved) => {
+  const placement = { replicas: 1, tags: [], hosts: [], failover }
+  const ledger = group().roll('v1', { ...placedOn(downgraded), placement })
+  const members = [downgraded, other].map(id => ({
+    ...{ id, name: id, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [] },
+    features: id === downgraded ? ['releases'] : ['releases', RUNS_RELEASES],
+  }))
+  const view = { value: ledger.value, members: members as never, labelsOf: () => labels, now: NOW, watchingSince: NOW }
+  expect(reassignment(view, ledger.app())).toEqual(moved)
+})
