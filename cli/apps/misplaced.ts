@@ -22,13 +22,16 @@ export async function leftRunning(
   return names.length === 0 ? undefined : `${app} still runs on ${listed(names)}, which rollout.select does not match`
 }
 
-export function missingReplicas({ app, group, placement, hosts }: AppView): string | undefined {
+export function missingReplicas({ app, group, placement, assigned, hosts }: AppView): string | undefined {
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} runs on no host`
+  const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
+  if (assigned !== undefined && assigned < placement.replicas)
+    return `${shortfall}; too few hosts in service match its placement`
   const outlook =
     placement.failover === null
       ? 'with failover never, a replica does not move by itself'
       : `a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
-  return `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}; ${outlook}`
+  return `${shortfall}; ${outlook}`
 }

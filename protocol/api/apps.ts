@@ -82,6 +82,8 @@ const appSchema = z.object({
   healthy: counter,
   hosts: list(appHostSchema),
   placement: placementSchema.optional(),
+  /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
+  assigned: counter.optional(),
 })
 export type AppView = z.infer<typeof appSchema>
 

@@ -82,6 +82,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
     hosts,
     ...(value.placement === null ? {} : { placement: value.placement }),
+    ...(value.assignment === null ? {} : { assigned: value.assignment.length }),
   }
 }
 

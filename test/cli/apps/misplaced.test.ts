@@ -17,3 +17,10 @@ test('an app with too few replicas says whether they move by themselves', () => 
   )
   expect(missingReplicas(worker(null, true, false))).toContain('a replica does not move by itself')
 })
+
+test.each([null, 60_000])('a replica that no host can take is not blamed on a failover of %s', failover => {
+  expect(missingReplicas({ ...worker(failover, true), assigned: 1 })).toBe(
+    'worker in web has 1 of 2 replicas; too few hosts in service match its placement',
+  )
+  expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
+})

@@ -132,6 +132,19 @@ test('a database follows its tag to another host, and its name gives one databas
   expect(dataOn(1)).toBe('row\n')
 })
 
+test('a replica with data stops when no host matches, and status says why', async () => {
+  const pinned = await testApp(box, hosts, 'pinned')
+  expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
+  await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
+  expectExit(await pinned.deploy({ placement: { replicas: 1, tags: { disk: 'ssd' }, failover: 'never' } }), 0)
+
+  expectExit(await hosts[3]!.ctl('tags', '--delete', 'disk'), 0)
+  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('0 of 1 replica; too few hosts in service match')
+  expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
+  expect(await pinned.settlesOn(1)).toEqual([3])
+  await ctl('undeploy', 'pinned')
+})
+
 test("a host that changes its group stops the old group's app, keeps its data and frees its port", async () => {
   hosts[2] = await hosts[2]!.restart({ group: 'edge' })
   expect(await database.answering()).toEqual([])
