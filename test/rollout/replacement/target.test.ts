@@ -110,6 +110,12 @@ describe('a converging host is held by', () => {
     expect(moveOf(aborted().start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(goesTo('v1'))
   })
 
+  test('an aborted undo, until the next plan has ended', () => {
+    const ledger = group('per-app').roll('v1').roll('v2').order('undo').order('abort')
+    expect(moveOf(ledger, 'v0')).toMatchObject(stays(/was aborted/))
+    expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v0')).toMatchObject(goesTo('v2'))
+  })
+
   test('an irreversible image that it got from an aborted plan', () => {
     const ledger = group().roll('v1').start('v2', { reversible: false }).order('abort')
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(stays(/irreversible/))

@@ -254,6 +254,8 @@ export interface TargetCheck {
   countOffTarget(): number
   /** The plan made its image the target, whatever was ordered afterwards. */
   hadCompleted(plan: Plan): boolean
+  /** A value of the per-app format has shown the plan as done. */
+  wasDonePerApp(plan: Plan): boolean
   /** A host reports its result under another's roster entry, which needs no permit. */
   reportsFor(seat: NodeId, generation: number): void
   /** Another host has taken this one's place in the rollout. */

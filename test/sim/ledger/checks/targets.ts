@@ -25,9 +25,10 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
-    // An undo that was aborted has not changed the target back. No completed plan says whom it binds.
-    if (phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
-    if (phase !== 'done') continue
+    // An undo that was aborted has not changed the target back. Only the per-app format remembers whom that binds.
+    const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
+    if (!isBinding && phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
+    if (!isBinding) continue
     plans = plan.image === image ? [...plans, plan] : [plan]
     image = plan.image
   }
@@ -156,6 +157,10 @@ export function createTargetCheck(world: () => World): TargetCheck {
       image !== previous &&
       values.some(
         ({ value }) => rolloutOf(value, layer)?.generation === generation && storedTarget(value, layer) === image,
+      ),
+    wasDonePerApp: ({ generation, layer }) =>
+      values.some(
+        ({ value }) => appOf(value, layer)?.generation === generation && appOf(value, layer)?.phase === 'done',
       ),
     countOffTarget: () => offTarget().length,
   }
