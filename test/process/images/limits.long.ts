@@ -5,13 +5,12 @@ import { parse, stringify } from 'yaml'
 import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
+import { chunkRate, type Rate } from './chunk-rate.ts'
 import { createSite, fetchImage, heldOf, noise, type Site, toHold, verify } from './support.ts'
 
 // What --upload-limit and its like promise, counted by the kernel at the interface of the host that has them.
 
 const KIB = 1024
-/** How long it is looked at what passes when nothing is fetched: probes, gossip. Milliseconds. */
-const IDLE = 5_000
 
 describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts of two zones', () => {
   let site: Site
@@ -33,42 +32,8 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     daemon.kill('SIGHUP')
     await eventually('the reload', () => daemon.log().split('configuration reloaded').length > before)
   }
-  /** Reads a file, since a program would read the counter some time after the sample's timestamp. */
-  const counter = (at: number, which: 'tx' | 'rx'): (() => number) => {
-    const file = `/proc/${site.daemons[at]!.process.pid}/net/dev`
-    return () => Number(/eth0: *(.*)/.exec(readFileSync(file, 'utf8'))![1]!.split(/ +/)[which === 'rx' ? 0 : 8])
-  }
-  interface Rate {
-    /** Over any time of a second or a little more. Bytes a second. */
-    readonly most: number
-    readonly mean: number
-  }
-  /** Counts while `during` goes on. */
-  async function rateOf(count: () => number, during: Promise<unknown>): Promise<Rate> {
-    let over = false
-    void during.finally(() => {
-      over = true
-    })
-    const samples: { at: number; bytes: number }[] = []
-    const between = (from: (typeof samples)[number], to: (typeof samples)[number]): number =>
-      ((to.bytes - from.bytes) / (to.at - from.at)) * 1_000
-    while (!over) {
-      samples.push({ at: performance.now(), bytes: count() })
-      await new Promise(resolve => setTimeout(resolve, 100))
-    }
-    await during
-    let most = 0
-    for (const from of samples) {
-      const to = samples.find(({ at }) => at >= from.at + 1_000)
-      if (to !== undefined) most = Math.max(most, between(from, to))
-    }
-    return { most, mean: between(samples[0]!, samples.at(-1)!) }
-  }
-  /** What is no chunk has no limit: probes and gossip, as much as in the busiest second while nothing was fetched. */
-  const idleOf = (count: () => number): Promise<Rate> =>
-    rateOf(count, new Promise(resolve => setTimeout(resolve, IDLE)))
-  const expectWithin = (rate: Rate, limit: number, idle: Rate): void => {
-    const [most, mean] = [rate.most - idle.most, rate.mean - idle.mean].map(bytes => bytes / limit) as [number, number]
+  const expectWithin = (rate: Rate, limit: number): void => {
+    const [most, mean] = [rate.most / limit, rate.mean / limit]
     console.log(
       `limit ${limit} bytes a second: ${most.toFixed(3)} of it in the fastest, ${mean.toFixed(3)} in the mean`,
     )
@@ -85,20 +50,21 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
   test('takes no more than --upload-limit in any second on the way out, for all who fetch together', async () => {
     await configure(0, { uploadLimit: '400KiB' })
     const image = await site.build(0, 'up', noise(3))
-    const idle = await idleOf(counter(0, 'tx'))
-    const fetches = Promise.all([isFetched(1, image), isFetched(2, image)])
-    expectWithin(await rateOf(counter(0, 'tx'), fetches), 400 * KIB, idle)
+    const fetches = () => Promise.all([isFetched(1, image), isFetched(2, image)])
+    expectWithin(await chunkRate(site.hosts[0]!, 'out', fetches), 400 * KIB)
   }, 600_000)
 
   test('takes no more than --download-limit in any second on the way in, and a changed one counts at once', async () => {
     const image = await site.build(0, 'down', noise(4))
     await configure(1, { downloadLimit: '100KiB' })
-    const idle = await idleOf(counter(1, 'rx'))
-    const fetched = isFetched(1, image)
-    const slow = toHold(site.daemons[1]!, image, 0.2)
-    expectWithin(await rateOf(counter(1, 'rx'), slow), 100 * KIB, idle)
+    let fetched: Promise<void>
+    const slow = await chunkRate(site.hosts[1]!, 'in', () => {
+      fetched = isFetched(1, image)
+      return toHold(site.daemons[1]!, image, 0.2)
+    })
+    expectWithin(slow, 100 * KIB)
     await configure(1, { downloadLimit: '500KiB' })
-    expectWithin(await rateOf(counter(1, 'rx'), fetched), 500 * KIB, idle)
+    expectWithin(await chunkRate(site.hosts[1]!, 'in', () => fetched), 500 * KIB)
     expect(await verify(site.daemons[1]!, image)).toBe(0)
   }, 600_000)
 
@@ -106,14 +72,15 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     await configure(0, { zoneUploadLimit: { ship: '400KiB' } })
     await configure(1, { zoneUploadLimit: { ship: '40kB' } })
     const image = await site.build(0, 'zone', noise(6))
-    const idle = await idleOf(counter(2, 'rx'))
-    const far = isFetched(2, image)
-    const rate = rateOf(counter(2, 'rx'), far)
-    await isFetched(1, image)
-    const { held, chunks } = (await heldOf(site.daemons[2]!, image)) ?? { held: 0, chunks: 1 }
-    expect(held).toBeLessThan(chunks)
+    const rate = await chunkRate(site.hosts[2]!, 'in', async () => {
+      const far = isFetched(2, image)
+      await isFetched(1, image)
+      const { held, chunks } = (await heldOf(site.daemons[2]!, image)) ?? { held: 0, chunks: 1 }
+      expect(held).toBeLessThan(chunks)
+      await far
+    })
     // Beside one sender the other is ten times slower, and must not hold it up.
-    expectWithin(await rate, 400 * KIB + 40_000, idle)
+    expectWithin(rate, 400 * KIB + 40_000)
   }, 600_000)
 
   test('stops at the border where --zone-budget is spent, also after a restart, and goes on with more', async () => {
