@@ -4,9 +4,10 @@ import { isUndeployment, type RolloutStatusView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
-import { PAUSED, pausedHint, type Report, reasonsOf, skippedText } from '../rollouts/follow.ts'
-import { hasEnded, imageName } from '../rollouts/go-back.ts'
+import { PAUSED, type Report, skippedText } from '../rollouts/follow.ts'
+import { imageName } from '../rollouts/go-back.ts'
 import { describeFailure, type Failure } from '../rollouts/host-stages.ts'
+import { delayOf, pausedHint, reasonsOf } from '../rollouts/reasons.ts'
 import { findApp } from './group.ts'
 import { listed } from './preflight.ts'
 
@@ -51,14 +52,6 @@ export function appReport(context: Context, app: string, action: Action): Report
       if (code === PAUSED) context.hint(pausedHint(status))
     },
   }
-}
-
-/** What the rollout waits for. The operator's own note and a host's failure are not repeated. */
-function delayOf(status: RolloutStatusView): string {
-  const { phase, cause, reason } = status
-  if (hasEnded(status) || phase === 'paused') return ''
-  const isKnown = cause === undefined ? phase === 'reversing' : cause.detail !== '' && reason.endsWith(cause.detail)
-  return reasonsOf(isKnown ? { ...status, reason: '' } : status)
 }
 
 /** The failure that ended the rollout, with the program's output, and the names of the other hosts that failed. */

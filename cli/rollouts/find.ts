@@ -40,3 +40,6 @@ export async function readHistory({ client }: Context, { group, app }: RolloutRe
   const history = await client.call('GET /v1/rollouts/:group/history', { params: { group }, query: { app } })
   return { ...history, generations: history.generations.filter(({ layer }) => layer === (app ?? layer)) }
 }
+
+export const hasEnded = ({ phase }: RolloutStatusView): boolean =>
+  phase === 'done' || phase === 'rolled-back' || phase === 'aborted'

@@ -10,6 +10,7 @@ import { plain, stamp } from '../output/text.ts'
 import { flagsFor, type RolloutRef } from './find.ts'
 import { describeFailure, EVERY_STAGE, type Failure, type StageWording, watchHostStages } from './host-stages.ts'
 import { watchQuorum } from './quorum-watch.ts'
+import { pausedHint, reasonsOf } from './reasons.ts'
 
 /** The exit code for each final phase of a followed rollout. */
 const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
@@ -167,12 +168,6 @@ const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
 export const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
   `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
 
-/** The reason for a rollout's phase, and the hosts that hold it up. A stall's reason already names them. */
-export function reasonsOf({ reason, blocked }: Pick<RolloutStatusView, 'reason' | 'blocked'>): string {
-  if (blocked === undefined || reason.includes(blocked.message)) return reason
-  return reason === '' ? blocked.message : `${reason}; ${blocked.message}`
-}
-
 export function oneLine(status: RolloutStatusView): string {
   const { group, generation, phase, image, total, ok, failed, pending, permits, strategy } = status
   const reason = reasonsOf(status)
@@ -210,13 +205,6 @@ const supersededError = ({ group, generation }: RolloutStatusView): FleetError =
     `the rollout was superseded by generation ${generation} of group ${group}; see: fleetctl rollout list`,
     { detail: { generation } },
   )
-
-export const pausedHint = (ref: RolloutRef): string =>
-  [
-    `Resume it with: fleetctl rollout resume ${flagsFor(ref)}`,
-    `Roll it back with: fleetctl rollout undo ${flagsFor(ref)}`,
-    `If neither is allowed, abort it with: fleetctl rollout abort ${flagsFor(ref)}`,
-  ].join('\n')
 
 export function reportOr(context: Context, report: Report | undefined): Report {
   const { json, terminal, print, live, hint } = context

@@ -6,7 +6,7 @@ import { type AppView, FleetError, grantsOf, type RolloutStatusView, toFleetErro
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import type { Signer } from '../trust/signer.ts'
-import { flagsFor, type RolloutRef } from './find.ts'
+import { flagsFor, hasEnded, type RolloutRef } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
 import { draftPlan, hintAtRisks, type PlanScope, type RolloutStartOptions, warnOfDelays } from './start.ts'
@@ -28,9 +28,6 @@ interface ToImage extends RolloutRef {
 }
 
 export const imageName = ({ digest, version }: Image): string => version ?? short(digest)
-
-export const hasEnded = ({ phase }: RolloutStatusView): boolean =>
-  phase === 'done' || phase === 'rolled-back' || phase === 'aborted'
 
 /** Reverses a generation, or rolls out an earlier image. Returns the exit code. */
 export async function goBack(

@@ -6,8 +6,9 @@ import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
 import { fields, type TableColumn, table } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
 import { findRollout, noRolloutYet, readHistory } from './find.ts'
-import { draw, follow, oneLine, phaseTint, reasonsOf } from './follow.ts'
+import { draw, follow, oneLine, phaseTint } from './follow.ts'
 import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
+import { reasonsOf } from './reasons.ts'
 
 interface RolloutStatusOptions {
   readonly group?: string
