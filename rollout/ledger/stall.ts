@@ -1,7 +1,7 @@
 import { type Millis, type NodeId, type Plan, windowsAt } from '../../protocol/index.ts'
 import { hasBit } from './bits.ts'
 import { activePhase, stageEnd } from './stages.ts'
-import type { RolloutState } from './value.ts'
+import type { AppState, RolloutState } from './value.ts'
 
 /**
  * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. Soaks, local rollouts and
@@ -21,6 +21,10 @@ export function stalled(value: RolloutState, plan: Plan, now: Millis): string | 
   const long = idleMs < 120_000 ? `${Math.round(idleMs / 1000)} seconds` : `${Math.round(idleMs / 60_000)} minutes`
   return `nothing has moved for ${long}`
 }
+
+/** Such a pause only reports a lack of progress: hosts may still take their turn, which ends it. */
+export const isPausedByStall = ({ phase, reason, hasOwnBudget }: AppState): boolean =>
+  hasOwnBudget && phase === 'paused' && reason.code === 'stalled'
 
 /** The nodes that a rollout is waiting for: permit holders and the stage's pending nodes, except drained ones. */
 export function awaited(value: RolloutState, plan: Plan): readonly NodeId[] {

@@ -198,15 +198,18 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
+  // A retry would end the pause that this host's own failures have caused.
+  const isPaused = m.ledger?.phase === 'paused'
   if (
     m.setback?.plan === wanted.plan &&
-    now < m.setback.until &&
+    (now < m.setback.until || isPaused) &&
     (m.setback.step === 'drain' || (wanted.converges && m.setback.image === wanted.image))
   ) {
     const { step, times, until, reason } = m.setback
-    m.stage = { ...m.stage, again: until }
+    m.stage = { ...m.stage, again: isPaused ? null : until }
     const what = `${step === 'drain' ? 'drain hook' : wanted.version} failed${times === 1 ? '' : ` ${times} times`}`
-    setStatus(m, 'waiting', `${what}; retrying at ${new Date(until).toISOString()}: ${reason}`)
+    const when = isPaused ? 'when the rollout is resumed' : `at ${new Date(until).toISOString()}`
+    setStatus(m, 'waiting', `${what}; retrying ${when}: ${reason}`)
     return
   }
   const late = Math.max(wanted.behind, wanted.before - QUEUE_FRONT)

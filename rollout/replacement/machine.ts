@@ -179,8 +179,8 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
-  // Clear the backoff on pause, so that resume retries at once.
-  if (setLedger(m, value).phase === 'paused') m.setback = null
+  // End the backoff on pause, so that resume retries at once.
+  if (setLedger(m, value).phase === 'paused' && m.setback !== null) m.setback = { ...m.setback, until: now }
   if (m.stage.at === 'resuming' && m.stage.again === null) {
     m.stage = { ...m.stage, again: now }
     return runDue(m, now)

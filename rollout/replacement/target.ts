@@ -3,6 +3,7 @@ import { hasBit } from '../ledger/bits.ts'
 import { describePhase, isFenced, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/readmit.ts'
 import { activePhase, isBehind, isForward, isOver } from '../ledger/stages.ts'
+import { isPausedByStall } from '../ledger/stall.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
 import { consentGate, type Gate, gate, noPermitFree, queuePosition, stageGate, windowGate } from './gates.ts'
@@ -218,7 +219,7 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
   )
   const { before, behind } =
     converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, seat, kind)
-  const paused = value.phase === 'paused'
+  const paused = value.phase === 'paused' && !isPausedByStall(value)
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused
     ? `the rollout is paused: ${describePhase(value, situation.plan?.body)}`

@@ -18,6 +18,7 @@ import {
   recordUnhealthy,
   released,
   skip,
+  unstalled,
   writtenOff,
 } from './progress.ts'
 import { start } from './start.ts'
@@ -98,7 +99,8 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return moveAll(
         { ...ledger, permits, nextToken: Math.max(ledger.nextToken, permit.token + 1) },
         action.now,
-        advance,
+        (app, plan) =>
+          advance(permit.kind === 'replace' || permit.kind === 'revert' ? unstalled(app, plan) : app, plan),
       )
     }
     case 'release': {
@@ -139,11 +141,11 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
   const app = { ...before, progressAt: action.now }
   switch (action.type) {
     case 'already':
-      return recordAlreadyUpdated(app, plan, action)
+      return recordAlreadyUpdated(unstalled(app, plan), plan, action)
     case 'unwell':
       return recordUnhealthy(app, plan, action)
     case 'skip':
-      return skip(app, plan, action.nodes)
+      return skip(unstalled(app, plan), plan, action.nodes)
     case 'soaked':
       return endSoak(app, plan)
     case 'stall':

@@ -9,7 +9,7 @@ import { coversHost } from '../state.ts'
 import { permitKindFor } from '../turn.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../value.ts'
 import { stateOf } from './app.ts'
-import { notInRoster } from './progress.ts'
+import { notInRoster, unstalled } from './progress.ts'
 import { settled } from './target.ts'
 
 type Request = ActionOf<'grant'>
@@ -91,7 +91,8 @@ function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefine
   return overBudget(ledger, undefined, request, budget?.hosts ?? 1, budget?.perZone ?? null)
 }
 
-function forApp(app: AppState, request: Request, plan: Plan | undefined): Grant | Refusal {
+function forApp(state: AppState, request: Request, plan: Plan | undefined): Grant | Refusal {
+  const app = plan === undefined ? state : unstalled(state, plan)
   const { node, seat = node, converge, failing, apps } = request
   const kind = converge === undefined ? stepKind(app, request, plan) : convergenceKind(app, request)
   if (typeof kind !== 'string') return kind

@@ -10,6 +10,7 @@ import {
   limitReached,
   rollbackImage,
 } from '../stages.ts'
+import { isPausedByStall } from '../stall.ts'
 import type { AppState, Reason, Refusal } from '../value.ts'
 import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
 import { held } from './target.ts'
@@ -23,7 +24,7 @@ export function pause(app: AppState, reason: Reason): AppState | Refusal {
   const { phase } = app
   if (isForward(phase) || phase === 'reversing') return { ...app, phase: 'paused', resumeTo: phase, reason }
   // A stall ends by itself, and an operator's pause does not.
-  if (phase === 'paused' && app.reason.code === 'stalled') return { ...app, reason }
+  if (isPausedByStall(app)) return { ...app, reason }
   return phase === 'paused' ? already(app) : wrongPhase(app)
 }
 

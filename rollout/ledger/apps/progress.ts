@@ -16,6 +16,7 @@ import {
   rollbackImage,
   soakAfterStage,
 } from '../stages.ts'
+import { isPausedByStall } from '../stall.ts'
 import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
 import { completed, held, rolledBack } from './target.ts'
@@ -98,11 +99,8 @@ function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, de
   })
 }
 
-/** A rollout that was paused for lack of progress goes on once the host that held it up is back or reclaimed. */
-const unstalled = (app: AppState, plan: Plan): AppState =>
-  app.resumeTo !== null && app.reason.code === 'stalled'
-    ? { ...app, phase: app.resumeTo, resumeTo: null, reason: operatorReason(plan.reason) }
-    : app
+export const unstalled = (app: AppState, plan: Plan): AppState =>
+  isPausedByStall(app) ? { ...app, phase: activePhase(app), resumeTo: null, reason: operatorReason(plan.reason) } : app
 
 const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation

@@ -51,6 +51,19 @@ test('a daemon killed while it holds a permit goes on under the same one', () =>
   expect(world.violations).toEqual([])
 })
 
+test('a stall that a failing drain hook has caused lasts until the rollout is resumed', () => {
+  const world = createWorld(3, 6, {
+    ...{ healthy: () => true, faults: QUIET, initial: v1 },
+    drains: host => (host === 1 ? 'failed' : 'ok'),
+  })
+  world.submit(planFor(world, { image: v2, maxUnavailable: 1, deadline: 60_000, progressDeadline: 60_000 }))
+  world.run(() => false, 900)
+  world.act({ type: 'stall', reason: '', now: world.now })
+  expect(world.run(() => world.rollout.phase !== 'paused' || world.hosts[1]!.drains > 4, 3_600)).toBe(false)
+  world.act({ type: 'resume', reason: '', now: world.now })
+  expect(world.run(() => world.hosts[1]!.drains === 5, 10)).toBe(true)
+})
+
 test('a host that cannot be drained is left in peace for longer and longer while others go, and at once after a pause', () => {
   let hook: 'ok' | 'failed' = 'failed'
   const world = createWorld(3, 6, {

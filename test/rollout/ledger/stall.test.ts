@@ -1,0 +1,65 @@
+import { describe, expect, test } from 'vitest'
+import { nextMove } from '../../../rollout/replacement/target.ts'
+import { image, knownPlans, later, NODES, NOW } from './fixtures.ts'
+import { attempt, labels } from './formats.ts'
+import { type Group, grant, group } from './group.ts'
+
+const [a, b, c, d] = NODES
+
+function stalled(ledger: Group = group().roll('v1').start('v2').step(a)): Group {
+  ledger.value = attempt(ledger.value, { type: 'stall', reason: '', now: later(3_600_000) })
+  expect(ledger.app().phase).toBe('paused')
+  return ledger
+}
+
+const moveOf = (ledger: Group) =>
+  nextMove({
+    ...{ now: NOW, value: ledger.app(), plans: knownPlans, node: b, seat: b, host: labels, current: image('v1') },
+    ...{ failing: false, removable: true, mark: null, consent: null },
+  })
+
+describe('a rollout that stalled behind a host without a permit', () => {
+  test('lets the host ask for its permit, and completes', () => {
+    const ledger = stalled()
+    expect(moveOf(ledger)).toMatchObject({ type: 'replace', wanted: { open: true } })
+    expect(ledger.act(grant(b)).app().phase).toBe('rolling')
+    expect(ledger.release(b, 'app').step(c).app().phase).toBe('done')
+  })
+
+  test('completes when the remaining hosts are skipped or have the image', () => {
+    expect(
+      stalled()
+        .act({ type: 'skip', nodes: [b, c], generation: 2 })
+        .app().phase,
+    ).toBe('done')
+    const ledger = stalled()
+    for (const node of [b, c]) ledger.act({ type: 'already', node, generation: 2, image: image('v2') })
+    expect(ledger.app().phase).toBe('done')
+  })
+
+  test('goes on with a rollback too', () => {
+    const ledger = stalled(group().roll('v1').start('v2').step(a).order('undo'))
+    expect(ledger.step(a).app().phase).toBe('rolled-back')
+  })
+
+  test('lets a failing host outside the roster repair itself, since it uses up the budget', () => {
+    expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
+  })
+
+  test('stays paused when a host is only drained', () => {
+    expect(
+      stalled()
+        .act(grant(d, { drain: true }))
+        .app().phase,
+    ).toBe('paused')
+  })
+
+  test.each([
+    ['an operator has paused it too', () => stalled().order('pause')],
+    ['its ledger has the old format', () => stalled(group('legacy').roll('v1').start('v2').step(a))],
+  ])('grants nothing if %s', (_, make) => {
+    const ledger = make()
+    expect(moveOf(ledger)).toMatchObject({ wanted: { open: false } })
+    expect(ledger.attempt(grant(b))).toMatchObject({ refused: 'phase' })
+  })
+})
