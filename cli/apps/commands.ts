@@ -49,6 +49,7 @@ export const APPS: readonly Spec[] = [
         parse: version,
       },
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
+      { flags: '--export <file>', help: 'also write a bundle with the release and its plan, for offline devices' },
       { flags: '--init', help: 'write a commented deploy.yaml for the directory' },
       FORCE,
       ...ROLLOUT,

@@ -46,3 +46,7 @@ export async function requireApp(context: Context, app: string, group: string | 
 
 export const groupOfApp = async (context: Context, app: string, given: string | undefined): Promise<string> =>
   (await requireApp(context, app, given)).group
+
+/** The target as the app's next plan finds it. That plan completes a local rollout which still waits for devices. */
+export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
+  rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target

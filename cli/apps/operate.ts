@@ -11,11 +11,12 @@ import { requireQuorum } from '../rollouts/quorum-watch.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { type Signer, signerOf } from '../trust/signer.ts'
-import { findApp, requireApp } from './group.ts'
+import { rolloutToSupersede } from './devices.ts'
+import { findApp, requireApp, settledTarget } from './group.ts'
 import { preflight, rosterOf, takingPart } from './preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { announce, appReport } from './report.ts'
-import { isUnderWay, paceOf, rollOut, settledTarget, withQuickPace } from './roll-out.ts'
+import { isUnderWay, paceOf, rollOut, withQuickPace } from './roll-out.ts'
 
 // restart, rollback and undeploy. Each is a rollout, so each keeps the app's budget.
 
@@ -183,6 +184,7 @@ export async function undeploy(
     action: 'removal',
     image,
     hosts,
+    supersedes: await rolloutToSupersede(context, app, chosen),
     options: { ...paceOf(app, flags), minHealthy: 0 },
   })
 }

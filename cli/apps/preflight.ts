@@ -39,10 +39,12 @@ export async function preflight(
   return hosts
 }
 
-/** The hosts that the rollout waits for. A plan needs one, so those out of range count if there is no other. */
+/** The hosts that the rollout waits for. A plan needs one, so offline devices count if there is no other. */
 export function takingPart(hosts: readonly Host[]): readonly Host[] {
   const present = hosts.filter(({ leftOut }) => leftOut === undefined)
-  return present.length > 0 ? present : hosts.filter(({ leftOut }) => leftOut === 'out-of-range')
+  return present.length > 0
+    ? present
+    : hosts.filter(({ leftOut, intermittent }) => leftOut === 'out-of-range' || intermittent)
 }
 
 /** Narrows a plan's roster if hosts are out of range. The daemon's draft leaves out the other absent ones itself. */

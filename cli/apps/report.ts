@@ -20,6 +20,7 @@ export const announce = (context: Context, text: string): void => (context.json 
 
 export function appReport(context: Context, app: string, action: Action): Report {
   const say = (line: string): void => announce(context, line)
+  const complain = (line: string): void => void context.terminal.stderr.write(`${line}\n`)
   const subjectOf = ({ image }: RolloutStatusView): string =>
     `the ${action} of ${action === 'deploy' ? (image?.version ?? app) : app}`
   let lastDelay = ''
@@ -38,9 +39,15 @@ export function appReport(context: Context, app: string, action: Action): Report
       say(`${subjectOf(status)} has started`)
       context.hint(`Follow it with: fleetctl rollout status ${flagsFor(status)} --watch`)
     },
+    leave(status, devices, failures) {
+      failureOf(status, failures).forEach(complain)
+      const back = action === 'rollback' ? 'has started' : 'is being rolled back'
+      const state = status.phase === 'reversing' ? back : `has reached ${status.ok} of ${plural(status.total, 'host')}`
+      say(`${subjectOf(status)} ${state}, and goes on by itself as these offline devices return: ${listed(devices)}`)
+      context.hint(`See how far each is behind with: fleetctl status ${app}`)
+    },
     async conclude(status, code, failures) {
       const { phase, group } = status
-      const complain = (line: string): void => void context.terminal.stderr.write(`${line}\n`)
       if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, group)).forEach(say)
       const failure = failureOf(status, failures)
       failure.forEach(complain)

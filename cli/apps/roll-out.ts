@@ -3,7 +3,8 @@ import type { Context } from '../context.ts'
 import { PAUSED } from '../rollouts/follow.ts'
 import { draftPlan, type PlanScope, type RolloutStartOptions, warnOfDelays } from '../rollouts/start.ts'
 import { signAndSubmit } from '../rollouts/submit.ts'
-import type { Signer } from '../trust/signer.ts'
+import { type Signer, signsAlone } from '../trust/signer.ts'
+import { supersede } from './devices.ts'
 import { endFailedFirstRollout } from './legacy/failed-first-rollout.ts'
 import { listed, warn } from './preflight.ts'
 import { type Action, announce, appReport } from './report.ts'
@@ -33,7 +34,11 @@ export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions
 export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
   const { action, group, layer, image, options, ...scope } = rollout
   await endFailedFirstRollout(context, signer, group, layer)
-  const drafted = await draftPlan(context, signer.authority, { ...withQuickPace(options), group, layer, image }, scope)
+  const request = { ...withQuickPace(options), group, layer, image }
+  const supersedes = options.sign === undefined && signsAlone(signer) ? scope.supersedes : undefined
+  // Draft first, so that a refusal leaves the earlier rollout as it is.
+  const drafted = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
+  if (supersedes !== undefined) await supersede(context, signer, drafted.plan, supersedes)
   warnOfDelays(context, drafted)
   const stopping = drafted.draft.stopping?.map(({ name }) => name)
   if (stopping !== undefined && scope.placement !== undefined)
@@ -49,10 +54,6 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
 
 export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
-
-/** The target as the app's next plan finds it. That plan completes a local rollout which still waits for devices. */
-export const settledTarget = ({ rollout, target }: AppView): AppView['target'] =>
-  rollout?.local === true && ['rolling', 'soaking'].includes(rollout.phase) ? rollout.image : target
 
 /** The pace of the app's last deploy, for a command that has no deploy file. Flags override it. */
 export function paceOf(

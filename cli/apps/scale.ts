@@ -2,12 +2,12 @@ import { FleetError, LIMITS } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plain, plural } from '../output/text.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
-import { requireApp } from './group.ts'
+import { requireApp, settledTarget } from './group.ts'
 import { USE_PLACEMENT } from './misplaced.ts'
 import { requireManifest, signerFor } from './operate.ts'
 import { hostsThatStop, isPlacedAs, placementLine, placementOf, placementToSend } from './placement.ts'
 import { listed, preflight } from './preflight.ts'
-import { isUnderWay, paceOf, rollOut, settledTarget } from './roll-out.ts'
+import { isUnderWay, paceOf, rollOut } from './roll-out.ts'
 
 /** Rolls out the app's target with another number of replicas. Hosts that run it already have nothing to do. */
 export async function scale(

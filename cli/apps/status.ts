@@ -4,7 +4,7 @@ import { type TableColumn, table } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
-import { readApps, requireApp } from './group.ts'
+import { readApps, requireApp, settledTarget } from './group.ts'
 import { leftRunning, missingReplicas, USE_PLACEMENT } from './misplaced.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
@@ -15,6 +15,14 @@ const selected = ({ hosts, placement }: AppView): number =>
   Math.max(placement?.replicas ?? 0, hosts.filter(({ standing }) => standing?.state !== 'unselected').length)
 
 const isHealthy = (app: AppView): boolean => app.healthy > 0 && app.healthy === selected(app)
+
+/** A local rollout may wait for devices for months, so its release is shown as the target. */
+function settled(app: AppView): AppView {
+  const target = settledTarget(app)
+  if (target === app.target) return app
+  const hosts = app.hosts.filter(({ digest }) => digest === target?.digest)
+  return { ...app, target, onTarget: hosts.length, healthy: hosts.filter(({ health }) => health === 'passing').length }
+}
 
 const COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'APP', cell: ({ app }) => app },
@@ -51,7 +59,7 @@ export async function status(
       ...unreadable,
     ]
     return [
-      table(COLUMNS, apps, context.paint, context.width),
+      table(COLUMNS, apps.map(settled), context.paint, context.width),
       ...(details.length === 0 ? [] : ['', ...details.map(plain)]),
     ].join('\n')
   })

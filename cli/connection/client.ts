@@ -16,8 +16,8 @@ export interface ApiClient {
   call<N extends PlainName>(name: N, ...input: CallArgs<N>): Promise<Result<N>>
   /** Resolves with the stream's result. Throws `unavailable` if the daemon stops first. */
   stream<N extends FiniteName>(name: N, input: Call<N>, onUpdate: (update: Update<N>) => void): Promise<Result<N>>
-  /** Yields a stream's updates until the caller stops reading or the daemon ends it. */
-  updates<N extends StreamName>(name: N, input: Call<N>): AsyncGenerator<Update<N>>
+  /** Yields a stream's updates until the caller stops reading or the daemon ends it. Throws once `until` aborts. */
+  updates<N extends StreamName>(name: N, input: Call<N>, until?: AbortSignal): AsyncGenerator<Update<N>>
   /** Downloads `size` bytes. Reading throws `unavailable` if the daemon sends fewer. */
   download<N extends DownloadName>(
     name: N,
@@ -101,13 +101,18 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
     return socket.setKeepAlive(true, KEEP_ALIVE_MS)
   }
 
-  const send = async (name: string, parts: Parts, timeoutMs: number | undefined): Promise<IncomingMessage> => {
+  const send = async (
+    name: string,
+    parts: Parts,
+    timeoutMs: number | undefined,
+    until = signal,
+  ): Promise<IncomingMessage> => {
     signal.throwIfAborted()
     if (isTls(where)) credential ??= loadCredential()
     const authorize = await credential
     if (where === SSH) await (await loadTunnel()).open()
     const limit = timeoutMs === undefined ? UNLIMITED : limitOf(timeoutMs, address)
-    const stop = AbortSignal.any([signal, ...limit.signals])
+    const stop = AbortSignal.any([signal, until, ...limit.signals])
     const [method, path] = name.split(' ') as [string, string]
     const body = parts.body === undefined || parts.body instanceof Uint8Array ? parts.body : JSON.stringify(parts.body)
     const type = typeof body === 'string' ? 'application/json' : 'application/octet-stream'
@@ -171,8 +176,8 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
       }
       throw new FleetError('unavailable', `the daemon at ${address} stopped before it was done; run the command again`)
     },
-    async *updates<N extends StreamName>(name: N, input: Call<N>) {
-      for await (const { event, value } of events(name, input)) if (event === 'update') yield value as Update<N>
+    async *updates<N extends StreamName>(name: N, input: Call<N>, until?: AbortSignal) {
+      for await (const { event, value } of events(name, input, until)) if (event === 'update') yield value as Update<N>
     },
     async download(name, input) {
       const response = await send(name, input as Parts, undefined)
@@ -201,8 +206,12 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
       )
   }
 
-  async function* events(name: string, input: Parts): AsyncGenerator<{ event: string; value: unknown }> {
-    const response = await send(name, input, undefined)
+  async function* events(
+    name: string,
+    input: Parts,
+    until?: AbortSignal,
+  ): AsyncGenerator<{ event: string; value: unknown }> {
+    const response = await send(name, input, undefined, until)
     if (response.statusCode !== 200)
       throw problemError(jsonOf(await textOf(response, address), address), response, address)
     try {

@@ -1,11 +1,10 @@
 import { count, oneOf, pair } from '../input/values.ts'
 import type { Group } from '../spec.ts'
+import { imageExport, imageImport } from './bundles.ts'
 import {
   imageDiff,
-  imageExport,
   imageFetch,
   imageGc,
-  imageImport,
   imageInspect,
   imageList,
   imagePeers,

@@ -1,3 +1,5 @@
+export { span } from '../../protocol/input/duration.ts'
+
 /**
  * Makes untrusted text safe to print. Another node could put escape sequences or bidirectional overrides into a reason,
  * and the terminal would act on them.
@@ -21,24 +23,6 @@ export const short = (digest: string): string => digest.slice(0, 12)
 export const stamp = (at: number): string => `${new Date(at).toISOString().slice(0, 19)}Z`
 
 export const plural = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
-
-/** Formats a duration in its two largest units: `45s`, `3h 20m`. */
-export function span(ms: number): string {
-  if (ms < 1_000) return `${ms}ms`
-  const seconds = Math.round(ms / 1_000)
-  const parts = [
-    [Math.floor(seconds / 86_400), 'd'],
-    [Math.floor(seconds / 3_600) % 24, 'h'],
-    [Math.floor(seconds / 60) % 60, 'm'],
-    [seconds % 60, 's'],
-  ] as const
-  const first = parts.findIndex(([count]) => count > 0)
-  return parts
-    .slice(first, first + 2)
-    .filter(([count]) => count > 0)
-    .map(([count, unit]) => `${count}${unit}`)
-    .join(' ')
-}
 
 /** Formats `/ip4/192.0.2.1/tcp/7946` as `192.0.2.1:7946`. */
 export function hostPort(address: string): string {

@@ -7,14 +7,15 @@ import { fitted } from '../output/fit.ts'
 import type { Tint } from '../output/paint.ts'
 import { bar } from '../output/progress.ts'
 import { plain, stamp } from '../output/text.ts'
-import { flagsFor, type RolloutRef } from './find.ts'
+import { flagsFor, type RolloutRef, readRollout } from './find.ts'
 import { describeFailure, EVERY_STAGE, type Failure, type StageWording, watchHostStages } from './host-stages.ts'
 import { watchQuorum } from './quorum-watch.ts'
 import { pausedHint, reasonsOf } from './reasons.ts'
 
-/** The exit code for each final phase of a followed rollout. */
-const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
 export const PAUSED = 4
+const ROLLED_BACK = 3
+/** The exit code for each final phase of a followed rollout. */
+const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': ROLLED_BACK }
 
 /** How long to keep reconnecting. A daemon that upgrades itself is down for seconds while its rollout continues. */
 const RECONNECT_FOR_MS = 60_000
@@ -46,6 +47,8 @@ export interface Report extends View {
   detach(status: RolloutStatusView): void
   /** `code` is the command's exit code. */
   conclude(status: RolloutStatusView, code: number, failures: readonly Failure[]): Promise<void> | void
+  /** If set, the command ends once the rollout waits only for these offline devices, which may take weeks. */
+  leave?(status: RolloutStatusView, devices: readonly string[], failures: readonly Failure[]): void
 }
 
 export interface Followed extends RolloutRef {
@@ -62,8 +65,13 @@ export interface Followed extends RolloutRef {
 /** Shows a rollout until it ends, and returns the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
 export async function follow(context: Context, followed: Followed): Promise<number> {
   const report = reportOr(context, followed.report)
-  const stages = watchHostStages(context, report.wording, report.note)
   const ended = new AbortController()
+  let offline: readonly string[] | undefined
+  const stages = watchHostStages(context, report.wording, report.note, names => {
+    if (followed.report?.leave === undefined) return
+    offline = names
+    ended.abort()
+  })
   if (!context.json) void watchQuorum(context, followed.group, report.note, ended.signal)
   let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
@@ -73,7 +81,11 @@ export async function follow(context: Context, followed: Followed): Promise<numb
   const watch = async (): Promise<Outcome | undefined> => {
     const params = { group: followed.group }
     try {
-      for await (const status of context.client.updates('GET /v1/rollouts/:group/watch', { params, query: { app } })) {
+      for await (const status of context.client.updates(
+        'GET /v1/rollouts/:group/watch',
+        { params, query: { app } },
+        ended.signal,
+      )) {
         lostAt = undefined
         // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
@@ -92,17 +104,25 @@ export async function follow(context: Context, followed: Followed): Promise<numb
 
   try {
     for (;;) {
-      const outcome = await watch().catch((error: unknown) => {
+      const watched = await watch().catch((error: unknown) => {
+        if (offline !== undefined && !context.signal.aborted) return undefined
         const away = error instanceof FleetError && error.code === 'unavailable'
         if (!away || context.signal.aborted || performance.now() - lostAt! > RECONNECT_FOR_MS) throw error
         return undefined
       })
+      const last = watched === undefined && offline !== undefined ? await readRollout(context, followed) : undefined
+      const outcome =
+        last === undefined ? watched : outcomeOf(last, generation ?? last.generation, followed.untilPaused)
       if (outcome?.superseded === true) throw supersededError(outcome.status)
       if (outcome !== undefined) {
         const isWanted = outcome.status.phase === followed.wanted
         const code = isWanted ? 0 : outcome.code
         await report.conclude(outcome.status, code, isWanted ? [] : stages.failures())
         return code
+      }
+      if (last !== undefined) {
+        report.leave?.(last, offline!, stages.failures())
+        return last.phase === 'reversing' && followed.wanted !== 'rolled-back' ? ROLLED_BACK : 0
       }
       await wait(RETRY_MS, undefined, { signal: context.signal })
     }

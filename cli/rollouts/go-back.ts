@@ -2,10 +2,10 @@
 // That includes the way back from a repeat, which rolls out the image that its layer already had: the same rollout
 // twice, a later `--select` stage, or a restart.
 
-import { type AppView, FleetError, grantsOf, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
+import { type AppView, FleetError, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
-import type { Signer } from '../trust/signer.ts'
+import { type Signer, signsAlone } from '../trust/signer.ts'
 import { flagsFor, hasEnded, type RolloutRef } from './find.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 import { giveOrder, saveOrder } from './order.ts'
@@ -65,10 +65,11 @@ export async function goBack(
 /** Returns how many hosts the plan would name. Throws `refused`. */
 async function assertAllowed(
   { client }: Context,
-  { authority: { policy }, key }: Signer,
+  signer: Signer,
   { group, app, to, from = to, repeat }: ToImage,
   { force, sign }: RolloutStartOptions,
 ): Promise<number> {
+  const { policy } = signer.authority
   const query = { layer: app, image: to.digest, select: [] }
   const { lineage, roster } = await client.call('GET /v1/rollouts/:group/draft', { params: { group }, query })
   if (from.digest !== to.digest && force !== true) {
@@ -84,12 +85,7 @@ async function assertAllowed(
         `${imageName(from)} is marked irreversible; use --force to go back to ${imageName(to)} anyway`,
       )
   }
-  if (
-    repeat !== undefined &&
-    policy.threshold > 1 &&
-    sign === undefined &&
-    grantsOf(policy, [key.publicKey]).length === 0
-  )
+  if (repeat !== undefined && sign === undefined && !signsAlone(signer))
     throw new FleetError(
       'refused',
       `generation ${repeat.generation} repeats ${imageName(from)}, so going back to ${imageName(to)} takes a new plan, and policy ${policy.version} requires ${policy.threshold} operators' signatures on it; run "fleetctl rollout undo ${flagsFor(repeat)} --sign FILE", and have others run: fleetctl rollout approve FILE`,

@@ -62,7 +62,13 @@ interface Seen {
   printedAt: number
 }
 
-export function watchHostStages({ client }: Context, wording: StageWording, print: (line: string) => void): HostStages {
+/** `onOffline` is called with the names of offline devices, when the rollout waits for nothing else. */
+export function watchHostStages(
+  { client }: Context,
+  wording: StageWording,
+  print: (line: string) => void,
+  onOffline?: (names: readonly string[]) => void,
+): HostStages {
   const seen = new Map<string, Seen>()
   const failures = new Map<string, Failure>()
   let latest = Promise.resolve()
@@ -125,7 +131,10 @@ export function watchHostStages({ client }: Context, wording: StageWording, prin
       .call('GET /v1/rollouts/:group/hosts', { params: { group }, query: { app } })
       .catch(() => undefined)
     if (isStopped) return
-    if (answer?.generation === generation) answer.hosts.forEach(report)
+    const hosts = answer?.generation === generation ? answer.hosts : []
+    hosts.forEach(report)
+    const offline = hosts.filter(({ awaitedOffline }) => awaitedOffline).map(({ name }) => name)
+    if (offline.length > 0) onOffline?.(offline)
     const pauseMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - began - SLOW_POLL_MS))
     pausedUntil = performance.now() + pauseMs
     timer = setTimeout(poll, Math.max(POLL_MS, pauseMs), rollout)

@@ -90,6 +90,8 @@ export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placeme
   readonly rosterOnly?: boolean
   /** An image that completed here before is not held to a later failure, such as that of a restart. */
   readonly forceIfDenied?: boolean
+  /** The generation that the caller aborts before it submits this plan. */
+  readonly supersedes?: number | undefined
 }
 
 export interface Drafted extends Submission {
@@ -106,7 +108,7 @@ export async function draftPlan(
   scope: PlanScope = {},
 ): Promise<Drafted> {
   const { client } = context
-  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure } = scope
+  const { hosts, rosterOnly, forceIfDenied, placement, purpose, onFailure, supersedes } = scope
   const { layer, image, group } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
   const [whole, { members }] = await Promise.all([
@@ -116,8 +118,11 @@ export async function draftPlan(
     }),
     client.call('GET /v1/members'),
   ])
-  const draft =
-    hosts === undefined ? whole : { ...whole, roster: whole.roster.filter(({ node }) => hosts.includes(node)) }
+  const draft: RolloutDraft = {
+    ...whole,
+    ...(hosts !== undefined && { roster: whole.roster.filter(({ node }) => hosts.includes(node)) }),
+    ...(supersedes !== undefined && supersedes === whole.waitsFor?.generation && { phase: 'aborted' }),
+  }
   const forced = forceIfDenied === true && draft.denied.includes(draft.image.digest) ? { force: true } : {}
   const now = Date.now() as Millis
   const groupSize = members.filter(member => member.group === group && member.status !== 'left').length

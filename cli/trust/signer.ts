@@ -1,4 +1,4 @@
-import type { Authority, KeyPair } from '../../protocol/index.ts'
+import { type Authority, grantsOf, type KeyPair } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { readAuthority } from './authority.ts'
 import { loadKey } from './keys/store.ts'
@@ -13,3 +13,7 @@ export async function signerOf(context: Context): Promise<Signer> {
   const key = await loadKey(context)
   return { key, authority: await readAuthority(context) }
 }
+
+/** Whether a plan needs no other signature. The policy's threshold does not bind a deployer. */
+export const signsAlone = ({ authority: { policy }, key }: Signer): boolean =>
+  policy.threshold === 1 || grantsOf(policy, [key.publicKey]).length > 0

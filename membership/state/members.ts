@@ -278,6 +278,8 @@ export interface MemberSnapshot {
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
   readonly coordinate: Coordinate | null
   readonly since: Millis
+  /** For an intermittent member: when it was last heard on a link or signed something new. */
+  readonly heardAt?: Millis
   /** The CERTIFICATE envelope. */
   readonly certificate: Uint8Array
 }
@@ -329,5 +331,6 @@ export function viewOf(member: Member): MemberSnapshot {
     rttMs: member.rtt ?? null,
     coordinate: member.coordinate ?? null,
     since: millis(Math.floor(member.since)),
+    ...(record.body.class === 'intermittent' && { heardAt: millis(Math.floor(member.heardAt)) }),
   }
 }

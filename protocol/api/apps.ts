@@ -37,6 +37,8 @@ const rolloutHostSchema = hostProgressSchema.extend({
   outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
   /** With `written-off`: it left or stayed down, and is not fenced. It catches up if it returns. */
   passedOver: z.literal(true).optional(),
+  /** It is an offline device, and the rollout waits for nothing but such devices. */
+  awaitedOffline: z.literal(true).optional(),
 })
 export type RolloutHost = z.infer<typeof rolloutHostSchema>
 
@@ -52,6 +54,10 @@ const appHostSchema = z.object({
   problem: z.string().nullable(),
   /** Set if it does not run the target. */
   standing: standingSchema.optional(),
+  /** For an intermittent host that is offline: when this daemon last heard of it. */
+  lastSeen: time.optional(),
+  /** With `lastSeen`: how many newer releases it lacked then. Absent if its release is not in the app's history. */
+  behind: counter.optional(),
 })
 export type AppHost = z.infer<typeof appHostSchema>
 
@@ -71,6 +77,8 @@ const appSchema = z.object({
       blocked: blockedSchema.optional(),
       /** It has `coordination: local`. */
       local: z.boolean().optional(),
+      /** With `local`: no device starts the plan after this time. */
+      expires: time.optional(),
     })
     .nullable(),
   /** Other images whose rollout completed, newest first. */
@@ -102,6 +110,7 @@ const checkedHostSchema = hostVerdictSchema.extend({
   name: z.string(),
   /** Why the rollout should not wait for it. `out-of-range`: an intermittent host is listed as alive, but is silent. */
   leftOut: z.enum(['down', 'too-old', 'out-of-range']).optional(),
+  intermittent: z.literal(true).optional(),
 })
 export type CheckedHost = z.infer<typeof checkedHostSchema>
 

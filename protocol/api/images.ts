@@ -207,6 +207,8 @@ export const importedSchema = z.object({
       reason: z.string(),
     }),
   ),
+  /** Why this host cannot run the release of a plan that has started, such as a missing secret. */
+  problem: z.string().optional(),
 })
 export type Imported = z.infer<typeof importedSchema>
 

@@ -52,3 +52,21 @@ export function formatDuration(ms: number): string {
   const unit = ['d', 'h', 'm', 's'].find(name => ms % exactMs(`1${name}`) === 0) ?? 'ms'
   return `${ms / exactMs(`1${unit}`)}${unit}`
 }
+
+/** Formats a duration in its two largest units: `45s`, `3h 20m`. */
+export function span(ms: number): string {
+  if (ms < 1_000) return `${ms}ms`
+  const seconds = Math.round(ms / 1_000)
+  const parts = [
+    [Math.floor(seconds / 86_400), 'd'],
+    [Math.floor(seconds / 3_600) % 24, 'h'],
+    [Math.floor(seconds / 60) % 60, 'm'],
+    [seconds % 60, 's'],
+  ] as const
+  const first = parts.findIndex(([count]) => count > 0)
+  return parts
+    .slice(first, first + 2)
+    .filter(([count]) => count > 0)
+    .map(([count, unit]) => `${count}${unit}`)
+    .join(' ')
+}

@@ -4,47 +4,42 @@ import {
   type APP_ROUTES,
   type CheckedHost,
   FleetError,
-  type HostProgress,
   type HostSharedUser,
   type HostVerdict,
   isReachable,
   LIMITS,
-  type NodeId,
   type Preflight,
-  type RolloutHost,
   RUNS_RELEASES,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
-import { type AppState, appState, hasBit, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
+import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
-import { appStatuses, canBeAsked, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
-import type { ClusterDeps, RolloutDeps } from '../deps.ts'
+import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
+import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
-/** Hosts that are asked for their stage at a time: those with a permit, those that failed, and the next in line. */
-const MAX_FOLLOWED = 32
 /** Of the hosts that run the same images, how many are asked for their users. */
 const MAX_ALIKE = 16
 /** After this long without a quorum, the cached ledger value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
 
 const CATCHES_UP = '; it catches up later'
-const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
 
 type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
 interface Deps {
+  readonly node: Pick<NodeDeps, 'now'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
   readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts'>
 }
 
-export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
+export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
   const { groups, plans, appPeers } = rollouts
-  const { members, nameOf } = memberFinder(cluster)
+  const { members } = memberFinder(cluster)
   const present = (): MemberSnapshot[] =>
     members()
       .members()
@@ -107,7 +102,14 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
           const inGroup = listed.filter(each => each.group === name && (isReachable(each) || !isFenced(value, each.id)))
           const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
           return appStatuses(
-            { value, members: inGroup, statusOf, plan: plans.get, blockersOf: rollouts.rollouts.blockersOf },
+            {
+              value,
+              members: inGroup,
+              now: node.now,
+              statusOf,
+              plan: plans.get,
+              blockersOf: rollouts.rollouts.blockersOf,
+            },
             { app: query.app, undeployed: query.undeployed === 'true' },
             appPeers,
             signal,
@@ -156,32 +158,23 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const ask = async (member: MemberSnapshot): Promise<CheckedHost> => {
         const verdict = await verdictOf(member, body, app, signal)
         void update({ asked: ++asked, total: involved.length })
-        return { node: member.id, name: member.name, ...verdict }
+        return {
+          node: member.id,
+          name: member.name,
+          ...verdict,
+          ...(member.class === 'intermittent' && { intermittent: true }),
+        }
       }
       return { hosts: await Promise.all(involved.map(member => limit(ask, member))) }
     },
 
     async 'GET /v1/rollouts/:group/hosts'({ params, query }, signal) {
-      const known = members()
       const whole = groups.known(params.group)
       const value = whole && (query.app === undefined ? newestRollout(whole) : appState(whole, query.app))
       const plan = value && planOf(value)
       if (value === undefined || plan === undefined) return { generation: value?.generation ?? 0, hosts: [] }
-      const hosts = plan.body.roster.map(
-        (node, at): RolloutHost => ({ node, name: nameOf(node), ...outcomeOf(value, node, at), ...NO_PROGRESS }),
-      )
-      const urgency = ({ node, outcome }: RolloutHost): number =>
-        value.permits.some(permit => permit.node === node)
-          ? 0
-          : ['failed', 'pending', 'ok', 'written-off'].indexOf(outcome) + 1
-      const followed = new Set(hosts.toSorted((a, b) => urgency(a) - urgency(b)).slice(0, MAX_FOLLOWED))
-      const withProgress = async (host: RolloutHost): Promise<RolloutHost> => {
-        const member = known.find(host.node)
-        if (!followed.has(host) || member === undefined || !canBeAsked(member)) return host
-        const report = await appPeers.report(host.node, plan.body.layer, signal).catch(() => null)
-        return report?.plan === plan.id ? { ...host, ...report.progress } : host
-      }
-      return { generation: value.generation, hosts: await Promise.all(hosts.map(withProgress)) }
+      const lookup = { find: members().find, peers: appPeers, now: node.now }
+      return { generation: value.generation, hosts: await rolloutHosts(value, plan, lookup, signal) }
     },
   }
 }
@@ -210,12 +203,4 @@ function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
     counts.set(kind, (counts.get(kind) ?? 0) + 1)
     return counts.get(kind)! <= MAX_ALIKE
   })
-}
-
-function outcomeOf(value: AppState, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
-  if (hasBit(value.failed, index)) return { outcome: 'failed' }
-  const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
-  if (!hasBit(value.writtenOff, index)) return { outcome }
-  if (isFenced(value, node)) return { outcome: 'written-off' }
-  return outcome === 'ok' ? { outcome } : { outcome: 'written-off', passedOver: true }
 }

@@ -1,20 +1,29 @@
+import type { Manifest } from '../../../protocol/index.ts'
 import type { ClusterDeps, ImageDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread' | 'members'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread' | 'members' | 'network'>
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes' | 'retention'>
-  readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts'>
+  readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts' | 'appPeers'>
 }
 
 /** Routes that export and import bundles. The bundle code is loaded on first use. */
 export function bundleHandlers(deps: Deps) {
   const { trust, acceptPolicy, spread } = deps.cluster
   const { store, images, pushes, retention } = deps.images
-  const { plans, rollouts } = deps.rollouts
+  const { plans, rollouts, appPeers } = deps.rollouts
   const { labels } = deps.node
-  const bundleDeps = { store, trust, images, pushes, plans, retention, rollouts, acceptPolicy, spread, labels }
+  const problemWith = async ({ kind, release }: Manifest, signal: AbortSignal): Promise<string | null> => {
+    if (release === undefined) return null
+    const question = { layer: release.layer, kind, release, restart: false }
+    return (await appPeers.preflight(deps.cluster.network.self, question, signal)).problem
+  }
+  const bundleDeps = {
+    ...{ store, trust, images, pushes, plans, retention, rollouts },
+    ...{ acceptPolicy, spread, labels, problemWith },
+  }
   return {
     async 'GET /v1/images/:ref/bundle'({ params, query }) {
       const { exportImage, formatFor } = await import('../../images/bundles/index.ts')

@@ -1,4 +1,4 @@
-import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
+import { type Imported, type Manifest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
 import type { ImageIntake } from '../types.ts'
 import type { BundleContext } from './context.ts'
@@ -18,6 +18,8 @@ export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pus
   /** Stores a document and gossips it to all members. */
   spread(kind: 'policy' | 'plan', statement: Uint8Array): Promise<void>
   labels(): { readonly group: string }
+  /** What would keep this host from running an image, if anything. */
+  problemWith(manifest: Manifest, signal: AbortSignal): Promise<string | null>
 }
 
 /** A bundle ready to be streamed, with a suggested file name. */
@@ -74,7 +76,9 @@ export async function importImage(
     if (newChunks > 0) deps.images.imported(image)
     const begun: Imported['plans'][number][] = []
     for (const plan of plans) begun.push(await startPlan(deps, plan, options.signal))
-    return { digest: image.digest, name, version, size, chunks, newChunks, policies, plans: begun }
+    const problem = begun.some(({ started }) => started) ? await deps.problemWith(image.manifest, options.signal) : null
+    const found = { digest: image.digest, name, version, size, chunks, newChunks, policies, plans: begun }
+    return problem === null ? found : { ...found, problem }
   } finally {
     await file.close()
   }

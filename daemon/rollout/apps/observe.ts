@@ -44,6 +44,8 @@ export interface Observed {
   readonly member: MemberSnapshot
   readonly layer: LayerStatus | undefined
   readonly report?: LayerReport
+  /** It was asked and did not answer. */
+  readonly isSilent?: boolean
   /** Why it is off the target. */
   readonly standing?: Standing | undefined
 }
@@ -100,8 +102,9 @@ function ask(
   return Promise.all(
     all.map(async seen => {
       const report = asked.has(seen)
-        ? await limit(() => peers.report(seen.member.id, layer, signal)).catch(() => null)
+        ? await limit(() => peers.report(seen.member.id, layer, signal)).catch(() => undefined)
         : null
+      if (report === undefined) return { ...seen, isSilent: true }
       return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
     }),
   )

@@ -7,16 +7,23 @@ import {
   isReachable,
   isUndeployment,
   type LayerStatus,
+  type Millis,
+  millis,
   type RolloutStatusView,
 } from '../../../protocol/index.ts'
+import { span } from '../../../protocol/input/duration.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
-import { type AppState, appState, appsOf, isDenied, isFenced, isOver } from '../../../rollout/index.ts'
+import { type AppState, appState, appsOf, isDenied, isFenced, isOver, settled } from '../../../rollout/index.ts'
+import { leadMs } from '../../base/clock.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
+import { isOffline, releasesBehind } from './devices.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
 
 export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked'>
+  /** The clock of the members' times. */
+  now(): Millis
 }
 
 /** The apps of one group: what its ledger wants, beside what its members run. */
@@ -53,7 +60,9 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },
       ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
       health: healthOf(member, layer),
-      problem: problemOf(seen, value),
+      ...(isOffline(member, seen.isSilent === true, group.now())
+        ? absenceOf(seen, value, group)
+        : { problem: problemOf(seen, value) }),
       ...(standing === undefined ? {} : { standing }),
     }
   })
@@ -73,7 +82,9 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
             phase: value.phase,
             image: { digest: rollout.image, version: rollout.version },
             reason,
-            ...(value.local ? { local: true } : {}),
+            ...(value.local
+              ? { local: true, ...(value.terms?.expires == null ? {} : { expires: value.terms.expires }) }
+              : {}),
             ...(blocked === undefined ? {} : { blocked }),
           },
     earlier: earlierOf(value, group, involved),
@@ -126,9 +137,29 @@ function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Healt
   return layer.health ?? member.health
 }
 
+function absenceOf(
+  { member, layer, standing }: Observed,
+  value: AppState,
+  { plan, now }: GroupState,
+): Pick<AppHost, 'problem' | 'lastSeen' | 'behind'> {
+  const behind = standing?.state === 'unselected' ? undefined : releasesBehind(value, plan, layer?.digest ?? null)
+  const lag =
+    behind === undefined
+      ? ''
+      : behind === 0
+        ? ', the newest release'
+        : `, ${behind} release${behind === 1 ? '' : 's'} behind`
+  const state = isReachable(member) ? 'does not answer' : `is ${member.status}`
+  return {
+    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago with ${layer?.version ?? 'nothing'}${lag}`,
+    lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))),
+    ...(behind === undefined ? {} : { behind }),
+  }
+}
+
 /** Why a host is not healthy on the target. */
 function problemOf({ member, layer, report, standing }: Observed, value: AppState): string | null {
-  const target = value.target?.image
+  const target = settled(value).target?.image
   if (!isReachable(member)) return `the host is ${member.status}`
   if (isFenced(value, member.id))
     return `the host was written off, and gets no updates or traffic (fleetctl node readmit ${member.name})`

@@ -58,12 +58,6 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly down: readonly { node: NodeId; name: string }[]
 }
 
-/** The statuses that a roster may include. A host that is away can run a local plan when it receives it. */
-const ELIGIBLE_STATUSES: Readonly<Record<Coordination, readonly string[]>> = {
-  group: ['alive', 'suspect'],
-  local: ['alive', 'suspect', 'away', 'overdue'],
-}
-
 export interface DraftScope {
   readonly layer: string
   /** Tags that a member must have, as regular expressions. */
@@ -94,6 +88,12 @@ export function draftOf(
     member.group === group && member.layers.some(each => each.layer === layer)
   const { group } = value
   const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
+  // A device that is away runs a local plan when it gets it. If all are away, the first to return tries a release.
+  const isPresent = (member: Member): boolean =>
+    isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
+  const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
+  const isEligible = (member: Member): boolean =>
+    isReachable(member) || (takesAway && (member.status === 'away' || member.status === 'overdue'))
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
@@ -115,7 +115,7 @@ export function draftOf(
           ? "its fleetd is too old for the group's ledger; upgrade it"
           : isFenced(value, member.id)
             ? `it was written off${isReachable(member) ? `; to use it again, run: fleetctl node readmit ${member.name}` : ''}`
-            : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
+            : drained || isEligible(member)
               ? surgeExclusion(member, members)
               : `it is ${member.status}`
     if (reason !== undefined) excluded.push({ node: member.id, name: member.name, reason })

@@ -1,0 +1,127 @@
+// Makes a release from a deploy file, and compares it with what the group has.
+import {
+  type AppView,
+  type Digest,
+  FleetError,
+  type Manifest,
+  type Plan,
+  type Release,
+  releaseSchema,
+  toFleetError,
+} from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import type { Measured } from '../images/build/index.ts'
+import { checked } from '../input/checked.ts'
+import { short } from '../output/text.ts'
+import type { RolloutStartOptions } from '../rollouts/start.ts'
+import type { Signer } from '../trust/signer.ts'
+import type { DeployFile } from './file.ts'
+import { findApp, settledTarget } from './group.ts'
+import { placementLine } from './placement.ts'
+import { type Host, warn } from './preflight.ts'
+import { digestOf, labelOf, manifestOf, releaseManifest } from './release.ts'
+import { secretVersions } from './secrets/list.ts'
+
+/** A release that is ready to be uploaded, and what it replaces. */
+export interface Candidate {
+  readonly group: string
+  readonly manifest: Manifest
+  readonly measured: Measured
+  readonly app: AppView | undefined
+  readonly running: Manifest | undefined
+  readonly release: Release
+  readonly placement: Plan['placement']
+}
+
+/** A release that has been uploaded, with the hosts that it is for. */
+export interface Deployment {
+  readonly signer: Signer
+  readonly candidate: Candidate
+  readonly hosts: readonly Host[]
+  readonly pace: RolloutStartOptions
+}
+
+export async function releaseOf(context: Context, file: DeployFile, group: string): Promise<Release> {
+  const secrets = await secretVersions(context, group, file.run.secrets).catch(async (error: unknown) => {
+    const kept = toFleetError(error).code === 'unavailable' ? await secretsInUse(context, file, group) : undefined
+    if (kept === undefined) throw error
+    warn(context, `no host of group ${group} answers, so the secrets keep the versions of the current release`)
+    return kept
+  })
+  const missing = file.run.secrets.filter(name => secrets[name] === undefined)
+  if (missing.length > 0)
+    throw new FleetError(
+      'not-found',
+      `${file.placeOf('run', 'secrets')}: group ${group} has no secret ${missing.join(', ')}; set it with "fleetctl secret set ${missing[0]} --group ${group}"`,
+    )
+  return checked(releaseSchema, { layer: file.layer, run: file.written, secrets, select: file.rollout.select ?? {} })
+}
+
+/** The versions that the current release has of the file's secrets. Undefined unless it has them all. */
+async function secretsInUse(
+  context: Context,
+  { layer, run }: DeployFile,
+  group: string,
+): Promise<Release['secrets'] | undefined> {
+  const app = await findApp(context, layer, group)
+  const current = app && settledTarget(app)
+  const versions = (current && (await manifestOf(context, current.digest)))?.release?.secrets ?? {}
+  const kept = Object.entries(versions).filter(([name]) => run.secrets.includes(name))
+  return kept.length === new Set(run.secrets).size ? Object.fromEntries(kept) : undefined
+}
+
+export async function candidateOf(
+  context: Context,
+  {
+    name,
+    version,
+    group,
+    release,
+    placement,
+    measured,
+  }: Pick<Candidate, 'group' | 'release' | 'placement' | 'measured'> & { name: string; version: string | undefined },
+): Promise<Candidate> {
+  const app = await findApp(context, release.layer, group)
+  const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
+  const named = (as: string | undefined): Manifest => releaseManifest(name, as, measured.fields, release)
+  // What runs already keeps the version that it was given.
+  const isSame =
+    version === undefined && running !== undefined && digestOf(named(running.version)) === digestOf(running)
+  const manifest = isSame ? running : named(version)
+  return { group, manifest, measured, app, running, release, placement }
+}
+
+/** The images that have the release's name and version already. */
+export async function namesakesOf({ client }: Context, { group, manifest, app }: Candidate): Promise<Digest[]> {
+  const [{ images }, { generations }] = await Promise.all([
+    client.call('GET /v1/images'),
+    client.call('GET /v1/rollouts/:group/history', { params: { group } }),
+  ])
+  return [
+    ...images.map(({ digest, name, version }) => ({ digest, version: `${name}:${version}` })),
+    ...generations.map(({ image }) => image),
+    ...(app === undefined ? [] : [...app.earlier, ...(app.target === null ? [] : [app.target])]),
+  ]
+    .filter(({ version }) => version === labelOf(manifest))
+    .map(({ digest }) => digest)
+}
+
+/** A version that means two things could not be rolled back to. */
+export function assertVersionFree({ manifest }: Candidate, namesakes: readonly Digest[]): void {
+  const [other] = namesakes
+  if (other !== undefined && !namesakes.includes(digestOf(manifest)))
+    throw new FleetError(
+      'conflict',
+      `${labelOf(manifest)} exists with other files or settings (image ${short(other)}); give another --version, or leave it out to get a unique one`,
+    )
+}
+
+export const summaryOf = ({ group, manifest }: Candidate, changed: boolean): object => ({
+  app: manifest.release?.layer,
+  group,
+  image: { digest: digestOf(manifest), version: labelOf(manifest) },
+  changed,
+})
+
+export const placementLines = ({ app, placement = null, release }: Candidate): string[] =>
+  placement === null && app?.placement === undefined ? [] : [placementLine(placement, release)]

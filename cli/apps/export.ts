@@ -1,0 +1,118 @@
+// `deploy --export`: a bundle with the release and a plan that an offline device can follow without the voters.
+import { access, constants, stat } from 'node:fs/promises'
+import { dirname, relative, resolve } from 'node:path'
+import { type AppView, type Digest, FleetError } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { imageExport } from '../images/bundles.ts'
+import { stamp } from '../output/text.ts'
+import type { RolloutStartOptions } from '../rollouts/start.ts'
+import { assertOperator } from '../trust/authority.ts'
+import type { Signer } from '../trust/signer.ts'
+import type { Deployment } from './candidate.ts'
+import { areDevices, rolloutToSupersede } from './devices.ts'
+import type { DeployFile } from './file.ts'
+import { findApp } from './group.ts'
+import { type Host, warn } from './preflight.ts'
+import { digestOf } from './release.ts'
+import { announce } from './report.ts'
+import { rollOut } from './roll-out.ts'
+
+/** A file may travel for much longer than the usual week. */
+const EXPIRES_MS = 90 * 86_400_000
+/** The settings that only the group's voters can enforce. */
+const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPerZone', 'orderBy'] as const
+
+/** Throws before anything is deployed if no bundle could be written. */
+export async function assertExportable(
+  context: Context,
+  { authority, key }: Signer,
+  file: DeployFile,
+  output: string,
+  { sign }: RolloutStartOptions,
+): Promise<void> {
+  const refuse = (why: string): never => {
+    throw new FleetError('bad-input', `cannot export to ${output}: ${why}`)
+  }
+  assertOperator(authority, key.publicKey, context.keyFile)
+  if (sign !== undefined) refuse('the plan must be approved first; then deploy again with --export and without --sign')
+  if (file.placement !== undefined)
+    refuse(`${file.path} has a placement, which needs the voters; choose the devices with rollout.select`)
+  if (output === '' || output === '-') refuse('name a file')
+  if ((await stat(output).catch(() => undefined))?.isDirectory() || output.endsWith('/'))
+    refuse('it is a directory; name a file')
+  await access(dirname(output), constants.W_OK).catch((error: Error) => refuse(error.message))
+  if (!relative(resolve(dirname(file.path), file.source), resolve(output)).startsWith('..'))
+    warn(context, `${output} is inside the source, so the next release will contain it unless "exclude" matches it`)
+}
+
+/** One local plan serves both the devices that are online and the bundle, unless the hosts must share a budget. */
+export function paceForExport(
+  asked: RolloutStartOptions,
+  hosts: readonly Host[],
+  isDeployed: boolean,
+): RolloutStartOptions {
+  const sharesBudget = asked.coordination === 'group' || SHARED.some(name => asked[name] !== undefined)
+  if (asked.coordination === 'local' || (areDevices(hosts) && !sharesBudget)) return localPace(asked)
+  if (!hosts.some(({ intermittent }) => intermittent))
+    throw new FleetError(
+      'refused',
+      '--export is for hosts of class intermittent, and the app has none; for a host that is alone in its group, set rollout.coordination to local',
+    )
+  if (asked.detach === true && !isDeployed)
+    throw new FleetError(
+      'bad-input',
+      '--export cannot be used with --detach here: the hosts share a budget, so the bundle is written after their rollout',
+    )
+  return asked
+}
+
+const localPace = (asked: RolloutStartOptions): RolloutStartOptions => ({
+  expires: EXPIRES_MS,
+  ...Object.fromEntries(Object.entries(asked).filter(([name]) => !SHARED.some(each => each === name))),
+  coordination: 'local',
+})
+
+/** When the app's local plan for an image expires. Undefined unless a device could still start one. */
+function expiryOf(app: AppView | undefined, image: Digest): number | undefined {
+  const rollout = app?.rollout
+  const isOpen = rollout?.image.digest === image && (rollout.phase === 'rolling' || rollout.phase === 'soaking')
+  return isOpen && rollout.expires !== undefined && rollout.expires > Date.now() ? rollout.expires : undefined
+}
+
+/** Starts a local plan for the deployed release unless it has one, and writes the bundle. Returns the exit code. */
+export async function exportRelease(context: Context, deployment: Deployment, output: string): Promise<number> {
+  const { group, manifest, release } = deployment.candidate
+  const image = digestOf(manifest)
+  const app = await findApp(context, release.layer, group)
+  const expires = expiryOf(app, image) ?? (await startLocalPlan(context, deployment, app))
+  await imageExport(context, image, { output, withPlan: true })
+  announce(context, `a device must import it by ${stamp(expires)}`)
+  const secrets = Object.keys(release.secrets)
+  if (secrets.length > 0)
+    warn(
+      context,
+      `the bundle holds no secrets; a device that has not been online since ${secrets.join(', ')} was set keeps its old release until it reaches a host of group ${group}`,
+    )
+  return 0
+}
+
+/** Returns when the plan expires. */
+async function startLocalPlan(
+  context: Context,
+  { signer, candidate: { group, manifest, release }, hosts, pace }: Deployment,
+  app: AppView | undefined,
+): Promise<number> {
+  const image = digestOf(manifest)
+  const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
+  const isMixed = devices.length > 0 && !areDevices(hosts)
+  // A release that has completed here is not denied because one more device cannot run it.
+  const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
+  const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
+  const expires = Date.now() + options.expires!
+  await rollOut(context, signer, {
+    ...{ action: 'deploy', group, layer: release.layer, image, options, onFailure: 'stop' },
+    ...(isMixed && { hosts: devices, rosterOnly: true }),
+    supersedes: await rolloutToSupersede(context, app, hosts),
+  })
+  return expires
+}
