@@ -1,5 +1,15 @@
 import * as z from 'zod'
-import { decode, encode, FleetError, fields, HANDOVER, LIMITS, type NodeId, open } from '../../protocol/index.ts'
+import {
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  HANDOVER,
+  LIMITS,
+  type NodeId,
+  open,
+} from '../../protocol/index.ts'
 import {
   firstVoter,
   type Handovers,
@@ -49,14 +59,18 @@ export class HandoverStore {
   }
 
   /** Takes a peer's handovers from position `from` on, as far as they continue the chain. Returns its length. */
-  add(from: number, statements: readonly Uint8Array[]): Promise<number> {
+  add(
+    from: number,
+    statements: readonly Uint8Array[],
+    witnesses?: ReadonlyMap<NodeId, Digest | null>,
+  ): Promise<number> {
     return this.#enqueue(async () => {
       const authority = this.#trust.demand()
       const before = await this.#load()
       const chain = [...before]
       for (const bytes of from > before.length ? [] : statements.slice(before.length - from)) {
         const next = open(HANDOVER, authority.fleet, bytes)
-        if (!mayExtend(authority, chain, next)) break
+        if (!mayExtend(authority, chain, next, witnesses)) break
         chain.push(next)
       }
       if (chain.length > before.length) await this.#save(chain)

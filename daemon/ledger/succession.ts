@@ -1,5 +1,16 @@
 import * as z from 'zod'
-import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, toFleetError } from '../../protocol/index.ts'
+import {
+  check,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  toFleetError,
+} from '../../protocol/index.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { type HandoverStore, handoversSchema } from './handover-store.ts'
@@ -11,6 +22,16 @@ const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
 /** The request is empty. Response: whether the peer takes the sender's seat. */
 const OFFER_SERVICE = 'handover-offer'
+/** Request: a position in the chain. Response: a `Testimony`. */
+const WITNESS_SERVICE = 'handover-witness'
+/** The id of the handover at a position. Null if there is none, and false if the member is too new to know. */
+const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
+type Testimony = z.infer<typeof testimonySchema>
+const MAX_WITNESSES = 16
+/** Shorter than the request that waits for the witnesses. */
+const WITNESS_TIMEOUT_MS = 2_000
+/** A member that has had neighbours for this long would have been sent any handover that exists. */
+const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
 /** For finding an heir, and again for telling it. A leaving heir waits this long for a seat that it has accepted. */
 const STEP_TIMEOUT_MS = 10_000
@@ -33,14 +54,21 @@ export class Succession {
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
   #isLeaving = false
+  /** Since when this node has had a neighbour that keeps the chain. */
+  #linkedSince: Millis | undefined
 
   constructor(node: Node, init: SuccessionInit) {
     this.#node = node
     this.#init = init
-    node.network.serve(SYNC_SERVICE, async (_from, body) => {
+    node.network.serve(SYNC_SERVICE, async (from, body) => {
       const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
       if (!request.success) throw new FleetError('corrupt', 'invalid list of handovers')
-      return encode(await init.handovers.add(...request.data))
+      return encode(await this.#receive(from, ...request.data))
+    })
+    node.network.serve(WITNESS_SERVICE, async (_from, body) => {
+      const position = check(fields.counter, decode(body, LIMITS.name))
+      if (!position.success) throw new FleetError('corrupt', 'invalid position in the chain of handovers')
+      return encode(await this.#testify(position.data))
     })
     node.network.serve(OFFER_SERVICE, async from => {
       if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return encode(false)
@@ -51,14 +79,15 @@ export class Succession {
 
   /** Sends the chain to the neighbours that may lack it. Never throws. */
   async spread(): Promise<void> {
-    const { directory, log } = this.#node
+    const { directory, now, log } = this.#node
     const { handovers, members } = this.#init
-    const { length } = await handovers.read().catch(() => [])
-    if (length === 0) return
     const peers = members
       .neighbours()
       .flatMap(peer => directory.find(peer) ?? [])
       .filter(readsAppLedger)
+    this.#linkedSince = peers.length === 0 ? undefined : (this.#linkedSince ?? now())
+    const { length } = await handovers.read().catch(() => [])
+    if (length === 0) return
     const behind = peers.filter(({ id }) => this.#sent.get(id) !== length)
     this.#sent = new Map(peers.map(({ id }) => [id, length]))
     await Promise.all(
@@ -86,6 +115,46 @@ export class Succession {
 
   stay(): void {
     this.#isLeaving = false
+  }
+
+  /** Adds a peer's handovers, asking members about those of revoked signers. Returns the chain's length. */
+  async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
+    const { handovers } = this.#init
+    let length = await handovers.add(from, statements)
+    while (from <= length && length < from + statements.length) {
+      const signer = await handovers.firstVoter()
+      if (signer === undefined || !this.#node.trust.demand().revoked.has(signer)) break
+      const before = length
+      length = await handovers.add(from, statements, await this.#askWitnesses(sender, length))
+      if (length === before) break
+    }
+    return length
+  }
+
+  async #testify(position: number): Promise<Testimony> {
+    const isUpToDate = this.#linkedSince !== undefined && this.#node.now() - this.#linkedSince >= UP_TO_DATE_MS
+    return (await this.#init.handovers.read())[position]?.id ?? (isUpToDate ? null : false)
+  }
+
+  async #askWitnesses(sender: NodeId, position: number): Promise<Map<NodeId, Digest | null>> {
+    const { network, directory, random } = this.#node
+    const live = directory
+      .all()
+      .filter(each => !['failed', 'left'].includes(each.status) && each.id !== network.self && readsAppLedger(each))
+      .map(({ id }) => id)
+    const nearestFirst = new Set([sender, ...this.#init.members.neighbours(), ...random.shuffle(live)])
+    const asked = [...nearestFirst].filter(id => live.includes(id)).slice(0, MAX_WITNESSES)
+    const witnesses = new Map<NodeId, Digest | null>()
+    await Promise.all(
+      [network.self, ...asked].map(async id => {
+        const answer =
+          id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
+        // A member that does not answer may be the one that would contradict the sender.
+        const testimony = await answer.then(testimonySchema.parse).catch(() => null)
+        if (testimony !== false) witnesses.set(id, testimony)
+      }),
+    )
+    return witnesses
   }
 
   async #settledFirstVoter(): Promise<NodeId | undefined> {
@@ -143,11 +212,19 @@ export class Succession {
   async #sync(peer: NodeId): Promise<void> {
     const chain = await this.#init.handovers.read()
     const from = fields.counter.parse(await this.#ask(peer, SYNC_SERVICE, [0, []]))
-    if (from < chain.length) await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
+    if (from >= chain.length) return
+    const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
+    if (fields.counter.parse(length) < chain.length)
+      throw new FleetError('refused', `${peer} did not accept all handovers`)
   }
 
-  async #ask(peer: NodeId, service: string, request: unknown): Promise<unknown> {
-    const options = { signal: timeLimit(REQUEST_TIMEOUT_MS), addresses: this.#init.members.addresses(peer) }
+  async #ask(
+    peer: NodeId,
+    service: string,
+    request: unknown,
+    timeoutMs: number = REQUEST_TIMEOUT_MS,
+  ): Promise<unknown> {
+    const options = { signal: timeLimit(timeoutMs), addresses: this.#init.members.addresses(peer) }
     return decode(await this.#node.network.request(peer, service, encode(request), options), LIMITS.name)
   }
 }

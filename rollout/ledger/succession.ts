@@ -1,5 +1,6 @@
 import {
   type Authority,
+  type Digest,
   genesisVotersOf,
   type Handover,
   type NodeId,
@@ -27,11 +28,28 @@ function onlyGenesisVoter(authority: Authority, group: string): NodeId | undefin
 export const firstVoter = (authority: Authority, chain: Handovers): NodeId | undefined =>
   chain.at(-1)?.body.heir ?? onlyGenesisVoter(authority, '*')
 
-export function mayExtend(authority: Authority, chain: Handovers, next: Statement<Handover>): boolean {
+/** The handover that each member holds at one position. Null if it denies that there is one, or is silent. */
+type Witnesses = ReadonlyMap<NodeId, Digest | null>
+
+/** As for a claim about the voters, it takes two members, or one that nobody contradicts. */
+function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
+  const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
+  const count = (wanted: Digest): number => answers.filter(answer => answer === wanted).length
+  if (count(id) < 2) return answers.length === 1 && answers[0] === id
+  return answers.every(rival => rival === null || rival === id || count(rival) < count(id))
+}
+
+/** A revoked key may be stolen and can backdate what it signs, so its handover counts only if members vouch for it. */
+export function mayExtend(
+  authority: Authority,
+  chain: Handovers,
+  next: Statement<Handover>,
+  witnesses: Witnesses = new Map(),
+): boolean {
   const signer = nodeSigner(next)
   return (
     signer === firstVoter(authority, chain) &&
-    !authority.revoked.has(signer) &&
+    (!authority.revoked.has(signer) || isVouchedFor(authority, next.id, witnesses)) &&
     next.body.previous === (chain.at(-1)?.id ?? null) &&
     chain.length < MAX_HANDOVERS &&
     chain.reduce((sum, { bytes }) => sum + bytes.byteLength, next.bytes.byteLength) <= MAX_TOTAL_BYTES

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from '../../compat/old-build.ts'
+import { operator } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { createWorld, NAMESPACES, type World } from '../../support/netns.ts'
@@ -25,6 +27,8 @@ async function leave(daemon: Daemon): Promise<void> {
 }
 
 describe.skipIf(lacks(...NAMESPACES))('after the founder has left', () => {
+  beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
+
   test('a new group deploys, and the founder joins its ledger when it returns', async () => {
     const hosts = hostsOn(world, world.lan(), 4)
     const [founder, second] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
@@ -57,5 +61,23 @@ describe.skipIf(lacks(...NAMESPACES))('after the founder has left', () => {
     await Promise.all(first.slice(0, 2).map(daemon => daemon.ctl('leave').then(daemon.exited)))
     const db = await Promise.all(hosts.slice(3).map(host => addHost(box, first[2]!, { ...on(host), group: 'db' })))
     await votersBecome(db[0]!, db, 'db')
+  }, 400_000)
+
+  test('a new group deploys after the founder and its heir were revoked and every host was replaced', async () => {
+    const hosts = hostsOn(world, world.lan(), 5)
+    const [founder, heir] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
+    await allSeeAlive([founder, heir])
+    await leave(founder)
+    await operator(V0_2.fleetctl, box, heir).json('revoke', founder.name, '--reason', 'retired')
+
+    // Only the heir can vouch for the founder's handover.
+    const fresh = await Promise.all(hosts.slice(2, 4).map(host => addHost(box, heir, on(host))))
+    await votersBecome(heir, 3)
+    await leave(heir)
+    await fresh[0]!.json('revoke', heir.name, '--reason', 'retired')
+
+    const db = await addHost(box, fresh[0]!, { ...on(hosts[4]!), group: 'db' })
+    await votersBecome(db, 3, 'db')
+    await deploy(box, db, 'db', 'v1')
   }, 400_000)
 })
