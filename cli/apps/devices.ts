@@ -1,5 +1,5 @@
 // Deploying to hosts that are all intermittent, where a rollout may wait for weeks.
-import type { AppView, Plan } from '../../protocol/index.ts'
+import { type AppView, type Plan, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { hasEnded, readRollout } from '../rollouts/find.ts'
 import { giveOrder } from '../rollouts/order.ts'
@@ -26,9 +26,13 @@ export async function rolloutToSupersede(
   return hasEnded(status) || endsByItself || (phase === 'paused' && cause?.code !== 'stalled') ? undefined : generation
 }
 
-/** Aborts the earlier rollout. Its hosts go from whatever they run to the image of `plan`. */
+/** Aborts the earlier rollout, unless it has just ended. Its hosts go from whatever they run to the image of `plan`. */
 export async function supersede(context: Context, signer: Signer, plan: Plan, generation: number): Promise<void> {
   const order = { group: plan.group, generation, verb: 'abort', reason: `superseded by ${plan.version}` } as const
-  const { image } = await giveOrder(context, order, signer)
-  announce(context, `this supersedes the unfinished rollout of ${image?.version ?? `generation ${generation}`}`)
+  try {
+    const { image } = await giveOrder(context, order, signer)
+    announce(context, `this supersedes the unfinished rollout of ${image?.version ?? `generation ${generation}`}`)
+  } catch (error) {
+    if (toFleetError(error).detail?.refused !== 'phase') throw error
+  }
 }

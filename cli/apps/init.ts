@@ -69,4 +69,5 @@ run:
 #   maxUnavailable: 1   # hosts that may be down at once, or a share such as 25%
 #   minHealthy: 10s     # how long a host must stay healthy before the next one goes
 #   deadline: 2m        # how long it may take to get there before the release is rolled back
+#   coordination: local # for devices that are often offline: each updates by itself
 `

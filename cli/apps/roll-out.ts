@@ -32,13 +32,15 @@ export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions
 
 /** Signs and submits the plan, and follows it unless `options.detach` is set. Returns the exit code. */
 export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
-  const { action, group, layer, image, options, ...scope } = rollout
+  const { action, group, layer, image, options, supersedes, ...scope } = rollout
   await endFailedFirstRollout(context, signer, group, layer)
   const request = { ...withQuickPace(options), group, layer, image }
-  const supersedes = options.sign === undefined && signsAlone(signer) ? scope.supersedes : undefined
-  // Draft first, so that a refusal leaves the earlier rollout as it is.
-  const drafted = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
-  if (supersedes !== undefined) await supersede(context, signer, drafted.plan, supersedes)
+  if (supersedes !== undefined && options.sign === undefined && signsAlone(signer)) {
+    // Draft first, so that a refusal leaves the earlier rollout as it is.
+    const { plan } = await draftPlan(context, signer.authority, request, { ...scope, supersedes })
+    await supersede(context, signer, plan, supersedes)
+  }
+  const drafted = await draftPlan(context, signer.authority, request, scope)
   warnOfDelays(context, drafted)
   const stopping = drafted.draft.stopping?.map(({ name }) => name)
   if (stopping !== undefined && scope.placement !== undefined)

@@ -41,11 +41,12 @@ export function awaitedOffline(
   find: (node: NodeId) => MemberSnapshot | undefined,
   offline: ReadonlySet<NodeId>,
 ): readonly NodeId[] {
-  if (isOver(value.phase) || plan.roster.some(node => (find(node)?.class ?? 'intermittent') !== 'intermittent'))
-    return []
+  const isSteady = (node: NodeId): boolean => (find(node)?.class ?? 'intermittent') !== 'intermittent'
+  if (isOver(value.phase) || plan.roster.some(isSteady)) return []
+  const isAway = (node: NodeId): boolean => find(node)?.class === 'intermittent' && !isReachable(find(node))
   const holders = value.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
-  if (holders.some(node => isReachable(find(node)) || find(node)?.class !== 'intermittent')) return []
+  if (!holders.every(isAway)) return []
   if (holders.length >= plan.maxUnavailable) return holders
   const waiting = awaited(value, plan)
-  return waiting.every(node => offline.has(node) || !isReachable(find(node))) ? waiting : []
+  return waiting.every(node => offline.has(node) || isAway(node)) ? waiting : []
 }

@@ -1,0 +1,58 @@
+import { describe, expect, test } from 'vitest'
+import { awaitedOffline, isOffline, releasesBehind } from '../../../../daemon/rollout/apps/devices.ts'
+import { image, knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
+import { type Group, grant, group } from '../../../rollout/ledger/group.ts'
+
+const [a, b, c] = NODES
+
+test('a device is offline if it is away, or both quiet and silent', () => {
+  const device = { status: 'alive', heardAt: 0 }
+  expect(isOffline({ ...device, status: 'away' }, false, 0)).toBe(true)
+  expect(isOffline(device, true, 60_000)).toBe(true)
+  expect(isOffline(device, true, 1_000)).toBe(false)
+  expect(isOffline(device, false, 60_000)).toBe(false)
+  expect(isOffline({ status: 'failed' }, true, 60_000)).toBe(false)
+})
+
+test('counts each newer release once, and none that was rolled back', () => {
+  const ledger = group().roll('v1').roll('v2').roll('v2').start('bad').order('undo').start('v3')
+  const behind = current => releasesBehind(ledger.app(), knownPlans, current)
+  expect(['v3', 'v2', 'v1', 'bad'].map(image).map(behind)).toEqual([0, 1, 2, undefined])
+  expect(behind(null)).toBe(3)
+})
+
+describe('the devices that a rollout waits for', () => {
+  /** `states` has a word for each of the three hosts. */
+  function awaitedIn(ledger: Group, states: string) {
+    const stateOf = node => states.split(' ')[NODES.indexOf(node)]
+    const find = node =>
+      stateOf(node) === 'unlisted'
+        ? undefined
+        : {
+            class: stateOf(node) === 'cloud' ? 'cloud' : 'intermittent',
+            status: stateOf(node) === 'away' ? 'away' : 'alive',
+          }
+    const silent = new Set(NODES.filter(node => stateOf(node) === 'silent'))
+    return awaitedOffline(ledger.app(), ledger.plan().body, find, silent)
+  }
+  const begun = () => group().roll('v1').start('v2').step(a)
+
+  test('are named once all that remain are offline', () => {
+    expect(awaitedIn(begun(), 'online away silent')).toEqual([b, c])
+    expect(awaitedIn(begun(), 'online away online')).toEqual([])
+  })
+
+  test('are not named beside a host of another class, or one that is not listed', () => {
+    expect(awaitedIn(begun(), 'cloud away away')).toEqual([])
+    expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
+  })
+
+  test('include a holder of the last permit only once it is away', () => {
+    expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
+    expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
+  })
+
+  test('are those that have to go back in a rollback', () => {
+    expect(awaitedIn(begun().order('undo'), 'away online online')).toEqual([a])
+  })
+})
