@@ -79,7 +79,10 @@ export function createInputHandler(components: Components): (now: Millis, input:
         return redial.seek(now, input.peer, input.addresses)
       case 'record':
         neighbourhood.invalidate()
-        if (input.change.addresses !== undefined) redial.retryAll(now)
+        if (input.change.addresses !== undefined) {
+          redial.retryAll(now)
+          detector.networkChanged()
+        }
         return localNode.change(now, input.change)
       case 'vitals':
         return localNode.setVitals(now, input.vitals)

@@ -76,7 +76,9 @@ async function placementProblem(context: Context, app: AppView): Promise<string 
 }
 
 function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
-  const withProblems = hosts.filter(({ problem }) => problem !== null)
+  const withProblems = hosts
+    .filter(({ problem }) => problem !== null)
+    .sort((a, b) => Number(a.behind === 0) - Number(b.behind === 0))
   const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
   return [

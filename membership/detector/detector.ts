@@ -1,5 +1,6 @@
 import { type Coordinate, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts'
+import { createAttachments } from './attachments.ts'
 import { createSilences, FRESH_INTERVALS } from './silences.ts'
 import { createTcpProbes } from './tcp-probes.ts'
 import type { DetectorInit } from './types.ts'
@@ -9,8 +10,6 @@ const RTT_INTERVALS = 10
 /** Until a node has WARMUP_SAMPLES round-trip times it measures this often, so that its coordinate converges sooner. */
 const WARMUP_RTT_INTERVALS = 2
 const WARMUP_SAMPLES = 20
-/** An intermittent node observes no members. It probes its attachments this often, only to update its coordinate. */
-const ATTACHMENT_RTT_INTERVALS = 60
 /** An observer that was sent any frame this recently gets no heartbeat in this round. */
 const RECENTLY_SENT_INTERVALS = 0.1
 /** Checks for silent subjects per probe interval. */
@@ -47,6 +46,8 @@ export interface Detector {
   tcpProbed(now: Millis, subject: NodeId, answer: TcpProbeResult): void
   /** The subject's addresses changed: discards its TCP probe history. */
   moved(subject: NodeId): void
+  /** This host's addresses changed, or its network came back. */
+  networkChanged(): void
   /** Discards outstanding probes after this process was paused: their timeouts say nothing about the subjects. */
   forget(now: Millis): void
 }
@@ -67,6 +68,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     now - (traffic.heardAt(subject) ?? 0) < FRESH_INTERVALS * profile.probeInterval
   const tcpProbes = createTcpProbes(init, fresh)
   const silences = createSilences(init)
+  const attachments = createAttachments(init)
   let serial = random.int(MAX_SERIAL)
   let round = 0
   // A random phase, so that nodes started together do not probe together.
@@ -163,7 +165,6 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
         actions.sendHeartbeat(observer)
     const subjects = topology.subjects()
     silences.beginRound(subjects)
-    const attachments = topology.attachments()
     const every = traffic.measurements() < WARMUP_SAMPLES ? WARMUP_RTT_INTERVALS : RTT_INTERVALS
     for (const subject of subjects) {
       if (!fresh(now, subject) || !traffic.linked(subject)) continue
@@ -172,13 +173,8 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       measuredIn.set(subject, round)
       probe(now, subject)
     }
-    for (const peer of attachments) {
-      if (underWay(peer) || !traffic.linked(peer)) continue
-      if (round - (measuredIn.get(peer) ?? Number.NEGATIVE_INFINITY) < ATTACHMENT_RTT_INTERVALS) continue
-      measuredIn.set(peer, round)
-      probe(now, peer, true)
-    }
-    if (measuredIn.size > 4 * (subjects.length + attachments.length + 1)) measuredIn.clear()
+    attachments.beginRound(now, peer => probe(now, peer, true))
+    if (measuredIn.size > 4 * (subjects.length + 1)) measuredIn.clear()
     if (tcpProbes.prune(subjects)) silences.pruneBackoffs(subjects)
   }
 
@@ -221,6 +217,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       expire(now)
     },
     moved: tcpProbes.forget,
+    networkChanged: attachments.recheck,
     forget(now) {
       probes.clear()
       silences.clear()

@@ -11,7 +11,7 @@ export interface DetectorTopology {
   subjects(): readonly NodeId[]
   /** The members that observe this node. */
   observers(): readonly NodeId[]
-  /** Peers that are not observed but whose round-trip time is measured. */
+  /** The members that an intermittent node is linked to. It checks the links, and suspects nobody. */
   attachments(): readonly NodeId[]
   /** Linked neighbours that can probe the subject for this node. */
   relays(subject: NodeId): readonly NodeId[]
@@ -39,7 +39,7 @@ export interface DetectorActions {
   tcpProbe(subject: NodeId): void
   measured(now: Millis, node: NodeId, rtt: number, coordinate: Coordinate): void
   suspect(node: NodeId, cause: SuspicionCause): void
-  /** The link is silent although the host accepts connections. */
+  /** The link is silent, and a new one may work. */
   deadLink(node: NodeId): void
 }
 

@@ -269,6 +269,34 @@ test('one that is only attached measures its members once a minute, and doubts n
   expect(awareness.score).toBe(0)
 })
 
+describe('an intermittent node', () => {
+  const PEER = nodeNumber(5)
+  const passIntervals = (count: number) => pass(count * profile.probeInterval)
+  beforeEach(() => {
+    Object.assign(world, { subjects: [], attachments: [PEER] })
+    passIntervals(2)
+    world.heardAt = world.now
+  })
+
+  test('keeps a link that answers, and replaces it once a probe goes unanswered', () => {
+    passIntervals(70)
+    expect(of('deadLink')).toEqual([])
+    passIntervals(5)
+    expect(of('deadLink')).toEqual([['deadLink', PEER]])
+  })
+
+  test.each([
+    [true, []],
+    [false, [['deadLink', PEER]]],
+  ])('checks its link within seconds when its network comes back (it answers: %s)', (answers, dropped) => {
+    detector.networkChanged()
+    passIntervals(2)
+    if (answers) world.heardAt = world.now
+    passIntervals(4)
+    expect(of('deadLink')).toEqual(dropped)
+  })
+})
+
 describe('the host of a subject', () => {
   /** Its daemon is heard, and its host has been asked once. */
   const usually = (answer: TcpProbeResult): void => {

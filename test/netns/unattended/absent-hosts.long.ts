@@ -7,7 +7,7 @@ import { lacks } from '../../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../../support/netns.ts'
 import { votersBecome } from '../../support/voters.ts'
 import { eventually } from '../../support/wait.ts'
-import { addressOf, allSee, allSeeAlive, hostsOn, on } from '../support.ts'
+import { addressOf, allSee, allSeeAlive, hostsOn, on, passed } from '../support.ts'
 
 /** A failed host takes one place in the budget. */
 const ROLLOUT = { ...PATIENT, maxUnavailable: 2 }
@@ -110,6 +110,20 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('deploy and rollback', { timeou
     expect(await accepted(rollback)).toContain('1 passed over')
     hosts[3]!.cable('eth0', 'up')
     await allServe('v1')
+  })
+
+  test('reach a device as soon as it is back, although its old connections are still open', async () => {
+    await startFleet('intermittent')
+    await goOutOfRange()
+    const outage = passed(15)
+    await release('v2')
+    await outage
+    // After a long outage the kernel retransmits only every two minutes. Here the old connections stay silent.
+    const ports = hosts[3]!.run('ss', '-tnH', 'state', 'established').matchAll(/10\.77\.0\.\d+:(\d+)/g)
+    for (const port of new Set([...ports].map(([, each]) => each).filter(each => each !== '7946')))
+      for (const end of ['sport', 'dport']) hosts[3]!.drop(`iifname eth0 tcp ${end} ${port}`)
+    hosts[3]!.cable('eth0', 'up')
+    await allServe('v2')
   })
 
   test('reach a live host through the others when it cannot be reached from here', async () => {
