@@ -1,6 +1,5 @@
 import { count, oneOf, pair } from '../input/values.ts'
 import type { Group } from '../spec.ts'
-import { imageExport, imageImport } from './bundles.ts'
 import {
   imageDiff,
   imageFetch,
@@ -98,14 +97,14 @@ export const IMAGE: Group = {
       ],
       example: `fleetctl image export shop:v2 --since shop:v1 --with-plan -o /media/usb/shop-v2.bundle
     the bundle includes the fleet's policies; the importing host needs a certificate of the same fleet`,
-      load: async () => imageExport,
+      load: async () => (await import('./bundles.ts')).imageExport,
     },
     {
       usage: 'import <file>',
       summary: "Import a bundle from a path on the daemon's host, and share its image with peers",
       example: `fleetctl image import /media/usb/shop-v2.bundle
     an interrupted import resumes; an included plan is started if it is for this host's group`,
-      load: async () => imageImport,
+      load: async () => (await import('./bundles.ts')).imageImport,
     },
     {
       usage: 'replicate <image>',

@@ -152,6 +152,7 @@ test('nothing that signs or checks is loaded before it is needed', async () => {
     'cli/rollouts/legacy/one-rollout.ts',
     'cli/rollouts/quorum-watch.ts',
     'cli/rollouts/quorum.ts',
+    'cli/rollouts/reasons.ts',
     'cli/rollouts/status.ts',
     'cli/trust/audit/log.ts',
     'cli/trust/keys/source.ts',
