@@ -110,7 +110,7 @@ async function startLocalPlan(
   const options = { ...localPace(pace), ...limit, detach: true, copy: false } as const
   const expires = Date.now() + options.expires!
   await rollOut(context, signer, {
-    ...{ action: 'deploy', group, layer: release.layer, image, options, onFailure: 'stop' },
+    ...{ action: 'local plan', group, layer: release.layer, image, options, onFailure: 'stop' },
     ...(isMixed && { hosts: devices, rosterOnly: true }),
     supersedes: await rolloutToSupersede(context, app, hosts),
   })

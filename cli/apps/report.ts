@@ -14,7 +14,7 @@ import { listed } from './preflight.ts'
 /** Unhealthy hosts that are named after a rollback. */
 const MAX_LISTED = 5
 
-export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal'
+export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
 
 export const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(plain(text)))
 
