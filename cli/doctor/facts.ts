@@ -1,6 +1,7 @@
 import pLimit from 'p-limit'
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
+import { readAuthority } from '../trust/authority.ts'
 import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
 import { gatherInvites } from './invites.ts'
@@ -23,10 +24,11 @@ export async function gather(context: Context): Promise<Facts> {
       ...{ fleetctl, info, checkup: await client.call('GET /v1/checkup') },
       ...{ members: [], rollouts: [], ledgers: [], promises: [], releases: [] },
     }
-  const [{ members }, { rollouts, concurrent = [] }, { promises }] = await Promise.all([
+  const [{ members }, { rollouts, concurrent = [] }, { promises }, authority] = await Promise.all([
     client.call('GET /v1/members'),
     client.call('GET /v1/rollouts'),
     client.call('GET /v1/promises', { query: {} }),
+    readAuthority(context).catch(() => undefined),
   ])
   const limit = pLimit(MAX_CONCURRENT_LEDGER_READS)
   const ledgerOf = async (group: string): Promise<LedgerFact> => {
@@ -54,6 +56,7 @@ export async function gather(context: Context): Promise<Facts> {
     members,
     rollouts: [...rollouts, ...concurrent],
     ledgers,
+    policy: authority?.policy,
     promises,
     targets,
     fetches,

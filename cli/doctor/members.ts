@@ -1,5 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { describeRejection } from '../../protocol/authority/refusals.ts'
+import { diagnoseHost, type HostDiagnosis, type PermitView, reclaimAfterOf } from '../../protocol/index.ts'
 import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
@@ -55,6 +56,30 @@ function sharedNames({ members }: Facts): Finding[] {
       on: sharing[0]!.name,
       run: 'fleetctl info',
     }))
+}
+
+/** One permit for each holder. A rollout lists only those of its app, and a group's ledger may be unreadable. */
+export function permitsOf({ rollouts, ledgers }: Facts): (PermitView & { readonly group: string })[] {
+  const all = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>
+    permits.map(permit => [`${group} ${permit.node}`, { ...permit, group }] as const),
+  )
+  return [...new Map(all).values()]
+}
+
+/** Why a host that is down or written off does not serve. It need not be listed. */
+export function diagnoseMember(
+  facts: Facts,
+  { id, name, group }: Pick<MemberView, 'id' | 'name' | 'group'>,
+): HostDiagnosis {
+  const { members, ledgers, policy } = facts
+  const ledger = ledgers.find(each => each.group === group)?.ledger
+  const host = {
+    ...{ id, name, status: members.find(member => member.id === id)?.status },
+    permit: permitsOf(facts).find(({ node }) => node === id),
+    isWrittenOff: ledger?.fenced.includes(id) === true,
+    reclaimAfterMs: policy && ledger?.perApp === true ? reclaimAfterOf(policy, group) : undefined,
+  }
+  return diagnoseHost(host, members)
 }
 
 function oldIdentities({ info, members }: Facts): Finding[] {

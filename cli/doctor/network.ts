@@ -2,7 +2,7 @@ import type { PeerCheck } from '../../protocol/api/index.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../output/text.ts'
-import { IDENTITY, lockedOut } from './members.ts'
+import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 
 /** The peers that should answer. Suspects are excluded, since the failure detector will decide about them. */
@@ -128,17 +128,19 @@ const ANSWERS: Check = {
 
 const MEMBERS: Check = {
   name: 'members',
-  inspect({ members, checkup, info }) {
+  inspect(facts) {
+    const { members, checkup, info } = facts
     const tried = new Map(checkup.peers.map(peer => [peer.node, peer.port]))
     const failed = withoutSuperseded(members).filter(({ status }) => status === 'failed')
     const found: Finding[] = []
-    const report = (some: readonly { readonly name: string }[], how: string): void => {
+    const report = (some: Facts['members'], how: string): void => {
       if (some.length === 0) return
       const [first] = some
+      const { remedy, command } = diagnoseMember(facts, first!)
       found.push({
         severity: 'problem',
         what: `${names(some.map(nameOf))} ${some.length === 1 ? 'has' : 'have'} failed${how}`,
-        mend: `Start fleetd on that host. If it will not come back, run: fleetctl force-leave ${first!.name}`,
+        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `If it will not come back, run: ${command}`}`,
         on: first!.name,
         run: START,
       })

@@ -1,8 +1,11 @@
+import { hostText } from '../../protocol/diagnosis.ts'
 import type { RolloutStatusView } from '../../protocol/index.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { plural } from '../output/text.ts'
 import { flagsFor } from '../rollouts/find.ts'
-import { type Check, type Finding, isAre, names, referenceTo } from './types.ts'
+import { alternativesOf, reasonsOf, sentenceOf } from '../rollouts/reasons.ts'
+import { diagnoseMember, permitsOf } from './members.ts'
+import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, tooOldForLedger, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
@@ -10,59 +13,51 @@ import { QUORUM } from './voters.ts'
 const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStatusView): string | undefined =>
   all.some(other => other.group === group && other.app !== app) ? app : undefined
 
+/** A rollout that is paused or blocked. Hosts that block it come first, since no order moves it past them. */
+function stopped(status: RolloutStatusView, { rollouts, info }: Facts): Finding[] {
+  const { group, generation, phase, blocked, remedy } = status
+  if (phase !== 'paused' && blocked === undefined) return []
+  const app = appAmong(rollouts, status)
+  const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
+  const orders = phase === 'paused' ? alternativesOf({ ...status, app }) : []
+  const why = reasonsOf(status)
+  const lead = blocked
+    ? 'No other host is updated until these hosts serve again, or no longer count.'
+    : 'Fix the cause first.'
+  const next = blocked ? blocked.hosts[0] : status.alternatives ? remedy : orders[0]
+  return [
+    {
+      severity: 'problem',
+      what: `${title} ${phase === 'paused' ? 'is paused' : 'cannot go on'}${why && `: ${why}`}`,
+      mend: `${lead} ${orders.map(sentenceOf).join('; ')}`.trim(),
+      on: info.name,
+      run: next?.command ?? `fleetctl rollout status ${flagsFor({ group, app })} --watch`,
+    },
+  ]
+}
+
+/** Permits of hosts that are down, and that block no rollout yet. */
+function deadPermits(facts: Facts): Finding[] {
+  const { rollouts, members, info } = facts
+  const live = new Set(members.filter(({ status }) => status !== 'failed').map(({ id }) => id))
+  const blockers = new Set(rollouts.flatMap(({ blocked }) => blocked?.hosts.map(({ node }) => node) ?? []))
+  return permitsOf(facts)
+    .filter(({ node }) => !live.has(node) && !blockers.has(node))
+    .map(({ node, name, group }): Finding => {
+      const diagnosis = diagnoseMember(facts, { id: node, name, group })
+      return {
+        severity: 'problem',
+        what: `in group ${group}, ${hostText(diagnosis)}`,
+        mend: 'It counts against the budget until its permit is free.',
+        on: info.name,
+        run: diagnosis.command ?? `fleetctl ledger show ${group}`,
+      }
+    })
+}
+
 const ROLLOUTS: Check = {
   name: 'rollouts',
-  inspect(facts) {
-    const { rollouts, ledgers, members, info } = facts
-    const live = new Set(members.filter(({ status }) => status !== 'failed').map(({ id }) => id))
-    const blockers = new Set(rollouts.flatMap(({ blocked }) => blocked?.hosts.map(({ node }) => node) ?? []))
-    const named = rollouts.map(status => {
-      const { group, generation } = status
-      const app = appAmong(rollouts, status)
-      const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
-      return { ...status, title, flags: flagsFor({ group, app }) }
-    })
-    // Resuming would not help a rollout that has stalled behind hosts which still block it.
-    const paused = named
-      .filter(({ phase, cause, blocked }) => phase === 'paused' && (cause?.code !== 'stalled' || blocked === undefined))
-      .map(
-        ({ title, flags, reason }): Finding => ({
-          severity: 'problem',
-          what: `${title} is paused${reason === '' ? '' : `: ${reason}`}`,
-          mend: `Fix the cause and resume, or roll back with: fleetctl rollout undo ${flags}; if neither is allowed, abort with: fleetctl rollout abort ${flags}`,
-          on: info.name,
-          run: `fleetctl rollout resume ${flags}`,
-        }),
-      )
-    // A rollout lists only the permits that concern its app, and a group's ledger may be unreadable.
-    const permits = [...rollouts, ...ledgers.flatMap(({ ledger }) => ledger ?? [])].flatMap(({ group, permits }) =>
-      permits.map(permit => [`${group} ${permit.node}`, { ...permit, group }] as const),
-    )
-    const held = [...new Map(permits).values()]
-      .filter(({ node }) => !live.has(node) && !blockers.has(node))
-      .map(
-        ({ node, name, token, group }): Finding => ({
-          severity: 'problem',
-          what: `${name} failed while it held permit ${token} of group ${group}, and counts as down until it is back`,
-          mend: 'Bring the host back. Write it off to release its permit only if it is certainly down.',
-          on: info.name,
-          run: `fleetctl node write-off ${referenceTo({ id: node, name }, members)} --reason "it is gone"`,
-        }),
-      )
-    const blocked = named.flatMap(({ title, flags, blocked }): Finding[] => {
-      if (blocked === undefined) return []
-      return [
-        {
-          severity: 'problem',
-          what: `${title} cannot go on: ${blocked.message}`,
-          mend: 'No other host is updated until these hosts serve again, or no longer count.',
-          on: info.name,
-          run: blocked.hosts[0]?.command ?? `fleetctl rollout status ${flags} --watch`,
-        },
-      ]
-    })
-    return [...paused, ...held, ...blocked]
-  },
+  inspect: facts => [...facts.rollouts.flatMap(status => stopped(status, facts)), ...deadPermits(facts)],
   good: ({ rollouts }) =>
     rollouts.length === 0
       ? 'none yet'

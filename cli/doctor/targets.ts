@@ -3,7 +3,8 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
-import { type Check, type Facts, type Finding, names, referenceTo } from './types.ts'
+import { diagnoseMember } from './members.ts'
+import { type Check, type Facts, type Finding, names } from './types.ts'
 
 const ENDED = ['done', 'rolled-back', 'aborted']
 
@@ -25,13 +26,11 @@ const writtenOff = ({ members, ledgers }: Facts): Facts['members'] =>
   )
 
 const returnedAfterWriteOff = (facts: Facts): Finding[] =>
-  writtenOff(facts).map(({ id, name }) => ({
-    severity: 'problem',
-    what: `${name} was written off but is running, so it gets no updates and is out of service discovery`,
-    mend: 'Switch the host off, or readmit it.',
-    on: facts.info.name,
-    run: `fleetctl node readmit ${referenceTo({ id, name }, facts.members)}`,
-  }))
+  writtenOff(facts).map(member => {
+    const { name, problem, command } = diagnoseMember(facts, member)
+    const mend = 'Switch the host off, or readmit it.'
+    return { severity: 'problem', what: `${name} ${problem}`, mend, on: facts.info.name, run: command! }
+  })
 
 function offTarget(facts: Facts): OffTarget[] {
   const { targets, members, releases } = facts

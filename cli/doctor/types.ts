@@ -11,6 +11,7 @@ import type {
   MemberView,
   RolloutStatusView,
 } from '../../protocol/api/index.ts'
+import type { Policy } from '../../protocol/index.ts'
 
 /** The input of all checks, as fetched from the daemon. */
 export interface Facts {
@@ -23,6 +24,8 @@ export interface Facts {
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
+  /** Absent if it could not be read. */
+  readonly policy?: Policy | undefined
   /** What each voter answered, or why the voters could not be asked. */
   readonly voters?: readonly GroupVoters[]
   readonly votersError?: string
@@ -92,7 +95,3 @@ export function names(all: readonly string[], most = 5): string {
 }
 
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')
-
-/** How a command must refer to a node: by its id if another member has its name. */
-export const referenceTo = ({ id, name }: { id: string; name: string }, members: Facts['members']): string =>
-  members.some(other => other.name === name && other.id !== id) ? id : name

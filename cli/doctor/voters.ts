@@ -1,9 +1,10 @@
 import type { GroupVoters, LedgerView } from '../../protocol/api/index.ts'
+import { quorumLoss, quorumRemedy, silentVoters } from '../../protocol/diagnosis.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../output/text.ts'
-import { quorumLoss, quorumRemedy, RENEW_RECOVERIES, silentVoters } from '../rollouts/quorum.ts'
+import { RENEW_RECOVERIES } from '../rollouts/quorum.ts'
 import { type Check, type Facts, type Finding, type LedgerFact, names } from './types.ts'
 
 /** Has the daemon ask every voter. One of version 0.1 cannot, and lacks the route. */

@@ -1,10 +1,11 @@
 // Tells a user who starts or follows a rollout that its group has no quorum, instead of leaving them to a timeout.
 import { setTimeout as wait } from 'node:timers/promises'
+import { quorumLoss } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
-import { lostQuorums, quorumError, quorumLoss } from './quorum.ts'
+import { lostQuorums, quorumError } from './quorum.ts'
 
 const INTERVAL_MS = 5_000
 

@@ -1,5 +1,6 @@
 // How commands report a group that has lost the majority of its voters, or may lose it.
 import type { GroupVoters, Result } from '../../protocol/api/index.ts'
+import { quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -13,39 +14,6 @@ export const lostQuorums = ({ client }: Context, group: string | undefined): Pro
     ({ groups }) => groups,
     () => [],
   )
-
-/** The voters that cannot vote, each with the cause. */
-export const silentVoters = ({ voters }: GroupVoters): string[] =>
-  voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
-
-export function quorumLoss(lost: GroupVoters): string {
-  if (lost.cutOff === true)
-    return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
-  const silent = silentVoters(lost)
-  const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
-  if (lost.mayBePartitioned === true)
-    return `group ${lost.group} cannot be updated from here, and this side may be the one that is cut off: ${count} cannot be reached: ${silent.join(', ')}`
-  return `group ${lost.group} has lost its quorum, so none of its hosts can be updated: ${count} cannot vote: ${silent.join(', ')}`
-}
-
-/** What to do about it, and the command that the advice leads to. */
-export function quorumRemedy({ recover, mayBePartitioned }: GroupVoters): { advice: string; command: string } {
-  if (mayBePartitioned === true)
-    return {
-      advice:
-        'Those voters may still be at work, so check the network first. If they are permanently gone, mark each with "fleetctl force-leave NAME" and ask again. See which hosts are out of reach:',
-      command: 'fleetctl members --status failed',
-    }
-  if (recover === null)
-    return {
-      advice: 'Check that the other hosts run and that this one can reach them. See what another member lists:',
-      command: 'fleetctl members',
-    }
-  const advice = recover.includes(' --lost ')
-    ? 'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
-    : 'Those voters are running, so no host will be written off. Recover the ledger:'
-  return { advice, command: recover }
-}
 
 /** Applying the policy unchanged re-signs what removed operators signed. */
 export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'

@@ -1,24 +1,31 @@
 // Why a rollout is where it is, and what to do about it.
-import type { RolloutStatusView } from '../../protocol/api/index.ts'
-import { flagsFor, hasEnded, type RolloutRef } from './find.ts'
+import { describeMissing } from '../../protocol/api/explanation.ts'
+import type { Remedy, RolloutStatusView } from '../../protocol/api/index.ts'
+import { obstaclesOf, orderRemedy, remedyText } from '../../protocol/diagnosis.ts'
+import { flagsFor, hasEnded } from './find.ts'
 
-/** The reason for a rollout's phase, and the hosts that hold it up. A stall's reason already names them. */
-export function reasonsOf({ reason, blocked }: Pick<RolloutStatusView, 'reason' | 'blocked'>): string {
-  if (blocked === undefined || reason.includes(blocked.message)) return reason
-  return reason === '' ? blocked.message : `${reason}; ${blocked.message}`
-}
+type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>
+
+/** The reason for a rollout's phase, the hosts that hold it up, and the command that it waits for. */
+export const reasonsOf = (status: Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>): string =>
+  [status.reason, obstaclesOf(status)].filter(Boolean).join('; ')
 
 /** What the rollout waits for. The operator's own note and a host's failure are not repeated. */
 export function delayOf(status: RolloutStatusView): string {
-  const { phase, cause, reason } = status
+  const { phase, cause, missingImage } = status
   if (hasEnded(status) || phase === 'paused') return ''
-  const isKnown = cause === undefined ? phase === 'reversing' : cause.detail !== '' && reason.endsWith(cause.detail)
-  return reasonsOf(isKnown ? { ...status, reason: '' } : status)
+  const isKnown = cause === undefined ? phase === 'reversing' : cause.detail !== ''
+  return reasonsOf(isKnown ? { ...status, reason: missingImage ? describeMissing(missingImage).text : '' } : status)
 }
 
-export const pausedHint = (ref: RolloutRef): string =>
+/** The orders for a paused rollout that `reasonsOf` leaves out. A daemon of 0.1 or 0.2 does not say which apply. */
+export const alternativesOf = (status: Orders): readonly Remedy[] =>
+  status.alternatives ?? (['resume', 'undo', 'abort'] as const).map(verb => orderRemedy(verb, status))
+
+export const sentenceOf = (remedy: Remedy): string => remedyText(remedy).replace(/^./, first => first.toUpperCase())
+
+export const pausedHint = (status: Orders): string =>
   [
-    `Resume it with: fleetctl rollout resume ${flagsFor(ref)}`,
-    `Roll it back with: fleetctl rollout undo ${flagsFor(ref)}`,
-    `If neither is allowed, abort it with: fleetctl rollout abort ${flagsFor(ref)}`,
+    ...alternativesOf(status).map(sentenceOf),
+    `Follow it with: fleetctl rollout status ${flagsFor(status)} --watch`,
   ].join('\n')

@@ -2,25 +2,21 @@ import type { Logger } from 'pino'
 import {
   type Digest,
   isReachable,
-  LIMITS,
   type Millis,
   millis,
   type Plan,
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { type AppState, awaited, hasBit, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
-import { failingLayers } from '../cluster/members/directory.ts'
+import { type AppState, hasBit, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
+import { failingLayers, type MemberDirectory } from '../cluster/members/directory.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
-import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
 /** How often to retry when a soak could not be ended or a stall not recorded: no quorum, or a closed window. */
 const RETRY_MS = 30_000
 const RECHECK_MS = 1_000
-/** How many hosts a stall's reason names. */
-const MAX_NAMED = 3
 /** Jitter for each node of the roster, so that the nodes do not all propose at once. */
 const JITTER_PER_NODE_MS = 20
 
@@ -51,7 +47,7 @@ const isSameStep = (a: AppState, b: AppState): boolean =>
 
 export function createRolloutTimers(init: {
   readonly groups: Pick<GroupLedgers, 'propose'>
-  readonly members: BlockerLookup
+  readonly members: Pick<MemberDirectory, 'find'>
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -123,22 +119,6 @@ export function createRolloutTimers(init: {
     )
   }
 
-  /** Names the hosts that hold up the rollout, or else those that it waits for, starting with any that are down. */
-  const waitingFor = (value: AppState, plan: Plan): string => {
-    const blocked = rolloutBlockers({ value, plan, members })
-    if (blocked !== undefined) return `; ${blocked.message}`
-    const all = awaited(value, plan).map(node => ({
-      name: node as string,
-      status: 'not a member',
-      ...members.find(node),
-    }))
-    const named = [...all.filter(({ status }) => status !== 'alive'), ...all.filter(({ status }) => status === 'alive')]
-      .slice(0, MAX_NAMED)
-      .map(({ name, status }) => `${name} (${status})`)
-    if (all.length === 0) return ''
-    return `, and it waits for ${named.join(', ')}${all.length > MAX_NAMED ? ` and ${all.length - MAX_NAMED} more` : ''}`
-  }
-
   /**
    * Pauses the rollout if it makes no progress for too long. This needs a timer, as a stalled ledger sends no updates.
    */
@@ -153,12 +133,7 @@ export function createRolloutTimers(init: {
         const at = millis(Math.ceil(current.from + stalledFor()))
         const reason = stalledFor() < timeoutMs ? undefined : stalled(value, plan, at)
         if (reason !== undefined)
-          void propose(value.group, {
-            type: 'stall',
-            generation: value.generation,
-            reason: `${reason}${waitingFor(value, plan)}`.slice(0, LIMITS.reason),
-            now: at,
-          })
+          void propose(value.group, { type: 'stall', generation: value.generation, reason, now: at })
         awaitStall(value, plan, current)
       },
       Math.min(wait, MAX_DELAY_MS),

@@ -60,6 +60,9 @@ export const blockedSchema = z.object({
 })
 export type Blocked = z.infer<typeof blockedSchema>
 
+export const remedySchema = z.object({ advice: z.string(), command: z.string() })
+export type Remedy = z.infer<typeof remedySchema>
+
 /** Why a member does not run a layer's target. */
 export const standingSchema = z.object({
   /**
@@ -107,6 +110,10 @@ export const rolloutStatusSchema = z.object({
   repeat: repeatSchema.nullable().optional(),
   /** Set while no host can move because of hosts that do not serve. */
   blocked: blockedSchema.optional(),
+  /** The next step for a rollout that is paused, or was aborted after it had updated hosts. */
+  remedy: remedySchema.optional(),
+  /** The other orders that a paused rollout accepts. Daemons of 0.1 and 0.2 send neither this nor `remedy`. */
+  alternatives: list(remedySchema).optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
   /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`, or `host-failed` with the host. */
@@ -212,8 +219,8 @@ export const draftSchema = z.object({
   ),
   /** The plan's `select`. Absent if hosts could not evaluate the patterns; the plan then binds only its roster. */
   select: selectorSchema.optional(),
-  /** Members of the group that the plan leaves out, and why. */
-  excluded: list(z.object({ node: nodeId, name: label, reason: z.string() })),
+  /** Members of the group that the plan leaves out, and why. `writtenOff` marks one that runs after its write-off. */
+  excluded: list(z.object({ node: nodeId, name: label, reason: z.string(), writtenOff: z.boolean().optional() })),
   /** How many members of the group have the layer but do not match `select`. */
   unselected: z.int().min(0).default(0),
   /** Members of the group that are down, and so count against the budget. */

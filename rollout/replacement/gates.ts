@@ -67,8 +67,7 @@ export function noPermitFree(
   // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
   const own = value.permits.find(permit => permit.node === node)
   if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
-  if (own?.kind === 'drain')
-    return `the host is drained under permit ${own.token}; run "fleetctl node undrain" to continue`
+  if (own?.kind === 'drain') return `the host is drained under permit ${own.token}, and continues once it is undrained`
   if (own !== undefined) return undefined
   const permits = value.permits.filter(permit => disrupts(value, permit))
   if (permits.length >= budget) return `other hosts use up the budget of ${budget}`

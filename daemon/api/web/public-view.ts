@@ -110,6 +110,12 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/rollouts/:group/hosts': ({ generation, hosts }) => ({ generation, hosts: hosts.map(rolloutHost) }),
   'GET /v1/rollouts/:group/explain/:node': ({ parts: _, ...explanation }) => withoutReason(explanation),
   'GET /v1/ledger/:group': withoutReason,
+  'GET /v1/voters': ({ groups }) => ({
+    groups: groups.map(group => ({
+      ...group,
+      voters: group.voters.map(voter => ({ ...voter, problem: withhold(voter.problem) })),
+    })),
+  }),
   'GET /v1/divergence': ({ layers, unknown }) => ({
     layers: layers.map(layer => ({ ...layer, stragglers: layer.stragglers.map(withoutReason) })),
     unknown,

@@ -215,7 +215,7 @@ export function drainText({ act, token, since, reason, failure, waitingFor }: Dr
     case 'leave':
       return `the host is being drained: ${why}${waits}`
     case 'stay':
-      return `the host is drained: ${why}; rollouts skip it, and it catches up after "fleetctl node undrain"${waits}`
+      return `the host is drained: ${why}; rollouts skip it, and it catches up once it is undrained${waits}`
     case 'return':
     case 'release':
       return `the host is returning to service after being drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`

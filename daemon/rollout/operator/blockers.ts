@@ -1,13 +1,15 @@
 import {
   AGENT_LAYER,
   type Blocked,
+  diagnoseHost,
+  type HostDiagnosis,
+  hostText,
   isReachable,
   type LayerState,
   type NodeId,
   type Plan,
   reclaimAfterOf,
 } from '../../../protocol/index.ts'
-import { formatDuration } from '../../../protocol/input/duration.ts'
 import {
   type AppState,
   activePhase,
@@ -36,8 +38,6 @@ export const blockerLookup = ({ directory, trust }: Pick<NodeContext, 'directory
   ...directory,
   reclaimAfterMs: group => reclaimAfterOf(trust.demand().policy, group),
 })
-
-type Blocker = Blocked['hosts'][number]
 
 export interface BlockerScope {
   readonly value: AppState
@@ -151,50 +151,24 @@ function systemBlockers(scope: BlockerScope, candidates: readonly NodeId[]): Blo
   return blocked
 }
 
-function describe(lead: string, nodes: readonly NodeId[], value: AppState, members: BlockerLookup) {
+function describe(
+  lead: string,
+  nodes: readonly NodeId[],
+  value: AppState,
+  members: BlockerLookup,
+): Blocked | undefined {
   if (nodes.length === 0) return undefined
   const hosts = nodes.slice(0, MAX_LISTED).map(node => blockerOf(node, value, members))
-  const named = hosts.slice(0, MAX_NAMED).map(({ name, problem, remedy }) => `${name} ${problem} (${remedy})`)
+  const named = hosts.slice(0, MAX_NAMED).map(hostText)
   const more = nodes.length > MAX_NAMED ? ` and ${nodes.length - MAX_NAMED} more` : ''
   return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
 }
 
-function blockerOf(node: NodeId, { group, permits, hasOwnBudget }: AppState, members: BlockerLookup): Blocker {
-  const member = members.find(node)
-  const permit = permits.find(held => held.node === node)
-  const name = member?.name ?? permit?.name ?? node
-  // A rebuilt host may bear the name of the one that is gone.
-  const reference = members.all().some(other => other.name === name && other.id !== node) ? node : name
-  const blocker = (cause: string, problem: string, advice: string, command?: string): Blocker =>
-    command === undefined
-      ? { node, name, cause, problem, remedy: advice }
-      : { node, name, cause, problem, remedy: `${advice}run: ${command}`, command }
-  if (!isReachable(member)) {
-    const state = member === undefined ? 'is no longer a member' : member.status === 'left' ? 'has left' : 'is down'
-    const problem = permit === undefined ? state : `${state} and holds permit ${permit.token}`
-    const isFailed = member?.status === 'failed'
-    const afterMs = hasOwnBudget && (isFailed || permit !== undefined) ? members.reclaimAfterMs?.(group) : undefined
-    if (afterMs !== undefined)
-      return blocker(
-        'down',
-        problem,
-        `the voters go on without it once it has been gone for ${formatDuration(afterMs)}`,
-      )
-    return isFailed && permit === undefined
-      ? blocker('down', problem, 'bring it back or, to go on until it returns, ', `fleetctl force-leave ${reference}`)
-      : blocker(
-          'down',
-          problem,
-          'bring it back or, if it is certainly down, ',
-          `fleetctl node write-off ${reference} --reason gone`,
-        )
-  }
-  if (permit?.kind === 'drain') return blocker('drained', 'is drained', '', `fleetctl node undrain ${reference}`)
-  return permit === undefined
-    ? blocker('unhealthy', 'fails its checks', 'repair it; to see which check fails, ', 'fleetctl status')
-    : blocker(
-        'rebooting',
-        `holds permit ${permit.token} for a reboot`,
-        'let its update agent finish and release the permit',
-      )
+export function blockerOf(id: NodeId, value: AppState, members: BlockerLookup): HostDiagnosis {
+  const member = members.find(id)
+  const permit = value.permits.find(({ node }) => node === id)
+  const name = member?.name ?? permit?.name ?? id
+  const reclaimAfterMs = value.hasOwnBudget ? members.reclaimAfterMs?.(value.group) : undefined
+  const isWrittenOff = isFenced(value, id)
+  return diagnoseHost({ id, name, status: member?.status, permit, isWrittenOff, reclaimAfterMs }, members.all())
 }

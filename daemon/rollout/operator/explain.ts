@@ -8,17 +8,34 @@ import {
   explanationPartSchema,
   explanationText,
   FleetError,
+  hostText,
   isReachable,
+  type LayerStatus,
   LIMITS,
   type NodeId,
+  type RolloutStatusView,
+  remedyText,
 } from '../../../protocol/index.ts'
+import {
+  appState,
+  asShown,
+  convergenceOf,
+  isFenced,
+  type LedgerValue,
+  newestRollout,
+  selectorsOf,
+} from '../../../rollout/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
-import type { GroupLedgers } from '../../ledger/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
 import type { Network } from '../../network/index.ts'
+import { compileSelectors, labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { partsOfText } from '../legacy/explanation-text.ts'
 import { type Drains, drainText } from '../maintenance/drains.ts'
+import { type BlockerLookup, blockerOf } from './blockers.ts'
+
+type Member = NonNullable<ReturnType<BlockerLookup['find']>>
 
 const SERVICE = 'explain'
 const REQUEST_TIMEOUT_MS = 3_000
@@ -32,13 +49,14 @@ const answerSchema = z.union([z.string(), z.array(explanationPartSchema)])
  */
 export function createExplanations(init: {
   readonly network: Network
-  readonly groups: GroupLedgers
+  readonly ledger: Pick<Ledger, 'known' | 'plans'>
+  readonly statusIn: (value: LedgerValue, app: string) => RolloutStatusView
   readonly blockersOf: (node: NodeId, layer: string) => Blocked | undefined
-  readonly members: MemberLookup
+  readonly members: BlockerLookup
   readonly layers: readonly LayerView[]
   readonly drains: Pick<Drains, 'report'>
 }): (node: NodeId, signal: AbortSignal) => Promise<ExplanationPart[]> {
-  const { network, groups, blockersOf, members, layers, drains } = init
+  const { network, ledger, statusIn, blockersOf, members, layers, drains } = init
   const explainSelf = (): ExplanationPart[] => {
     const drain = drains.report()
     if (drain !== null) return [{ text: drainText(drain) }]
@@ -52,43 +70,69 @@ export function createExplanations(init: {
   }
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 
-  /** Names the hosts that each waiting layer waits for. The ledger's refusal only counts them. */
-  const withBlockers = (node: NodeId, parts: readonly ExplanationPart[]): ExplanationPart[] => {
-    const statuses = node === network.self ? layers.map(layer => layer.status()) : (members.find(node)?.layers ?? [])
-    return parts.map(part => {
-      const waiting = statuses.find(({ layer, state }) => layer === (part.layer ?? layer) && state === 'waiting')
-      const more = waiting && blockersOf(node, waiting.layer)?.message
-      return more === undefined || part.text.includes(more) ? part : { ...part, text: `${part.text}; ${more}` }
-    })
+  /** What a host's own account of a layer lacks: the hosts that it waits for, and the command that moves it. */
+  async function adviceOn(member: Member, status: LayerStatus, whole: LedgerValue): Promise<string[]> {
+    const plans = ledger.plans.get
+    const value = asShown(whole, appState(whole, status.layer, plans))
+    const { phase, cause, blocked, remedy } = statusIn(whole, status.layer)
+    const isBlocker = blocked?.hosts.some(({ node }) => node === member.id) === true
+    const blockers = status.state === 'waiting' || isBlocker ? blockersOf(member.id, status.layer) : undefined
+    await compileSelectors(selectorsOf(value))
+    const standing = convergenceOf({ now: wallClock(), value, plans, host: labelsOf(member), member, status })
+    const command = standing?.state === 'held' ? standing.remedy : undefined
+    return [
+      ...(blockers === undefined ? [] : [blockers.message]),
+      ...(command === undefined ? [] : [`run: ${command}`]),
+      // The remedy for a stall is this explanation.
+      ...(phase === 'paused' && cause?.code !== 'stalled' && remedy !== undefined ? [remedyText(remedy)] : []),
+    ]
   }
 
-  const explain = async (node: NodeId, signal: AbortSignal): Promise<ExplanationPart[]> => {
-    if (node === network.self) return withBlockers(node, explainSelf())
-    const member = members.find(node)
-    if (member === undefined) throw new FleetError('not-found', `no member ${node}`)
-    const permit = groups.known(member.group)?.permits.find(held => held.node === node)
-    const holding =
-      permit === undefined
-        ? ''
-        : `; it holds permit ${permit.token} since ${new Date(permit.since).toISOString()}, which keeps counting against the budget`
+  async function ask(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
+    if (member.id === network.self) return explainSelf()
     const ran = member.layers.map(({ layer, version }) => `${layer} ran ${version ?? 'nothing'}`).join(', ')
-    if (!isReachable(member))
-      return [{ text: `it is ${member.status}${ran === '' ? '' : `; when it was last seen, ${ran}`}${holding}` }]
+    if (!isReachable(member)) return [{ text: `it is ${member.status}${ran && `; when it was last seen, ${ran}`}` }]
     try {
-      const bytes = await network.request(node, SERVICE, ASK_FOR_PARTS, {
+      const bytes = await network.request(member.id, SERVICE, ASK_FOR_PARTS, {
         signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
       })
       const answer = check(answerSchema, decode(bytes, LIMITS.rpcMessage))
       if (!answer.success) throw new FleetError('corrupt', 'invalid explain response')
-      return withBlockers(node, typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data)
+      return typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data
     } catch (error) {
-      return [{ text: `it does not answer (${(error as Error).message})${holding}` }]
+      const permit = ledger.known(member.group)?.permits.find(({ node }) => node === member.id)
+      const holding = permit && `; it holds permit ${permit.token} since ${new Date(permit.since).toISOString()}`
+      return [{ text: `it does not answer (${(error as Error).message})${holding ?? ''}` }]
     }
   }
 
+  async function explain(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
+    const parts = await ask(member, signal)
+    const whole = ledger.known(member.group)
+    if (whole === undefined) return parts
+    // The permit may be for any app.
+    const value = { ...newestRollout(whole), permits: whole.permits }
+    const permit = whole.permits.find(({ node }) => node === member.id)
+    const diagnosis = { text: hostText(blockerOf(member.id, value, members)) }
+    if (isFenced(value, member.id))
+      return isReachable(member) ? [diagnosis] : [...parts, { text: 'it was written off' }]
+    if (!isReachable(member)) return permit !== undefined || member.status === 'failed' ? [...parts, diagnosis] : parts
+    if (permit?.kind === 'drain') return [...parts, diagnosis]
+    const statuses = member.id === network.self ? layers.map(layer => layer.status()) : member.layers
+    return Promise.all(
+      parts.map(async part => {
+        const concerned = statuses.filter(({ layer }) => layer === (part.layer ?? layer))
+        const advice = await Promise.all(concerned.map(status => adviceOn(member, status, whole)))
+        return { ...part, text: [part.text, ...advice.flat()].join('; ') }
+      }),
+    )
+  }
+
   return async (node, signal) => {
-    const parts = await explain(node, signal)
-    const need = members.find(node)?.needsUpgrade
+    const member = members.find(node)
+    if (member === undefined) throw new FleetError('not-found', `no member ${node}`)
+    const parts = await explain(member, signal)
+    const need = member.needsUpgrade
     return need === undefined
       ? parts
       : [{ text: `its fleetd is too old: it ${need.reason}; upgrade fleetd on that host` }, ...parts]

@@ -26,7 +26,7 @@ import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
 import type { LedgerObserverInit } from '../observer.ts'
 import { blockerLookup, memberBlockers, rolloutBlockers } from './blockers.ts'
 import { createExplanations } from './explain.ts'
-import { archivedOutcome, historyOf, statusOf } from './status.ts'
+import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 
 /** How long to wait for the voters when this node can continue without them. */
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
@@ -70,7 +70,7 @@ export function createRolloutReports(
   node: NodeContext,
   { ledger, layers, drains, holders }: RolloutReportsInit,
 ): RolloutReports {
-  const { network, directory } = node
+  const { network } = node
   const members = blockerLookup(node)
   const plans = ledger.plans.get
   const nameOf = (id: NodeId): string => members.find(id)?.name ?? id
@@ -106,6 +106,7 @@ export function createRolloutReports(
       ...status,
       ...(missingImage && { missingImage, reason: joined(status.reason, describeMissing(missingImage).text) }),
       ...(blocked === undefined ? {} : { blocked }),
+      ...remediesOf(value, plans, nameOf, blocked !== undefined),
       ...(otherActive.length === 0 ? {} : { otherActive }),
     }
   }
@@ -137,14 +138,7 @@ export function createRolloutReports(
     )
   }
 
-  const explain = createExplanations({
-    network,
-    groups: ledger,
-    blockersOf,
-    members: directory,
-    layers: layers.all,
-    drains,
-  })
+  const explain = createExplanations({ network, ledger, members, layers: layers.all, drains, blockersOf, statusIn })
 
   return {
     statusIn,

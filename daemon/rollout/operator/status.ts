@@ -1,24 +1,30 @@
-import type {
-  NodeId,
-  PermitView,
-  Plan,
-  RolloutHistory,
-  RolloutStatusView,
-  Statement,
-  WaveView,
+import {
+  type NodeId,
+  orderRemedy,
+  type PermitView,
+  type Plan,
+  type RolloutHistory,
+  type RolloutStatusView,
+  type Statement,
+  type WaveView,
 } from '../../../protocol/index.ts'
 import {
   type App,
   type AppState,
   activePhase,
+  awaited,
   causeOf,
   countSettled,
   describePhase,
   describeReason,
   endOf,
   hasBit,
+  hasFailed,
   isFenced,
+  isForward,
   type Permit,
+  type PlanLookup,
+  remedyForHeld,
   stageStart,
   stagesOf,
 } from '../../../rollout/index.ts'
@@ -67,6 +73,31 @@ export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutSt
   const keepsImage = purpose === 'restart' || plan.placement !== undefined
   if (image !== previous || (keepsImage && phase !== 'done' && phase !== 'aborted')) return null
   return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
+}
+
+/** What an operator can do about a paused or aborted rollout. It offers only orders that the ledger would accept. */
+export function remediesOf(
+  value: AppState,
+  plans: PlanLookup,
+  nameOf: (node: NodeId) => string,
+  isBlocked: boolean,
+): Pick<RolloutStatusView, 'remedy' | 'alternatives'> {
+  const { group, layer: app, phase, target } = value
+  const plan = value.plan === null ? undefined : plans(value.plan)?.body
+  if (plan === undefined) return {}
+  if (phase === 'aborted' && target !== null && target.image !== plan.image && countSettled(value).ok > 0)
+    return { remedy: remedyForHeld(value, plans, plan.image, target.image) }
+  if (phase !== 'paused') return {}
+  const isGoingForward = isForward(activePhase(value))
+  const canUndo = isGoingForward && plan.reversible && plan.previous !== null && repeatOf(value, plan) === null
+  const ends = [...(canUndo ? [orderRemedy('undo', { group, app })] : []), orderRemedy('abort', { group, app })]
+  if (isGoingForward && hasFailed(value, plan)) return { remedy: ends[0]!, alternatives: ends.slice(1) }
+  if (value.reason.code !== 'stalled') return { remedy: orderRemedy('resume', { group, app }), alternatives: ends }
+  // A stall ends by itself once a host can move.
+  const [next] = isBlocked ? [] : awaited(value, plan).map(nameOf)
+  if (next === undefined) return { alternatives: ends }
+  const remedy = { advice: `to see what ${next} waits for`, command: `fleetctl rollout explain ${next}` }
+  return { remedy, alternatives: ends }
 }
 
 /** The stages of a plan that has several: its canaries and the rest, or its waves. */

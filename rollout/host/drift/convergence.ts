@@ -1,4 +1,15 @@
-import type { Blocked, Digest, HostProgress, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
+import {
+  type Blocked,
+  type Digest,
+  diagnoseHost,
+  type HostProgress,
+  type LayerStatus,
+  type Millis,
+  type NodeId,
+  orderRemedy,
+  type Remedy,
+  type Standing,
+} from '../../../protocol/index.ts'
 import { hasBit } from '../../ledger/bits.ts'
 import { type AppState, isBehind, isDenied, isFenced, isOver, type PlanLookup, settled } from '../../ledger/index.ts'
 import type { HostLabels } from '../../placement/index.ts'
@@ -35,12 +46,16 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   if (desired.type === 'stop' && desired.cause !== 'failed') return { state: 'unselected', reason: desired.reason }
   if (target === undefined || status?.digest === target) return undefined
   if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
-  if (isFenced(value, member.id))
-    return { state: 'held', reason: 'it was written off', remedy: `fleetctl node readmit ${member.name}` }
+  const isWrittenOff = isFenced(value, member.id)
   if (member.status !== 'alive' && member.status !== 'suspect')
-    return { state: 'down', reason: `it is ${member.status}` }
-  if (value.permits.some(({ node, kind }) => node === member.id && kind === 'drain'))
-    return { state: 'held', reason: 'it is drained', remedy: `fleetctl node undrain ${member.name}` }
+    return isWrittenOff
+      ? { state: 'held', reason: 'it was written off' }
+      : { state: 'down', reason: `it is ${member.status}` }
+  const permit = value.permits.find(({ node, kind }) => node === member.id && kind === 'drain')
+  if (isWrittenOff || permit !== undefined) {
+    const { problem, command } = diagnoseHost({ ...member, permit, isWrittenOff }, [])
+    return { state: 'held', reason: `it ${problem}`, remedy: command }
+  }
   if (!isOver(value.phase))
     return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
   if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
@@ -73,9 +88,10 @@ function catchesUp(input: ConvergenceInput): boolean {
 
 /** Undefined unless the member stays on its image until an operator acts. */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
-  const { value, member, status } = input
+  const { value, plans, member, status } = input
   if (status?.digest === null || catchesUp(input)) return undefined
-  const held = (reason: string): Standing => ({ state: 'held', reason, remedy: remedyFor(input, target) })
+  const { command } = remedyForHeld(value, plans, status?.digest, target)
+  const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })
   const desired = desiredOf(input)
   if (desired.type === 'stay') return held(desired.reason)
   const index = rosterIndex(input)
@@ -101,16 +117,16 @@ function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state
   return isStuck ? { state: 'stuck', reason, remedy } : { state: 'converging', reason }
 }
 
-/** The command that brings a held member and its group's target together. */
-function remedyFor({ value, plans, status }: ConvergenceInput, target: Digest): string {
-  const { layer } = value
+/** Brings the members that are held on `current` and their group's target together. */
+export function remedyForHeld(value: AppState, plans: PlanLookup, current: Digest | undefined, target: Digest): Remedy {
+  const { group, layer } = value
   const last = value.history.at(-1)
-  const isOnAborted = last !== undefined && (last.end ?? value).phase === 'aborted' && last.image === status?.digest
+  const isOnAborted = last !== undefined && (last.end ?? value).phase === 'aborted' && last.image === current
   const isReversible = last !== undefined && plans(last.plan)?.body.reversible === true
-  if (isOnAborted && isReversible && last.end === null)
-    return `fleetctl rollout undo --group ${value.group} --app ${layer}`
+  if (isOnAborted && isReversible && last.end === null) return orderRemedy('undo', { group, app: layer })
   // There is no way back from an irreversible image, so the others have to follow it.
   const image = isOnAborted && !isReversible ? last.image : target
   const force = isDenied(value, image) ? ' --force' : ''
-  return `fleetctl rollout start --group ${value.group} --layer ${layer} --image ${image}${force}`
+  const command = `fleetctl rollout start --group ${group} --layer ${layer} --image ${image}${force}`
+  return { advice: 'to bring all hosts to one image', command }
 }

@@ -421,8 +421,8 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [] },
     }),
     [
-      /^members problem: delta has failed/,
-      /^rollouts problem: delta failed while it held permit 3 of group web.*\| on alpha: fleetctl node write-off delta/,
+      /^members problem: delta has failed.*write-off delta/,
+      /^rollouts problem: in group web, delta is down and holds permit 3.*\| on alpha: fleetctl node write-off delta/,
     ],
   ],
   [

@@ -69,7 +69,7 @@ test.for([
   expect(print).toHaveBeenCalledWith('web-1: done')
 })
 
-test('the terminal view counts passed-over hosts, and names the blocking ones once', () => {
+test('the terminal view counts passed-over hosts, and names the blocking ones', () => {
   const blocked = { hosts: [], message: 'the budget of 1 is used up: c is down' }
   const counts = { total: 3, ok: 1, failed: 0, pending: 1, passedOver: 1, permits: [], waves: [] }
   const drawn = (reason: string): string[] =>
@@ -79,5 +79,4 @@ test('the terminal view counts passed-over hosts, and names the blocking ones on
     )
   expect(drawn('')[1]).toContain('1 of 3 ok, 0 failed, 1 pending, 1 passed over')
   expect(drawn('new prices').at(-1)).toBe(`reason: new prices; ${blocked.message}`)
-  expect(drawn(`stalled; ${blocked.message}`).at(-1)).toBe(`reason: stalled; ${blocked.message}`)
 })

@@ -35,7 +35,6 @@ function host(ahead = 0, layers: object[] = []) {
     },
     members: {
       find: node => (node === NODES[0] ? ({ name: 'web-1', status: 'alive', layers } as never) : undefined),
-      ...{ all: () => [], down: () => [], notServing: () => [], notServingByApp: () => [] },
     },
     now: () => millis(Date.now() + ahead),
     random: seededRandom(1),

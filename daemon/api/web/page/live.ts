@@ -104,7 +104,12 @@ export function useAnswer<T>(
         const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
         // The first response of an append-only result may be large.
         const isFirst = grown !== undefined && known === undefined
-        const waitSeconds = everyMs === undefined ? undefined : isFirst ? WAIT_SECONDS.first : WAIT_SECONDS.poll
+        const waitSeconds =
+          everyMs === undefined
+            ? undefined
+            : isFirst
+              ? WAIT_SECONDS.first
+              : Math.max(WAIT_SECONDS.poll, everyMs / 1_000)
         const next = await askOnce<T>(asked, gone.signal, waitSeconds)
         if (gone.signal.aborted) return
         isRefused = next.state === 'refused'

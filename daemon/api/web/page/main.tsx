@@ -2,6 +2,7 @@ import { render } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Info } from '../../../../protocol/index.ts'
 import { AccessNotice, Private, Restriction, useRestriction } from './access.tsx'
+import { LostQuorums } from './diagnosis.tsx'
 import type { Fleet } from './fleet.ts'
 import { short } from './format.ts'
 import { type Connection, useAnswer, useFleet } from './live.ts'
@@ -96,6 +97,7 @@ function Page() {
         ) : fleet.whole && restriction !== undefined ? (
           <Restriction.Provider value={restriction}>
             <AccessNotice />
+            <LostQuorums />
             <View route={route} fleet={fleet} info={info} />
           </Restriction.Provider>
         ) : (

@@ -31,7 +31,7 @@ function pathsOfText(value: unknown, path: string): string[] {
 const NAMES =
   /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
 /** The daemon describes the hosts and images that hold up a rollout by their names and states alone. */
-const BLOCKERS = /\.(blocked|missingImage)\./
+const BLOCKERS = /\.(blocked|missingImage|remedy|alternatives)\./
 
 test('lets no text through that has not been judged to be harmless', () => {
   const shown = Object.entries(WEB_ROUTES).flatMap(([name, view]) => {
@@ -45,6 +45,7 @@ test('lets no text through that has not been judged to be harmless', () => {
     '.chain',
     '.consent.reason',
     '.drain.reason',
+    '.groups.recover',
     '.layers.stragglers.remedy',
     '.logs.error',
     '.logs.problems.problem',

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { createMemberDirectory } from '../../../../daemon/cluster/members/directory.ts'
 import { rolloutBlockers } from '../../../../daemon/rollout/operator/blockers.ts'
-import { statusOf } from '../../../../daemon/rollout/operator/status.ts'
+import { remediesOf, statusOf } from '../../../../daemon/rollout/operator/status.ts'
 import { type Plan, seededRandom } from '../../../../protocol/index.ts'
 import { appState, type LedgerAction } from '../../../../rollout/index.ts'
-import { NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { image, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
 const SERVING = [{ layer: 'app', health: 'passing', state: 'running' }]
@@ -15,7 +15,14 @@ const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, 
 /** A rollout to n0, n1 and n2 of four members, with a budget of one. `changes` are by member. */
 function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], body: Partial<Plan> = {}) {
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
-  const value = appState(applied(ledgerWith(), { type: 'start', plan: signed, now: NOW }, ...actions), 'app')
+  const value = appState(
+    applied(
+      ledgerWith(body.previous ? { app: body.previous } : {}),
+      { type: 'start', plan: signed, now: NOW },
+      ...actions,
+    ),
+    'app',
+  )
   const all = NODES.slice(0, 4).map((id, at) => ({
     ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', replaces: null },
     layers: SERVING,
@@ -24,8 +31,10 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   }))
   const members = createMemberDirectory(seededRandom(1))
   members.attach({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
+  const message = rolloutBlockers({ value, plan: signed.body, members })?.message
   return {
-    message: rolloutBlockers({ value, plan: signed.body, members })?.message,
+    message,
+    remedies: remediesOf(value, () => signed, String, message !== undefined),
     status: statusOf(value, signed, node => node),
   }
 }
@@ -68,4 +77,21 @@ test('every host of the roster is counted once, also one that is written off aft
   const writeOff = (at: number): LedgerAction => ({ type: 'write-off', node: NODES[at]!, reason: '', now: NOW })
   const { status } = rollout({}, [grant(0), updated, writeOff(0), writeOff(1)])
   expect(status).toMatchObject({ total: 3, ok: 1, failed: 0, pending: 1, writtenOff: 1 })
+})
+
+const order = (type: string, reason = ''): LedgerAction => ({ type, reason, now: NOW }) as LedgerAction
+const STALL = { ...order('stall', 'nothing has moved'), now: NOW + 86_400_000 } as LedgerAction
+
+test.each([
+  ['paused', [order('pause')], {}, ['resume', 'undo', 'abort']],
+  ['paused, and irreversible', [order('pause')], { reversible: false }, ['resume', 'abort']],
+  ['stalled', [STALL], {}, ['explain', 'undo', 'abort']],
+  ['running', [], {}, []],
+])('a rollout that is %s is offered only the commands that help', (_state, actions, body, verbs) => {
+  const { remedy = [], alternatives = [] } = rollout({}, actions, { previous: image('old'), ...body }).remedies
+  expect([remedy, alternatives].flat().map(({ command }) => command.split(' ')[2])).toEqual(verbs)
+})
+
+test('a stall behind a dead host has no remedy but that of the host', () => {
+  expect(rollout({ 3: FAILED }, [STALL]).remedies.remedy).toBeUndefined()
 })

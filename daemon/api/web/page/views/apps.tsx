@@ -1,5 +1,6 @@
 import type { AppHost, AppView, Placement } from '../../../../../protocol/index.ts'
 import { Private } from '../access.tsx'
+import { Obstacles } from '../diagnosis.tsx'
 import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
 import { appHealthOf, HEALTH_STYLES, healthParts } from '../health.ts'
@@ -98,12 +99,7 @@ export function App({ fleet, group, name }: { fleet: Fleet; group: string; name:
 
 function UnreadGroups({ groups }: { groups: readonly string[] }) {
   if (groups.length === 0) return null
-  return (
-    <p class="problem">
-      The apps of {groups.join(', ')} are unknown, because no voter of the ledger answers. <code>fleetctl doctor</code>{' '}
-      says why.
-    </p>
-  )
+  return <p class="problem">The apps of {groups.join(', ')} are unknown, because the ledger cannot be read.</p>
 }
 
 function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
@@ -129,6 +125,7 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
           <span class="quiet">{rollout.reason}</span>
         </p>
       )}
+      {rollout !== null && <Obstacles rollout={rollout} />}
     </div>
   )
 }

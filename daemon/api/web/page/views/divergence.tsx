@@ -123,14 +123,16 @@ function Stragglers(props: { stragglers: Layer['stragglers']; aged: (since: numb
           </tr>
         </thead>
         <tbody>
-          {stragglers.slice(0, LISTED).map(({ node, name, digest, version, since, reason }) => (
+          {stragglers.slice(0, LISTED).map(({ node, name, digest, version, since, reason, remedy }) => (
             <tr key={node}>
               <th scope="row">
                 <a href={memberLink(node)}>{name}</a>
               </th>
               <td>{version ?? (digest === null ? 'nothing' : short(digest))}</td>
               <td>{aged(since) || 'not known'}</td>
-              <td>{reason}</td>
+              <td class="payload">
+                {reason} {remedy !== undefined && <code>{remedy}</code>}
+              </td>
             </tr>
           ))}
         </tbody>

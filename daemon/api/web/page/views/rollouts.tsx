@@ -6,6 +6,7 @@ import type {
   RolloutList,
   RolloutStatusView,
 } from '../../../../../protocol/index.ts'
+import { Obstacles } from '../diagnosis.tsx'
 import { type Fleet, NO_FILTER, select } from '../fleet.ts'
 import { ageOf, numberOf, percent, plural, short, shortId } from '../format.ts'
 import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
@@ -66,14 +67,9 @@ export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutSt
         {unhealthy > 0 && <span class="problem"> · {numberOf(unhealthy)} unhealthy now</span>}
         {reason !== '' && ` · ${reason}`}
       </p>
-      <Blockers status={status} />
+      <Obstacles rollout={status} />
     </li>
   )
-}
-
-/** The hosts that hold up a rollout, unless its reason already names them. */
-function Blockers({ status: { blocked, reason } }: { status: RolloutStatusView }) {
-  return blocked === undefined || reason.includes(blocked.message) ? null : <p class="problem">{blocked.message}</p>
 }
 
 const isUndone = ({ phase }: RolloutStatusView): boolean => phase === 'reversing' || phase === 'rolled-back'
@@ -174,7 +170,7 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
         <span class="quiet">generation {generation}</span>
       </p>
       {reason !== '' && <p class="why">{reason}</p>}
-      <Blockers status={status} />
+      <Obstacles rollout={status} />
       <Bar label="Progress" parts={parts} />
       <Legend parts={parts} />
       {status.waves.length > 0 && <Waves status={status} passed={passed} />}

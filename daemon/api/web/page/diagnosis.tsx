@@ -1,0 +1,29 @@
+import { obstaclesOf, quorumLoss, quorumRemedy } from '../../../../protocol/diagnosis.ts'
+import type { GroupVoters, RolloutStatusView } from '../../../../protocol/index.ts'
+import { useAnswer } from './live.ts'
+
+/** The daemon may take this long to ask voters that are silent. */
+const VOTERS_POLL_MS = 10_000
+
+/** Shown above every view, because no other remedy works without a quorum. */
+export function LostQuorums() {
+  const answer = useAnswer<{ groups: GroupVoters[] }>('v1/voters?lost=true', VOTERS_POLL_MS)
+  if (answer.state !== 'answered') return null
+  return (
+    <>
+      {answer.value.groups.map(lost => {
+        const { advice, command } = quorumRemedy(lost)
+        return (
+          <p key={lost.group} class="why payload" role="alert">
+            <span class="problem">{quorumLoss(lost)}.</span> {advice} <code>{command}</code>
+          </p>
+        )
+      })}
+    </>
+  )
+}
+
+export function Obstacles({ rollout }: { rollout: Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'> }) {
+  const text = obstaclesOf(rollout)
+  return text === '' ? null : <p class="problem payload">{text}</p>
+}
