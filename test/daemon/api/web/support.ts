@@ -26,9 +26,9 @@ import { simulatedAppHandlers } from './simulated-apps.ts'
 /** Debian's place for it. */
 export const CHROMIUM = '/usr/bin/chromium'
 
-export const startBrowser = (): Promise<Browser> =>
+export const startBrowser = (executablePath: string = CHROMIUM): Promise<Browser> =>
   chromium.launch({
-    executablePath: CHROMIUM,
+    executablePath,
     args: [
       ...['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run'],
       ...['--disable-background-networking', '--disable-component-update', '--disable-sync'],
