@@ -5,8 +5,16 @@ import { hostPort, plural } from '../output/text.ts'
 import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 
-/** The peers that should answer. Suspects are excluded, since the failure detector will decide about them. */
-const alivePeers = ({ checkup }: Facts): PeerCheck[] => checkup.peers.filter(({ status }) => status === 'alive')
+/**
+ * The peers that should answer. The failure detector will decide about suspects, and a device stays listed as alive for
+ * two minutes after it has gone offline.
+ */
+function alivePeers({ checkup, members }: Facts): PeerCheck[] {
+  const devices = new Set(members.filter(member => member.class === 'intermittent').map(({ id }) => id))
+  return checkup.peers.filter(
+    ({ node, status, silence }) => status === 'alive' && (silence === null || !devices.has(node)),
+  )
+}
 const nameOf = ({ name }: { readonly name: string }): string => name
 /** A relayed member advertises a circuit address, and need not be directly reachable. */
 const relayed = ({ addresses }: Pick<PeerCheck, 'addresses'>): boolean =>

@@ -79,7 +79,11 @@ export function hintAtRisks(context: Context, authority: Authority, drafted: Dra
 
 /** What other commands say before they sign. */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
-  printWarnings(context, [...adjusted, ...(draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)])].map(plain))
+  const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]
+  const back = draft.excluded.flatMap(({ name, reason, writtenOff }) =>
+    writtenOff === true ? [`${name} is left out: ${reason}`] : [],
+  )
+  printWarnings(context, [...adjusted, ...down, ...back].map(plain))
 }
 
 /** What a command, rather than its user, decides about a plan. */

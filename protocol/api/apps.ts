@@ -7,7 +7,7 @@ import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { health } from '../statements/member.ts'
 import { placementSchema } from '../statements/rollout.ts'
 import { list } from './fields.ts'
-import { appQuerySchema, blockedSchema, placementQuery, standingSchema } from './rollouts.ts'
+import { appQuerySchema, blockedSchema, placementQuery, remedySchema, standingSchema } from './rollouts.ts'
 import type { Route } from './route.ts'
 
 /** Steps that a host remembers of one rollout, and characters of a failed program's output. */
@@ -75,6 +75,7 @@ const appSchema = z.object({
       image,
       reason: z.string(),
       blocked: blockedSchema.optional(),
+      remedy: remedySchema.optional(),
       /** It has `coordination: local`. */
       local: z.boolean().optional(),
       /** With `local`: no device starts the plan after this time. */

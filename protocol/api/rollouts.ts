@@ -182,7 +182,7 @@ export const draftSchema = z.object({
   /** The phase of the rollout that must end before the plan can start. */
   phase,
   /** That rollout, if it has not ended. */
-  waitsFor: z.object({ app: label, generation: counter }).optional(),
+  waitsFor: z.object({ app: label, generation: counter, cause: z.string().optional() }).optional(),
   /** The plan's fields of these names. They are set if the query changes the placement, or replicas must move. */
   placement: placementSchema.nullable().optional(),
   assignment: list(nodeId).optional(),

@@ -189,6 +189,8 @@ export interface App extends Progress {
   readonly stopped: boolean
   /** Fingerprints of the hosts that were reclaimed while or after they took the rollout's image. */
   readonly lost?: readonly number[] | undefined
+  /** The rollout has stalled, and gone on by itself. */
+  readonly hasStalled?: boolean | undefined
   /** Oldest first. */
   readonly history: readonly HistoryEntry[]
 }

@@ -138,6 +138,7 @@ const app = z
     before: target.nullable(),
     stopped: z.boolean(),
     lost: z.array(count).max(LIMITS.roster).optional(),
+    hasStalled: z.boolean().optional(),
     incoming: assignment.nullable(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })

@@ -66,7 +66,7 @@ test('a plan is read from a file, flags win, and what is no strategy is refused 
   expect(await start()).toMatchObject({ code: 2, stderr: expect.stringMatching(/plan\.yaml:3: .*rolling, canary/) })
 }, 60_000)
 
-test('a rollout in which nothing moves is paused when its progress deadline is over, and fleetctl exits with 4', async () => {
+test('a rollout in which nothing moves is paused when its progress deadline is over, and goes on when the host is back', async () => {
   await lose(3)
   const paused = await shop.start('v3', '--deadline', '5s', '--progress-deadline', '1s')
   expect(paused.code).toBe(4)
@@ -77,7 +77,6 @@ test('a rollout in which nothing moves is paused when its progress deadline is o
   })
   expect(gone()).toEqual([])
   await back(3)
-  await shop.verb('resume', '--reason', 'it is back')
   const watched = await shop.first.ctl('rollout', 'status', ...GROUP, '--watch', '--timeout', '60s')
   expect(watched).toMatchObject({ code: 0 })
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 3 })

@@ -226,7 +226,11 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const generation = waitsFor?.generation ?? draft.generation - 1
     const what = waitsFor === undefined ? '' : `a rollout of ${waitsFor.app} has not ended: `
     const flags = flagsFor({ group, app: waitsFor?.app })
-    const finish = phase === 'paused' ? `continue it with "fleetctl rollout resume ${flags}"` : 'wait for it'
+    const whenPaused =
+      (waitsFor?.cause ?? 'operator') === 'operator'
+        ? `continue it with "fleetctl rollout resume ${flags}"`
+        : `see why with "fleetctl rollout status ${flags}"`
+    const finish = phase === 'paused' ? whenPaused : 'wait for it'
     throw new FleetError(
       'conflict',
       `${what}generation ${generation} of group ${group} is ${phase}; ${finish}, or end it with: fleetctl rollout abort ${flags}`,

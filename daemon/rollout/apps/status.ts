@@ -3,6 +3,7 @@ import {
   type AppHost,
   type AppView,
   type Digest,
+  diagnoseHost,
   type Health,
   isReachable,
   isUndeployment,
@@ -21,7 +22,7 @@ import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
 
 export interface GroupState extends ObservedGroup {
-  statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked'>
+  statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
   /** The clock of the members' times. */
   now(): Millis
 }
@@ -53,7 +54,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
   const { value, manifest, involved } = await observeLayer(app, group, peers, { asks: 'all', signal })
   const rollout = value.plan === null || value.phase === 'done' ? undefined : value.history.at(-1)
   const target = value.target?.image
-  const { reason, blocked } = group.statusOf(app)
+  const { reason, blocked, remedy } = group.statusOf(app)
   const hosts = involved.map((seen): AppHost => {
     const { member, layer, standing } = seen
     return {
@@ -62,7 +63,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
       health: healthOf(member, layer),
       ...(isOffline(member, seen.isSilent === true, group.now())
         ? absenceOf(seen, value, group)
-        : { problem: problemOf(seen, value) }),
+        : { problem: problemOf(seen, value, group.members) }),
       ...(standing === undefined ? {} : { standing }),
     }
   })
@@ -86,6 +87,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
               ? { local: true, ...(value.terms?.expires == null ? {} : { expires: value.terms.expires }) }
               : {}),
             ...(blocked === undefined ? {} : { blocked }),
+            ...(remedy === undefined ? {} : { remedy }),
           },
     earlier: earlierOf(value, group, involved),
     pace: paceOf(value, group),
@@ -158,11 +160,17 @@ function absenceOf(
 }
 
 /** Why a host is not healthy on the target. */
-function problemOf({ member, layer, report, standing }: Observed, value: AppState): string | null {
+function problemOf(
+  { member, layer, report, standing }: Observed,
+  value: AppState,
+  members: readonly MemberSnapshot[],
+): string | null {
   const target = settled(value).target?.image
   if (!isReachable(member)) return `the host is ${member.status}`
-  if (isFenced(value, member.id))
-    return `the host was written off, and gets no updates or traffic (fleetctl node readmit ${member.name})`
+  if (isFenced(value, member.id)) {
+    const { problem, remedy } = diagnoseHost({ ...member, isWrittenOff: true }, members)
+    return `the host ${problem} (${remedy})`
+  }
   if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
   if (value.hasOwnBudget && !readsAppLedger(member))
     return `its fleetd ${member.version} is too old for the group's ledger; upgrade it`

@@ -3,6 +3,7 @@ import {
   agentArchitectureOf,
   type Coordination,
   type Digest,
+  diagnoseHost,
   isReachable,
   type LayerStatus,
   type NodeId,
@@ -31,7 +32,7 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly generation: number
   readonly previous: Digest | null
   readonly phase: AppState['phase']
-  readonly waitsFor?: { app: string; generation: number }
+  readonly waitsFor?: { app: string; generation: number; cause: string }
   readonly stopping?: readonly { node: NodeId; name: string }[]
   readonly denied: readonly Digest[]
   /** What the layer has run in this group, oldest first. */
@@ -114,11 +115,13 @@ export function draftOf(
         : perApp && !readsAppLedger(member)
           ? "its fleetd is too old for the group's ledger; upgrade it"
           : isFenced(value, member.id)
-            ? `it was written off${isReachable(member) ? `; to use it again, run: fleetctl node readmit ${member.name}` : ''}`
+            ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`
             : drained || isEligible(member)
               ? surgeExclusion(member, members)
               : `it is ${member.status}`
-    if (reason !== undefined) excluded.push({ node: member.id, name: member.name, reason })
+    const isBack = isFenced(value, member.id) && isReachable(member)
+    if (reason !== undefined)
+      excluded.push({ node: member.id, name: member.name, reason, ...(isBack ? { writtenOff: true } : {}) })
     else
       roster.push({
         node: member.id,
@@ -145,7 +148,9 @@ export function draftOf(
     generation: ledger.generation + 1,
     previous: value.target?.image ?? null,
     phase: (active ?? value).phase,
-    ...(active === undefined ? {} : { waitsFor: { app: active.layer, generation: active.generation } }),
+    ...(active === undefined
+      ? {}
+      : { waitsFor: { app: active.layer, generation: active.generation, cause: active.reason.code } }),
     ...placed.change,
     ...(stopping.length === 0 ? {} : { stopping }),
     denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,

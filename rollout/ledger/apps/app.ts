@@ -11,7 +11,15 @@ export const NO_ROLLOUT = {
   phase: 'idle',
   ...{ plan: null, local: false, resumeTo: null, wave: 0, soakUntil: 0 as Millis },
   ...{ ok: emptyBits(0), failed: emptyBits(0), writtenOff: emptyBits(0), orders: [] },
-  ...{ reason: operatorReason(''), terms: null, before: null, stopped: false, incoming: [], lost: [] },
+  ...{
+    reason: operatorReason(''),
+    terms: null,
+    before: null,
+    stopped: false,
+    incoming: [],
+    lost: [],
+    hasStalled: false,
+  },
 } as const
 
 const NEW_APP: App = {

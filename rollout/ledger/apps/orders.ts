@@ -30,8 +30,10 @@ export function pause(app: AppState, reason: Reason): AppState | Refusal {
 
 export function resume(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
   const { generation, phase, resumeTo } = app
+  // A script that repairs a host and then resumes must not fail because the rollout was quicker.
+  const isTooLate = isOver(phase) && (phase === 'aborted' || app.hasStalled !== true)
   if (resumeTo === null)
-    return refuse(isOver(phase) ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)
+    return refuse(isTooLate ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)
   if (isForward(resumeTo) && hasFailed(app, plan)) return refuse('denied', limitReached(plan))
   // The stage may have finished during the pause, and no later action would advance it.
   return advance({ ...app, phase: resumeTo, resumeTo: null, reason }, plan)

@@ -100,7 +100,9 @@ function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, de
 }
 
 export const unstalled = (app: AppState, plan: Plan): AppState =>
-  isPausedByStall(app) ? { ...app, phase: activePhase(app), resumeTo: null, reason: operatorReason(plan.reason) } : app
+  isPausedByStall(app)
+    ? { ...app, phase: activePhase(app), resumeTo: null, reason: operatorReason(plan.reason), hasStalled: true }
+    : app
 
 const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation

@@ -206,6 +206,23 @@ describe.skipIf(lacks(...NEEDS))('deploy, status, explain, doctor and the page a
     await expectNoProblem(here)
   })
 
+  test('a stall that no host causes by being down, which ends by itself', async () => {
+    const { box, live, release, allServe } = await lanFleet(3)
+    const [here] = live
+    const gate = join(box.dir, 'gate')
+    const hooks = { ready: `test -e ${gate} || exit 75` }
+    expect(await here.ctl(...release('v1', { hooks }))).toMatchObject({ code: 0 })
+    const deploy = await here.ctl(...release('v2', { hooks, rollout: { deadline: '10s', progressDeadline: '1s' } }))
+    expect(deploy.code).toBe(4)
+    const [command] = deploy.stderr.match(/fleetctl rollout explain n\d/)
+    for (const other of ['status', 'doctor']) expect((await here.ctl(other)).stdout).toContain(command)
+    expect((await here.ctl(...command.split(' ').slice(1))).stdout).toContain('ready')
+    expect((await here.ctl(...release('v3'))).stderr).not.toContain('rollout resume')
+    writeFileSync(gate, '')
+    await allServe('v2')
+    await expectNoProblem(here)
+  })
+
   test('a lost quorum', async () => {
     const { live, release, terminate, allServe } = await fleetOnV1()
     const [here, ...lost] = live

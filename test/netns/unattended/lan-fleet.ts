@@ -19,6 +19,7 @@ export interface Machine extends Daemon {
 export interface Release {
   /** Another health check. */
   readonly check?: string
+  readonly hooks?: object
   readonly rollout?: object
 }
 
@@ -54,13 +55,14 @@ export async function lanFleet(count: number, flags: readonly string[] = []) {
     ...{ box, live, add, ledger },
     status: (): Promise<RolloutStatusView> => live[0]!.json('rollout', 'status', '--group', 'web'),
     /** Writes a release, and returns the arguments that deploy it. */
-    release(version: string, { check = 'true', rollout }: Release = {}): string[] {
+    release(version: string, { check = 'true', hooks, rollout }: Release = {}): string[] {
       const run = {
         command: ['busybox', 'httpd', '-f', '-p', '8080'],
         checks: [{ http: 'http://127.0.0.1:8080/version' }, { exec: check }].map(each => ({
           ...each,
           interval: '500ms',
         })),
+        hooks,
         services: { shop: { port: 8080, drain: '10ms' } },
       }
       const pace = { maxUnavailable: 1, minHealthy: '1s', deadline: '60s', ...rollout }

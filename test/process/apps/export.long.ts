@@ -48,6 +48,7 @@ test('a bundle gives a device its first release, and exporting again starts no o
   expect(await accepted('status')).toMatch(
     /nav +web +nav:v1 +1\/2 +1\/2 .*\n\nnav on n1: .* with nothing, 1 release behind\n$/s,
   )
+  await accepted('doctor')
   await accepted(...args)
   expect(await historyOf(shore)).toEqual(['nav:v1 rolling'])
 

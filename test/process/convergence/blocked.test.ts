@@ -47,6 +47,6 @@ test('a dead host that uses up the budget is named everywhere, with a remedy tha
   expect(stdout).not.toContain('rollout resume')
   await runRemedy()
   expect((await group.status()).blocked).toBeUndefined()
-  expectExit(await group.ctl('rollout', 'resume'), 0)
   await group.untilRunning('v3', 'v3')
+  expectExit(await group.ctl('rollout', 'resume'), 0)
 })

@@ -37,6 +37,12 @@ describe('a rollout that stalled behind a host without a permit', () => {
     expect(ledger.app().phase).toBe('done')
   })
 
+  test('takes a late resume as a success, unlike a rollout that never stalled', () => {
+    const ledger = stalled().finish()
+    expect(ledger.attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'unchanged' })
+    expect(ledger.roll('v3').attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'phase' })
+  })
+
   test('goes on with a rollback too', () => {
     const ledger = stalled(group().roll('v1').start('v2').step(a).order('undo'))
     expect(ledger.step(a).app().phase).toBe('rolled-back')
