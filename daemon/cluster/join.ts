@@ -126,13 +126,15 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     } as SelfRecord
   }
 
+  const hasMetNobody = async (): Promise<boolean> => (await dataDir.peers.load()).length === 0
+
   async function startServices(members: Members, group: string): Promise<void> {
     // A crash or a disk error may have come between applying a policy and gossiping it.
     for (const { bytes } of trust.demand().chain.slice(1)) await members.addDocument(encodeDocument('policy', bytes))
     const isFounder =
       genesisVotersOf(trust.demand(), group)?.includes(network.self) === true &&
       !dataDir.damage.hasLost('state/peers') &&
-      (await dataDir.peers.load()).length === 0
+      (await hasMetNobody())
     events = await createEvents({
       ...{ network, trust, isFounder, directory: dataDir.path, now, random, log },
       damage: dataDir.damage,
@@ -184,6 +186,8 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       directory.attach(undefined)
       throw error
     }
+    // A device that joined offline may restart many times before it first reaches a member.
+    if (await hasMetNobody()) pending.push(...(await dataDir.bootstrap.load()))
     for (const address of pending.splice(0)) seek(address)
   }
 
@@ -211,7 +215,9 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
         })
         await starting
       }
-      if (token.bootstrap.length > 0) directory.members()!.join(token.bootstrap)
+      if (token.bootstrap.length === 0) return
+      if (await hasMetNobody()) await dataDir.bootstrap.save(token.bootstrap)
+      directory.members()!.join(token.bootstrap)
     },
     seek,
     resume,

@@ -30,6 +30,11 @@ export interface Stores {
     load(): Promise<readonly (readonly [NodeId, readonly Address[]])[]>
     save(peers: readonly (readonly [NodeId, readonly Address[]])[]): Promise<void>
   }
+  /** The addresses in the node's invite, for as long as it has met no peer. */
+  readonly bootstrap: {
+    load(): Promise<readonly Address[]>
+    save(addresses: readonly Address[]): Promise<void>
+  }
   /** Signed documents that spread to every member, such as plans and orders. */
   readonly documents: {
     load(): Promise<readonly Uint8Array[]>
@@ -64,9 +69,8 @@ const envelope = (max: number) =>
     .transform(bytes => Uint8Array.from(bytes))
 const fleetSchema = z.tuple([z.array(envelope(LIMITS.policy)).min(1), envelope(LIMITS.certificate)])
 const revocationsSchema = z.array(envelope(LIMITS.revocation))
-const peersSchema = z.array(
-  z.tuple([z.string().transform(text => parseNodeId(text)), z.array(z.string().transform(text => text as Address))]),
-)
+const addressesSchema = z.array(z.string().transform(text => text as Address))
+const peersSchema = z.array(z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema]))
 
 /** `root` is only for messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
@@ -104,6 +108,10 @@ export function createStores(files: Omit<Files, 'check' | 'close'>, root: string
     peers: {
       load: async () => (await load('peers', peersSchema)) ?? [],
       save: peers => files.writeDurably('peers', encode(peers)),
+    },
+    bootstrap: {
+      load: async () => (await load('bootstrap', addressesSchema)) ?? [],
+      save: addresses => files.writeDurably('bootstrap', encode(addresses)),
     },
     documents: {
       async load() {
