@@ -9,7 +9,7 @@ import { bootstrap } from '../cluster/bootstrap.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Config } from '../config/index.ts'
 import { createLedger } from '../ledger/index.ts'
-import { createLayerSet, imagesBeingRolledOut, type StopRequest } from '../rollout/index.ts'
+import { compileSelectors, createLayerSet, imagesBeingRolledOut, labelsOf, type StopRequest } from '../rollout/index.ts'
 import {
   createCluster,
   createDaemonContext,
@@ -53,7 +53,8 @@ export async function startFleetd(
   const { network, now, random } = node
   const handlers = await wireHandlers(context)
   const layers = createLayerSet()
-  const ledger = createLedger(node, layers.holdsPermit, config.voterTimeout)
+  const selectors = { compileSelectors, labelsOf }
+  const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined
   const imageServices = await createImageServices(context, {
     // Nothing may be collected until the registry has claimed the chunks of blobs that await their manifest.

@@ -7,6 +7,7 @@ import { groupsOf } from './electorate.ts'
 import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
 import { HandoverStore } from './handover-store.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
+import type { LocalSyncInit } from './local-sync.ts'
 import { groupRulesOf, ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
@@ -37,7 +38,7 @@ export interface Ledger extends GroupLedgers {
 
 export function createLedger(
   node: NodeContext,
-  holdsPermit: (layer: string) => boolean,
+  local: Pick<LocalSyncInit, 'holdsPermit' | 'selectors'>,
   voterTimeoutMs: number,
 ): Ledger {
   const { network, trust, directory, subscriptions, now, latest, random, log } = node
@@ -67,7 +68,7 @@ export function createLedger(
   // A group with members is excepted too, in case this node has lost its record of beginning that ledger.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
   const succession = new Succession(node, { handovers, members, begun })
-  const host: HostLedger = createHostLedger(node, { groups, plans, validator, holdsPermit })
+  const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })
   const recoveries = createRecoveries(node, groups, plans)
   const isLocal = (): boolean => host.local().size > 0
 

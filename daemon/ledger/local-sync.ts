@@ -1,7 +1,9 @@
-import type { Digest, Plan, Statement } from '../../protocol/index.ts'
+import type { Digest, Plan, Selector, Statement } from '../../protocol/index.ts'
 import {
+  type HostLabels,
   type LedgerValue,
   type LocalState,
+  type LocalView,
   localLedgerOf,
   type ProposerOutcome,
   plansToDismiss,
@@ -35,7 +37,14 @@ export interface LocalSync {
   stop(): void
 }
 
+/** Matches selectors against a host's tags, once they have been compiled. */
+export interface Selectors {
+  compileSelectors(selectors: readonly Selector[]): Promise<void>
+  labelsOf(host: { readonly name: string; readonly tags: Readonly<Record<string, string>> }): HostLabels
+}
+
 export interface LocalSyncInit {
+  readonly selectors: Selectors
   readonly groups: Pick<GroupLedgers, 'known' | 'propose' | 'read'>
   readonly plans: Plans
   readonly validator: Pick<PlanValidator, 'checkStart'>
@@ -43,10 +52,18 @@ export interface LocalSyncInit {
   readonly holdsPermit: (layer: string) => boolean
 }
 
+/** What local plans choose this host by. */
+export function hostOf(
+  { network, labels }: NodeContext,
+  { labelsOf }: Selectors,
+): Pick<LocalView, 'node' | 'isIntermittent' | 'matches'> {
+  const { matches } = labelsOf({ name: '', tags: labels().tags })
+  return { node: network.self, isIntermittent: labels().class === 'intermittent', matches }
+}
+
 export function createLocalSync(context: NodeContext, own: LocalLedgerStore, init: LocalSyncInit): LocalSync {
   const { latest, random, log } = context
-  const { groups, plans } = init
-  const node = context.network.self
+  const { groups, plans, selectors } = init
   const ownGroup = (): string => context.labels().group
   const stopping = new AbortController()
   const refused = new Set<Digest>()
@@ -58,7 +75,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   let attempts = 0
 
   const inputOf = (state: LocalState, group: LedgerValue | undefined, hasQuorum: boolean): ReconcileInput => ({
-    node,
+    ...hostOf(context, selectors),
     state,
     group,
     hasQuorum,
@@ -66,9 +83,16 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     now: latest(),
   })
 
+  /** The local ledgers, once this host's tags can be matched against the known plans. */
+  const load = async (): Promise<LocalState> => {
+    if (context.labels().class === 'intermittent')
+      await selectors.compileSelectors(plans.of(ownGroup()).map(({ body }) => body.select ?? []))
+    return own.load()
+  }
+
   const begin = async (plan: Statement<Plan>): Promise<ProposerOutcome> => {
     const { generation, group, layer, version } = plan.body
-    const state = await own.load()
+    const state = await load()
     const refusal =
       refusalOf(plan, inputOf(state, groups.known(ownGroup()), false)) ??
       (init.holdsPermit(layer)
@@ -117,7 +141,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   }
 
   const reconcileOnce = async (): Promise<void> => {
-    const state = await own.load()
+    const state = await load()
     const cached = groups.known(ownGroup())
     const dismissed = plansToDismiss(inputOf(state, cached, false))
     if (dismissed !== undefined) await own.setDismissed(dismissed)
@@ -126,7 +150,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
     if (wanted.length === 0 && !isAhead) return
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)
-    for (const step of reconcileSteps(inputOf(await own.load(), read ?? groups.known(ownGroup()), read !== null)))
+    for (const step of reconcileSteps(inputOf(await load(), read ?? groups.known(ownGroup()), read !== null)))
       if (!stopping.signal.aborted && (await performStep(step))) again = true
     if (!again) retryLater()
   }
@@ -163,7 +187,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     begin,
     reconcile,
     async start() {
-      await own.load()
+      await load()
       started = true
       reconcile()
     },

@@ -16,7 +16,7 @@ import { wallClock } from '../base/clock.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createLocalLedgerStore } from './local-ledger.ts'
-import { createLocalSync, type LocalSync, type LocalSyncInit } from './local-sync.ts'
+import { createLocalSync, hostOf, type LocalSync, type LocalSyncInit } from './local-sync.ts'
 
 /** A ledger value, with the plans that it refers to. */
 export interface EffectiveLedger {
@@ -58,7 +58,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
   const sync = createLocalSync(context, own, init)
 
   const view = (): LocalView => ({
-    node,
+    ...hostOf(context, init.selectors),
     state: own.known() ?? emptyLocalState(ownGroup(), node),
     group: groups.known(ownGroup()),
     plans: plans.of(ownGroup()),

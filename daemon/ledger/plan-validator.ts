@@ -14,7 +14,7 @@ export interface PlanValidator {
   auditRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
   /** Audits bytes that a peer sent or proposed as a plan, and that too few operators have signed. */
   auditForged(plan: Uint8Array, reason: FleetError): void
-  /** Whether this node is to run the plan by itself (`coordination: local`). */
+  /** Whether this node may have to run the plan by itself (`coordination: local`). Its tags are matched later. */
   runsLocally(plan: Statement<Plan>): boolean
 }
 
@@ -51,7 +51,9 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
     auditRefusal: (plan, { reason }) => audit(plan.bytes, plan, new FleetError('refused', reason)),
     auditForged: (plan, reason) => audit(plan, undefined, reason),
     runsLocally: ({ body }) =>
-      body.coordination === 'local' && body.group === node.labels().group && body.roster.includes(network.self),
+      body.coordination === 'local' &&
+      body.group === node.labels().group &&
+      (body.roster.includes(network.self) || (node.labels().class === 'intermittent' && body.select !== undefined)),
   }
   return validator
 }

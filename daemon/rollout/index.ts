@@ -8,6 +8,7 @@
 //   apps/         what hosts report about their apps
 
 export { createHealthReporter, type HealthReporter } from './health-report.ts'
+export { compileSelectors, labelsOf } from './host-labels.ts'
 export { createHostLock, type HostLock } from './host-lock.ts'
 export { agentFeatures, type BuiltInAgent, builtInAgent } from './layer/agent-layer.ts'
 export { askForConfirmation } from './layer/confirmation.ts'

@@ -177,7 +177,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   host.subscribe(observeLocal)
   return {
     observe,
-    tagsChanged: updateLayers,
+    tagsChanged: observeLocal,
     stop() {
       duties.stop()
       for (const timers of localTimers.values()) timers.stop()

@@ -104,10 +104,11 @@ export class Resolver {
     if (known.some(statement => statement !== undefined && isRemoval(statement))) return this.removed(name, version)
     const absent = unreachable.length > 0 ? `${unreachable.slice(0, 5).join(', ')} cannot be reached` : undefined
     const cause = search.failure ?? absent
+    const ifOffline = this.init.peers.members(group).length > 1 ? '' : 'connect this host if it is offline, or '
     return new FleetError(
       cause === undefined ? 'not-found' : 'unavailable',
       cause === undefined
-        ? `no host of group ${group} holds ${title}; ${setAgain(name)}`
+        ? `no host of group ${group} holds ${title}; ${ifOffline}${setAgain(name)}`
         : `no reachable host of group ${group} holds ${title} (${cause}); start one that does, or ${setAgain(name)}`,
     )
   }

@@ -1,5 +1,8 @@
 import type { Digest, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
+import type { HostLabels } from '../../placement/index.ts'
+import { hasBit } from '../bits.ts'
 import { appState, phaseOfPlan } from '../read.ts'
+import { isOver } from '../stages.ts'
 import type { LedgerValue } from '../value.ts'
 import type { LocalLedger } from './ledger.ts'
 import type { LocalState } from './state.ts'
@@ -8,6 +11,8 @@ import type { LocalState } from './state.ts'
 
 export interface LocalView {
   readonly node: NodeId
+  readonly isIntermittent: boolean
+  readonly matches: HostLabels['matches']
   readonly state: LocalState
   /** The last known value of the group's ledger. */
   readonly group: LedgerValue | undefined
@@ -15,8 +20,15 @@ export interface LocalView {
   readonly plans: readonly Statement<Plan>[]
 }
 
-export const isLocalFor = (node: NodeId, { body }: Statement<Plan>): boolean =>
-  body.coordination === 'local' && body.roster.includes(node)
+/**
+ * Whether a plan is for this node; undefined while its selector is being compiled. No roster names a device that has
+ * never been online or was reaped, so the selector is enough. Other hosts share a budget, and converge under it.
+ */
+export const binds = ({ roster, select }: Plan, { node, isIntermittent, matches }: LocalView): boolean | undefined =>
+  roster.includes(node) || (isIntermittent && select !== undefined && matches(select))
+
+export const isLocalFor = ({ body }: Statement<Plan>, view: LocalView): boolean =>
+  body.coordination === 'local' && binds(body, view) === true
 
 /**
  * A plan's phase in the group's ledger; undefined if the ledger has not reached its generation. A plan that the ledger
@@ -29,14 +41,11 @@ export function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<
 
 const isUndone = (phase: RolloutPhase | undefined): boolean => phase === 'reversing' || phase === 'rolled-back'
 
-/** The later plans for the same app that name this node and are not known to be undone, newest first. */
-export const laterPlans = (
-  { body: { generation, layer } }: Statement<Plan>,
-  { node, group, plans }: LocalView,
-): Plan[] =>
-  plans
-    .filter(({ body }) => body.generation > generation && body.layer === layer && body.roster.includes(node))
-    .filter(plan => !isUndone(phaseIn(group, plan)))
+/** The later plans for the same app that may bind this node and are not known to be undone, newest first. */
+export const laterPlans = ({ body: { generation, layer } }: Statement<Plan>, view: LocalView): Plan[] =>
+  view.plans
+    .filter(({ body }) => body.generation > generation && body.layer === layer && binds(body, view) !== false)
+    .filter(plan => !isUndone(phaseIn(view.group, plan)))
     .map(({ body }) => body)
 
 /** Whether the group's ledger has taken the app over: it has stopped it, forgotten it, or gone on with permits. */
@@ -49,8 +58,24 @@ function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): bo
     .some(past => stopped || plans.find(({ id }) => id === past.plan)?.body.coordination === 'group')
 }
 
+/**
+ * Whether this node has finished a plan, and only the group's ledger can say what it runs next: the app's latest plan
+ * does not bind the node, or the plan was undone and its roster does not name the node, which may have had no image.
+ */
+function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
+  const { node, state, group, plans } = view
+  const own = state.ledgers.find(({ value }) => value.plan === plan.id)?.value
+  if (own === undefined || group === undefined) return false
+  const wasUndone = isUndone(phaseIn(group, plan))
+  const isFinished = hasBit(own.failed, 0) || (isOver(own.phase) && (own.phase === 'rolled-back') === wasUndone)
+  if (!isFinished) return false
+  if (wasUndone && !plan.body.roster.includes(node)) return true
+  const latest = plans.find(({ id }) => id === appState(group, plan.body.layer).history.at(-1)?.plan)?.body
+  return latest !== undefined && latest.generation > own.generation && binds(latest, view) === false
+}
+
 export const isDismissed = (plan: Statement<Plan>, view: LocalView): boolean =>
-  view.state.dismissed.includes(plan.id) || isTakenOver(plan, view)
+  view.state.dismissed.includes(plan.id) || isTakenOver(plan, view) || isLeftBehind(plan, view)
 
 /** The local ledgers that this node follows, oldest first. Its other apps follow the group's. */
 export const followedLedgers = (view: LocalView): LocalLedger[] =>
@@ -74,9 +99,9 @@ const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase
 
 /** What to store as `dismissed`, unless that lists them all. A withdrawn plan that has begun is ended by an order. */
 export function plansToDismiss(view: LocalView): Digest[] | undefined {
-  const { node, state, group, plans } = view
+  const { state, group, plans } = view
   const begun = state.ledgers.map(({ plan }) => plan!)
-  const others = plans.filter(plan => isLocalFor(node, plan) && !begun.some(({ id }) => id === plan.id))
+  const others = plans.filter(plan => isLocalFor(plan, view) && !begun.some(({ id }) => id === plan.id))
   const ids = [
     ...begun.filter(plan => isDismissed(plan, view)),
     ...others.filter(plan => isDismissed(plan, view) || isWithdrawn(phaseIn(group, plan))),

@@ -8,7 +8,7 @@ import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
 import type { AppState, LedgerAction, Refusal } from '../value.ts'
 import type { LocalLedger } from './ledger.ts'
-import { isDismissed, isLocalFor, type LocalView, laterPlans, phaseIn } from './precedence.ts'
+import { binds, isDismissed, isLocalFor, type LocalView, laterPlans, phaseIn } from './precedence.ts'
 import { localLedgerOf } from './state.ts'
 
 // Keeps the local ledgers in sync with the group's: starts plans, applies operator commands and reports results.
@@ -37,8 +37,8 @@ type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
 /** At most one step for each app, oldest plan first. None while the ledgers are in sync, as far as this node knows. */
 export function reconcileSteps(input: ReconcileInput): ReconcileStep[] {
-  const { node, state, plans } = input
-  const relevant = [...state.ledgers.map(({ plan }) => plan!), ...plans.filter(plan => isLocalFor(node, plan))]
+  const { state, plans } = input
+  const relevant = [...state.ledgers.map(({ plan }) => plan!), ...plans.filter(plan => isLocalFor(plan, input))]
   const layers = relevant.sort((a, b) => b.body.generation - a.body.generation).map(({ body }) => body.layer)
   return [...new Set(layers)].reverse().flatMap(layer => nextStep(input, layer) ?? [])
 }
@@ -60,13 +60,14 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
 export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal | undefined {
   const { node, state, group, plans, now } = input
-  const { generation, layer, coordination, roster, notAfter } = plan.body
+  const { generation, layer, coordination, notAfter } = plan.body
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
-  if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
+  if (binds(plan.body, input) !== true)
+    return refuse('not-in-roster', `plan ${generation} neither names nor selects this node`)
   const own = localLedgerOf(state, layer)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
   if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)
-  // A later plan that has not arrived yet may name this node.
+  // A later plan that has not arrived yet may bind this node.
   const history = group === undefined ? [] : appState(group, layer).history
   const unseen = history.findLast(past => past.generation > generation && !plans.some(({ id }) => id === past.plan))
   const known = Math.max(own.value.generation, laterPlans(plan, input)[0]?.generation ?? 0, unseen?.generation ?? 0)

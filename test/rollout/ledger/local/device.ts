@@ -36,6 +36,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     seen: [] as Statement<Plan>[],
     began: [] as Plan[],
     tokens: [] as number[],
+    isIntermittent: true,
   }
   let group = initial
   let time = 0
@@ -60,6 +61,9 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
   }
   const input = (hasQuorum: boolean): ReconcileInput => ({
     ...{ node: DEVICE, state: device.state, group: device.heard, hasQuorum, now: later(time) },
+    isIntermittent: device.isIntermittent,
+    // The device has no tags.
+    matches: select => select.length === 0,
     plans: device.seen.toSorted((a, b) => b.body.generation - a.body.generation),
   })
   const perform = (step: ReconcileStep): boolean => {

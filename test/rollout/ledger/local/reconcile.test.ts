@@ -192,3 +192,46 @@ test("the ledger that 0.1 and 0.2 read has every app's denied images and the nex
   const [first] = decode(encodeLocal(world.device.state), 1e6)
   expect(decodeValue(first)).toMatchObject({ denied: [image('app')], nextToken: world.device.tokens.at(-1) + 1 })
 })
+
+const OTHERS_ONLY = { roster: [VOTER], maxUnavailable: 1 }
+
+test.each([
+  ['selects it', true, [], [1]],
+  ['selects other hosts', true, [['hull', 'steel']], []],
+  ['has no selector', true, undefined, []],
+  ['selects it, but it is not intermittent', false, [], []],
+])('a host that is not in the roster of a local plan that %s', (_, isIntermittent, select, began) => {
+  const world = perApp()
+  world.device.isIntermittent = isIntermittent
+  world.start(true, 'v1', 'app', { ...OTHERS_ONLY, ...(select && { select }) })
+  connected(world)
+  expect(world.began()).toEqual(began)
+})
+
+test("a device finishes its plan, and returns to the group's ledger if the app's next one does not bind it", () => {
+  const world = perApp()
+  world.start(true, 'v1')
+  world.start(true, 'v2', 'app', OTHERS_ONLY)
+  connected(world)
+  expect(world.followed()).toEqual(['app'])
+  world.replace(true)
+  world.connect()
+  expect(world.followed()).toEqual([])
+  world.restartOffline()
+  expect(world.followed()).toEqual([])
+  world.start(true, 'v3')
+  connected(world)
+  expect([world.began(), world.followed()]).toEqual([[1, 3], ['app']])
+})
+
+test("a device that is in no roster follows an undo, and then the group's ledger", () => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { ...OTHERS_ONLY, select: [] })
+  connected(world)
+  world.replace(true)
+  world.order('undo')
+  world.connect()
+  expect([world.own().phase, world.followed()]).toEqual(['reversing', ['app']])
+  world.replace(true)
+  expect(world.followed()).toEqual([])
+})
