@@ -2,8 +2,8 @@ import {
   emptyLocalState,
   followedLedgers,
   isLocalToken,
-  type LedgerAction,
   type LedgerValue,
+  type LocalAction,
   type LocalLedger,
   type LocalView,
   localKeyOf,
@@ -26,7 +26,7 @@ export interface EffectiveLedger {
 
 /** The ledger that a layer follows: its group's or, for a plan with `coordination: local`, a local one. */
 export interface FollowedLedger {
-  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(action: LocalAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** Reads the ledger that granted the permit `token`, or the followed one for null. Null if there is no quorum. */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
 }
@@ -83,6 +83,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
       async propose(action, signal) {
         const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : keyOf(layer)
         if (key !== undefined) return own.propose(key, action)
+        if (action.inconclusive) return { type: 'no-quorum', reason: "this layer follows its group's ledger" }
         // Layers stamp actions with the trusted clock. The group's ledger uses wall clocks, as other hosts do.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },

@@ -1,4 +1,5 @@
 import type { Digest, Millis } from '../../protocol/index.ts'
+import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import type { ReplacementState, Stage } from './state.ts'
 import type { ReleaseIntent } from './types.ts'
@@ -40,11 +41,17 @@ export function missedDeadline(
       }
 }
 
-/** The strikes once a release is committed, which shows that the host is in contact again. */
+/** The strikes once a release is committed. In the group's ledger, that shows that the host is in contact again. */
 export const strikesAfter = ({ inconclusive }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
   inconclusive !== undefined && now - inconclusive.at < PROMPT_RETURN_MS
-    ? { plan: inconclusive.plan, count: inconclusive.strikes + 1 }
+    ? { plan: inconclusive.plan, count: inconclusive.strikes + 1, wentBackAt: inconclusive.at }
     : null
+
+/** A local ledger commits at once, and holds the plan back until the host is in contact. Call before it changes. */
+export function expireStrikes(m: ReplacementState, now: Millis): void {
+  const isHeldBack = isLocalLedger(m.value) && (m.ledger?.phase === 'rolled-back' || m.ledger?.phase === 'paused')
+  if (isHeldBack && m.strikes !== null && now - m.strikes.wentBackAt >= PROMPT_RETURN_MS) m.strikes = null
+}
 
 export const strikesAgainst = ({ strikes }: ReplacementState, plan: Digest): { strikes?: number } =>
   strikes?.plan === plan ? { strikes: strikes.count } : {}

@@ -1,5 +1,6 @@
 import type { Health, Millis } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
+import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import { reconcile } from './acquire-permit.ts'
 import { holdsNothing, type ReplacementState, setStatus } from './state.ts'
@@ -37,6 +38,9 @@ export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   // A drain, a reboot or the convergence of another layer is not the image's fault.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
   // Nor is a lost network. Once it is back, the program has as long to recover as it had to start.
-  if (m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline) return
-  m.effects.push({ type: 'unwell', generation: m.ledger.generation, reason: m.health.reason })
+  const wasCutOff = m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline
+  const report = { type: 'unwell', generation: m.ledger.generation, reason: m.health.reason } as const
+  if (!wasCutOff) m.effects.push(report)
+  // A device may stay offline for months, so it goes back without a verdict.
+  else if (isLocalLedger(m.value)) m.effects.push({ ...report, inconclusive: true })
 }

@@ -10,7 +10,7 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
-import { isInDoubt } from './cut-off.ts'
+import { expireStrikes, isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
@@ -80,6 +80,7 @@ export interface Replacement {
     readonly token: number | null
     readonly needsNoPermit: boolean
     readonly isInDoubt: boolean
+    readonly awaitsContact: boolean
     readonly waitingFor: string
   }
 }
@@ -162,6 +163,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
         token: 'intent' in stage ? stage.intent.token : null,
         needsNoPermit: needsNoPermit(m),
         isInDoubt: isInDoubt(m),
+        awaitsContact: stage.at === 'verifying' && stage.awaitsContact === true,
         waitingFor,
       }
     },
@@ -176,6 +178,7 @@ function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
 type Input<Type extends ReplacementInput['type']> = Extract<ReplacementInput, { type: Type }>
 
 function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }: Input<'ledger'>): void {
+  expireStrikes(m, now)
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node

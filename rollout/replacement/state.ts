@@ -9,7 +9,7 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { isLocalToken } from '../ledger/local/ledger.ts'
+import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { isNewer } from '../ledger/position.ts'
 import { appState } from '../ledger/read.ts'
 import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
@@ -66,6 +66,8 @@ export type Stage =
       readonly flippedAt: Millis
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
+      /** Under a local permit, it has missed a deadline while cut off and cannot go back. That may last for months. */
+      readonly awaitsContact?: true
     }
   | { readonly at: 'reverting'; readonly intent: ReplaceIntent; readonly again: Millis | null }
   /** On the previous image, whether reverted or never flipped. The permit is released once the node is healthy. */
@@ -140,7 +142,7 @@ export interface ReplacementState {
   setback: Setback | null
   /** When the host was last found to be cut off. */
   cutOffAt: Millis | null
-  strikes: { readonly plan: Digest; readonly count: number } | null
+  strikes: { readonly plan: Digest; readonly count: number; readonly wentBackAt: Millis } | null
   isLeaving: boolean
   /**
    * A request for a permit is unanswered, perhaps one for an earlier target. There is only one at a time: after its
@@ -166,7 +168,7 @@ export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
  */
 export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
   const known = m.value ?? read
-  const isOutdated = isLocalToken(known.nextToken) !== isLocalToken(read.nextToken) || isNewer(known, read)
+  const isOutdated = isLocalLedger(known) !== isLocalLedger(read) || isNewer(known, read)
   return isOutdated ? appState(read, m.layer, m.plans) : setLedger(m, read)
 }
 

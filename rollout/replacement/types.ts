@@ -180,6 +180,6 @@ export type ReplacementEffect =
   /** Report to the ledger that this node already runs the target image. */
   | { readonly type: 'already'; readonly generation: number; readonly image: Digest }
   /** Report to the ledger that this node became unhealthy after its update. Repeated until the ledger records it. */
-  | { readonly type: 'unwell'; readonly generation: number; readonly reason: string }
+  | { readonly type: 'unwell'; readonly generation: number; readonly reason: string; readonly inconclusive?: true }
   /** The layer's state changed, for the health report and the log. */
   | { readonly type: 'state'; readonly state: LayerState; readonly reason: string }

@@ -1,5 +1,6 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
+import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import { missedDeadline } from './cut-off.ts'
 import { release } from './release-permit.ts'
@@ -49,13 +50,15 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return revert(m, intent, 'the rollout is rolling back')
   if (m.ledger?.plan === intent.plan && m.ledger.stopped && intent.from === null)
     return release(m, intent, 'skipped', 'the rollout failed on another host')
+  if (m.stage.awaitsContact === true && m.ledger !== null && m.ledger.plan !== intent.plan)
+    return release(m, intent, 'skipped', 'another generation has started')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
     if (intent.kind === 'replace' || isWrittenOff) {
       const { reason, isInconclusive } = missedDeadline(m, m.stage, now)
       // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
       const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
-      if (isInconclusive && isCurrent && !canGoBack(m, intent)) return verify(m, now, intent)
+      if (isInconclusive && isCurrent && !canGoBack(m, intent)) return keepVerifying(m, now, intent)
       return revert(m, isInconclusive ? { ...intent, inconclusiveAt: now } : intent, reason)
     }
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
@@ -77,6 +80,11 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
 /** Peers have usually just not heard yet of a layer that became healthy moments ago, so they are asked again soon. */
 export const nextConfirmation = (now: Millis, healthySince: Millis | null): Millis =>
   millis(now + Math.min(POLL_MS.confirm, Math.max(POLL_MS.firstConfirm, now - (healthySince ?? 0))))
+
+function keepVerifying(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
+  verify(m, now, intent)
+  if (m.stage.at === 'verifying' && isLocalToken(intent.token)) m.stage = { ...m.stage, awaitsContact: true }
+}
 
 export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   if (intent.passing === true)

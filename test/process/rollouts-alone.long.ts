@@ -37,7 +37,11 @@ test('while it is there it goes by itself as well, and tells the ledger of its g
 test('an image that fails is taken back by the ship alone, and its group hears of it later', async () => {
   await at.ship.json('image', 'import', await at.atSea('v3'))
   expect(await at.reaches(at.ship, 'rolled-back')).toMatchObject({
-    ...{ generation: 3, failed: 1, reason: expect.stringContaining('not healthy within 5 s') },
+    ...{
+      generation: 3,
+      failed: 0,
+      reason: expect.stringContaining('cut off from its peers, and not healthy within 5 s'),
+    },
   })
   await at.shows(at.ship, 'nav:v1')
   await at.inPort()

@@ -23,6 +23,7 @@ export interface LayerSet {
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
   /** Tells the other layers that this one runs another image. */
   flipped(layer: string): void
+  /** Not counting a permit that the layer gives up for a newer plan. */
   holdsPermit(layer: string): boolean
   /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
   imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
@@ -81,7 +82,7 @@ export function createLayerSet(): LayerSet {
       // An idle layer looks at its siblings once it has staged an image.
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
-    holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit()),
+    holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit() && !layer.awaitsContact()),
     imagesInUse: () => (isLoaded ? imagesInUse() : undefined),
     async stop({ leave }) {
       for (const layer of all) await layer.stop()

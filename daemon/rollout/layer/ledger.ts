@@ -1,6 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
-import type { LedgerAction, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
+import {
+  isLocalToken,
+  type LedgerAction,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
@@ -67,9 +72,9 @@ export function createLayerLedger(
     reread: async (token, asked) => ({ type: 'reread', asked, value: await ledger.read(token, signal) }),
     async release(release) {
       const { token, outcome, reason } = release
+      const isInconclusive = shared.intent?.act === 'release' && shared.intent.inconclusive !== undefined
       // Settle the slot first: without the permit, the driver must not roll back by itself.
       try {
-        const isInconclusive = shared.intent?.act === 'release' && shared.intent.inconclusive !== undefined
         await driver.settle(outcome === 'rolledback' || isInconclusive)
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }
@@ -83,7 +88,11 @@ export function createLayerLedger(
       loggedToken = token
       // A hook's output may be longer than the voters accept.
       const cause = reason.slice(0, LIMITS.reason)
-      const answer = await ledger.propose({ type: 'release', node, token, outcome, reason: cause, now: now() }, signal)
+      const flag = isInconclusive && isLocalToken(token) ? ({ inconclusive: true } as const) : {}
+      const answer = await ledger.propose(
+        { type: 'release', node, token, outcome, reason: cause, now: now(), ...flag },
+        signal,
+      )
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
       // An earlier attempt may have been committed even though its answer was lost.

@@ -48,8 +48,8 @@ export function createLayerMembers(
             .catch(() => null)) !== null,
       }),
     async isCutOff(signal) {
-      // A local plan is meant to work without a network.
-      if (host.localKeyOf(layer) !== undefined || process.uptime() < CONNECTING_SECONDS) return false
+      // A device that follows a local plan often starts without a network.
+      if (host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS) return false
       const all = known(labels().group)?.voters ?? []
       if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return true
       const neighbours = directory.alivePeers()

@@ -1,5 +1,11 @@
 import { toFleetError } from '../../../protocol/index.ts'
-import type { Intent, Replacement, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
+import {
+  type Intent,
+  isLocalLedger,
+  type Replacement,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
 import { type Activation, createActivation, forced } from './activate.ts'
 import { createLayerAudit, type LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -81,11 +87,13 @@ export function createLayerSteps(
         return ledger.release(step)
       case 'already':
         return ledger.report(step)
-      case 'unwell':
-        if (await init.members.isCutOff(signal)) return { type: 'cut-off' }
+      case 'unwell': {
+        const isCutOff = await init.members.isCutOff(signal)
+        if (isCutOff && !isLocalLedger(shared.value)) return { type: 'cut-off' }
         log.warn({ layer, reason: step.reason }, `layer ${layer}: unhealthy since its replacement: ${step.reason}`)
         await progress.failed(step.reason)
-        return ledger.report({ ...step, reason: step.reason.slice(0, 512) })
+        return ledger.report({ ...step, reason: step.reason.slice(0, 512), ...(isCutOff && { inconclusive: true }) })
+      }
       case 'retire':
         return activation.retire()
       default:

@@ -21,6 +21,8 @@ export interface LayerView {
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
+  /** It keeps a local permit only because its image cannot be judged offline, and gives it up for a newer plan. */
+  awaitsContact(): boolean
   /** The image being staged, which must not be garbage-collected. */
   wanted(): Digest | null
 }
@@ -66,6 +68,7 @@ export function createLayerView(
         : driver.health(),
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
+    awaitsContact: () => machine.view().awaitsContact,
     explain: () => progress.report(missingImage()).problem ?? machine.view().waitingFor,
     missingImage,
     wanted: () => machine.view().wanted,

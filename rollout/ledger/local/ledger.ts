@@ -1,9 +1,10 @@
-import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import type { Millis, NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import { hasBit } from '../bits.ts'
 import { applyLegacy, genesis } from '../legacy/apply.ts'
 import type { LegacyValue } from '../legacy/value.ts'
 import { isRefusal, refuse } from '../refusal.ts'
-import { isOver } from '../stages.ts'
-import type { LedgerAction, Refusal } from '../value.ts'
+import { activePhase, isForward, isOver } from '../stages.ts'
+import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
@@ -19,16 +20,26 @@ export interface LocalLedger {
 /** The first token of a local ledger. Group ledgers never get this high, so a token shows which ledger granted it. */
 const FIRST_LOCAL_TOKEN = 2 ** 40
 export const isLocalToken = (token: number): boolean => token >= FIRST_LOCAL_TOKEN
+export const isLocalLedger = (value: LedgerValue | null | undefined): boolean => isLocalToken(value?.nextToken ?? 0)
 
 export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
   value: { ...genesis(group, [node]), nextToken: FIRST_LOCAL_TOKEN },
   plan: null,
 })
 
+/** An `inconclusive` release or failure says nothing about the image, because the host was cut off (I12). */
+export type LocalAction = LedgerAction & { readonly inconclusive?: true }
+
 /** Applies an action to the local ledger. Pure: the caller must persist the result before acting on it. */
-export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: NodeId): LocalLedger | Refusal {
+export function applyLocally(ledger: LocalLedger, action: LocalAction, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
+  if (action.type === 'release' && action.inconclusive) return releaseWithoutVerdict(ledger, action, node)
+  if (action.type === 'unwell' && action.inconclusive)
+    return action.generation === value.generation && isForward(activePhase(value))
+      ? applyLocally(ledger, { type: 'undo', reason: `${CUT_OFF} (${action.reason})`, now: action.now }, node)
+      : refuse('phase', `generation ${value.generation} is ${value.phase}`)
+  if (action.type === 'resume' && isPostponed(value)) return beginAgain(ledger, action.now, node)
   if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit')
     return refuse('phase', 'a local ledger has no other hosts')
   // The local ledger ignores which other members are down.
@@ -39,6 +50,32 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
   const app = action.type === 'grant' ? action.app : undefined
   const permits = app === undefined ? result.permits : result.permits.map(permit => ({ ...permit, app }))
   return { value: { ...result, permits }, plan }
+}
+
+const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and will try again'
+
+/** Whether the node went back without a verdict. Unless the group has undone the plan too, it tries again in contact. */
+export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase === 'rolled-back' && !hasBit(failed, 0)
+
+/** Ends the attempt without a failure: by an undo, or by a pause if the plan cannot be undone. */
+function releaseWithoutVerdict(
+  ledger: LocalLedger,
+  { inconclusive: _, ...release }: Extract<LocalAction, { type: 'release' }>,
+  node: NodeId,
+): LocalLedger | Refusal {
+  const { generation, permits } = ledger.value
+  const freed = applyLocally(ledger, release, node)
+  const isCurrent = permits.some(permit => permit.token === release.token && permit.generation === generation)
+  if (isRefusal(freed) || !isCurrent || !isForward(activePhase(freed.value))) return freed
+  const { reason, now } = release
+  const ended = (['undo', 'pause'] as const).map(type => applyLocally(freed, { type, reason, now }, node))
+  return ended.find(result => !isRefusal(result)) ?? freed
+}
+
+/** The reducer starts a generation only once, so the earlier attempt is forgotten. */
+function beginAgain({ value, plan }: LocalLedger, now: Millis, node: NodeId): LocalLedger | Refusal {
+  const before = { ...value, plan: null, generation: value.generation - 1, history: value.history.slice(0, -1) }
+  return begin({ value: before, plan: null }, { type: 'start', plan: plan!, now }, node)
 }
 
 /** A newer plan replaces one that is still running, because the node may have missed any number of plans. */

@@ -7,7 +7,7 @@ import { describeReason } from '../reasons.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
 import type { AppState, LedgerAction, Refusal } from '../value.ts'
-import type { LocalLedger } from './ledger.ts'
+import { isPostponed, type LocalLedger } from './ledger.ts'
 import { binds, isDismissed, isLocalFor, type LocalView, laterPlans, phaseIn } from './precedence.ts'
 import { localLedgerOf } from './state.ts'
 
@@ -54,7 +54,7 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
   const phase = phaseIn(group, own.plan)
   if (phase === undefined) return now <= own.plan.body.notAfter ? { type: 'announce', plan: own.plan } : undefined
   const rollout = appState(group, layer)
-  return orderToApply(own, phase, describeReason(rollout.reason)) ?? report(node, own, rollout, own.plan.body)
+  return orderToApply(own, phase, describeReason(rollout.reason), input) ?? report(node, own, rollout, own.plan.body)
 }
 
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
@@ -83,7 +83,16 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
     : undefined
 }
 
-function orderToApply({ value, plan }: LocalLedger, phase: RolloutPhase, reason: string): ReconcileStep | undefined {
+/** Whether a plan that was postponed could still be started here. */
+const mayRetry = (plan: Statement<Plan>, input: ReconcileInput): boolean =>
+  refusalOf(plan, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
+
+function orderToApply(
+  { value, plan }: LocalLedger,
+  phase: RolloutPhase,
+  reason: string,
+  input: ReconcileInput,
+): ReconcileStep | undefined {
   const order = (action: Extract<ReconcileStep, { type: 'apply-order' }>['action']): ReconcileStep => ({
     type: 'apply-order',
     layer: plan!.body.layer,
@@ -96,6 +105,7 @@ function orderToApply({ value, plan }: LocalLedger, phase: RolloutPhase, reason:
     case 'rolling':
     case 'soaking':
     case 'done':
+      if (isPostponed(value)) return mayRetry(plan!, input) ? order('resume') : undefined
       // A rollout that paused because it failed on this node stays paused, even if the group continues.
       return value.phase === 'paused' && !hasBit(value.failed, 0) ? order('resume') : undefined
     case 'aborted':

@@ -1,7 +1,13 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
-import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
-import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
+import {
+  applyLocally,
+  createReplacement,
+  localGenesis,
+  type ReplacementInput,
+  singleNodePlan,
+} from '../../../rollout/index.ts'
+import { image, knownPlans, later, NODES, plan } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
 
@@ -103,4 +109,38 @@ test('a host that cannot go back keeps its permit until the image has had a dead
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
   step(DEADLINE_MS)
   expect(release().outcome).toBe('rolledback')
+})
+
+test.each([
+  ['fails on the third attempt if going back restores contact', 1_000, 'rolledback'],
+  ['never fails if the outages outlast it', 120_000, 'skipped'],
+])('under a local plan, an image that is tried while the host is cut off %s', (_, offlineMs, last) => {
+  const body = { coordination: 'local', strategy: 'at-once', roster: [node], maxUnavailable: 1 } as const
+  const signed = plan({ ...body, image: image('v2'), previous: image('v1'), minHealthy: 5_000, deadline: DEADLINE_MS })
+  const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
+  let ledger = localGenesis('web', node)
+  let ms = 0
+  const step = (...inputs: (ReplacementInput | number)[]) =>
+    inputs.flatMap(input => {
+      if (typeof input === 'number') ms += input
+      return machine.step(later(ms), typeof input === 'number' ? { type: 'wake' } : input)
+    })
+  const act = action => {
+    ledger = applyLocally(ledger, { node, now: later(ms), ...action }, node)
+    step({ type: 'ledger', value: ledger.value, plans: () => singleNodePlan(signed, node) })
+  }
+  const outcomes = [{ type: 'start', plan: signed }, { type: 'resume' }, { type: 'resume' }].map(begin => {
+    act(begin)
+    step({ type: 'staged', image: image('v2') }, { type: 'ready', answer: 'ok', reason: '' }, 1_000)
+    act(grant(node))
+    step({ type: 'granted', permit: ledger.value.permits[0]! }, { type: 'intent-persisted' })
+    step({ type: 'drained', answer: 'ok', reason: '' }, { type: 'reread', asked: later(ms), value: ledger.value })
+    step({ type: 'flipped', image: image('v2') }, FAILING, CUT_OFF, DEADLINE_MS, { type: 'intent-persisted' })
+    const effects = step({ type: 'flipped', image: image('v1') }, PASSING, { type: 'intent-persisted' })
+    const release = effects.find(effect => effect.type === 'release')!
+    act({ ...release, ...(release.outcome === 'skipped' && { inconclusive: true }) })
+    step({ type: 'released' }, offlineMs)
+    return release.outcome
+  })
+  expect(outcomes).toEqual(['skipped', 'skipped', last])
 })

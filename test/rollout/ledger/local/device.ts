@@ -131,7 +131,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
         expect(['reversing', 'rolled-back']).toContain(device.heard && phaseOfPlan(device.heard, newer.plan))
       expect(perform({ type: 'begin', plan: one })).toBe(true)
     },
-    replace(isHealthy: boolean, layer = 'app'): void {
+    replace(isHealthy: boolean | 'cut-off', layer = 'app'): void {
       const { phase } = own(layer)
       if (phase !== 'rolling' && phase !== 'reversing') return
       const common = { node: DEVICE, now: later(time) }
@@ -140,8 +140,19 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
       const { token } = own(layer).permits[0]!
       device.tokens.push(token)
       const outcome = isHealthy || phase === 'reversing' ? 'ok' : 'rolledback'
-      expect(locally(layer, { type: 'release', ...common, token, outcome, reason: 'http 500' })).toBe(true)
+      const isCutOff = isHealthy === 'cut-off' && phase === 'rolling'
+      const result = isCutOff ? { outcome: 'skipped', inconclusive: true } : { outcome }
+      expect(locally(layer, { type: 'release', ...common, token, ...result, reason: 'http 500' })).toBe(true)
     },
+    failWhileCutOff: (): boolean =>
+      locally('app', {
+        type: 'unwell',
+        node: DEVICE,
+        generation: own().generation,
+        reason: 'http 500',
+        now: later(time),
+        inconclusive: true,
+      }),
     /** Reaches the voters, and reconciles until nothing changes. */
     connect(): void {
       for (let rounds = 0; ; rounds++) {

@@ -29,7 +29,7 @@ const events = fc.oneof(
   fc.record({ do: fc.constant('receivePlans') }),
   fc.record({ do: fc.constant('connect') }),
   fc.record({ do: fc.constant('import'), index: fc.nat(9) }),
-  fc.record({ do: fc.constant('replace'), layer, isHealthy: fc.boolean() }),
+  fc.record({ do: fc.constant('replace'), layer, isHealthy: fc.constantFrom(true, false, 'cut-off') }),
   fc.record({ do: fc.constant('pass'), ms: fc.nat(800) }),
 )
 
@@ -234,4 +234,44 @@ test("a device that is in no roster follows an undo, and then the group's ledger
   expect([world.own().phase, world.followed()]).toEqual(['reversing', ['app']])
   world.replace(true)
   expect(world.followed()).toEqual([])
+})
+
+test.each([
+  ['rolled-back', ['v1', 'v2']],
+  ['paused', ['v2']],
+])('a plan that fails on a cut-off device is %s until it is in contact, where a failure counts', (phase, versions) => {
+  const world = perApp()
+  for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
+  connected(world)
+  world.replace('cut-off')
+  world.restartOffline()
+  expect(world.own()).toMatchObject({ phase, denied: [] })
+  world.connect()
+  expect([world.own().phase, world.app().phase, world.app().denied]).toEqual(['rolling', 'rolling', []])
+  world.replace(false)
+  world.connect()
+  expect(world.app().denied).toEqual([image('v2')])
+})
+
+test('a device that becomes unhealthy during the analysis while cut off goes back, and tries again in contact', () => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { analysis: 60_000 })
+  connected(world)
+  world.replace(true)
+  expect(world.failWhileCutOff()).toBe(true)
+  world.replace(true)
+  expect(world.own()).toMatchObject({ phase: 'rolled-back', denied: [] })
+  world.connect()
+  expect(world.own().phase).toBe('rolling')
+})
+
+test.each(['undo', 'expiry'])('a device does not try a plan again after its %s', end => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version)
+  connected(world)
+  world.replace('cut-off')
+  if (end === 'undo') world.order('undo')
+  else world.pass(2_000)
+  world.connect()
+  expect(world.own().phase).toBe('rolled-back')
 })

@@ -1,0 +1,82 @@
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { getJson } from '../../compat/support.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit, webFleet } from '../deploy/fleet.ts'
+import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
+
+// A local plan that fails on a device while it cannot reach its group's only voter (I12).
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
+
+const DEADLINE_MS = 8_000
+
+let box: Sandbox
+let shore: Daemon
+let device: Daemon
+
+const kill = (daemon: Daemon) => {
+  daemon.kill('SIGKILL')
+  return daemon.exited()
+}
+const bundleOf = (app: string, version: string) => join(box.dir, `${app}-${version}.bundle`)
+const deploy = async (app: string, version: string, options: ReleaseOptions = {}) => {
+  const rollout = { coordination: 'local', deadline: `${DEADLINE_MS}ms` }
+  expectExit(await shore.ctl(...deployOf(box, app, version, { ...options, rollout }), '--detach'), 0)
+  await shore.json('image', 'export', `${app}:${version}`, '--with-plan', '-o', bundleOf(app, version))
+}
+const reaches = (status: object) =>
+  vi.waitFor(async () => expect(await getJson(shore, '/v1/rollouts/web?app=nav')).toMatchObject(status), POLL)
+const runs = (app: string, version: string) => expect.poll(() => running([device], app), POLL).toEqual([version])
+const denied = async () => (await shore.json('ledger', 'show', 'web')).denied
+
+beforeEach(async () => {
+  box = await sandbox()
+  ;[shore, device] = await webFleet(box, 2, index => (index === 0 ? { group: 'shore' } : { class: 'intermittent' }))
+  await deploy('nav', 'v1')
+  await reaches({ phase: 'done' })
+})
+afterEach(() => box?.close())
+
+test('a good release whose check needs the network is tried again once the device is in contact', async () => {
+  const uplink = gate(box, 'uplink')
+  await deploy('nav', 'v2', { check: uplink.isOpen })
+  await runs('nav', 'v2')
+  await kill(shore)
+  await runs('nav', 'v1')
+  device = await device.restart()
+  uplink.open()
+  shore = await shore.restart()
+  await reaches({ phase: expect.stringMatching(/done|rolled-back/) })
+  expect(await denied()).toEqual([])
+  await runs('nav', 'v2')
+})
+
+test('a broken release is tried once while the device is offline, and denied after it reconnects', async () => {
+  await kill(device)
+  await deploy('nav', 'v2', { check: 'false' })
+  await kill(shore)
+  device = await device.restart()
+  await device.json('image', 'import', bundleOf('nav', 'v2'))
+  await expect.poll(() => startsOf(device, 'nav').map(({ version }) => version), POLL).toEqual(['v1', 'v2', 'v1'])
+  device = await device.restart()
+  await sleep(2 * DEADLINE_MS)
+  expect(startsOf(device, 'nav')).toHaveLength(3)
+  shore = await shore.restart()
+  await reaches({ phase: 'rolled-back', failed: 1 })
+  expect(await denied()).toHaveLength(1)
+  await runs('nav', 'v1')
+})
+
+test('an offline device whose first release of an app is broken takes the next one', async () => {
+  await kill(device)
+  await deploy('sonar', 'v1', { check: 'false' })
+  await deploy('sonar', 'v2')
+  await kill(shore)
+  device = await device.restart()
+  await device.json('image', 'import', bundleOf('sonar', 'v1'))
+  await runs('sonar', 'v1')
+  await device.ctl('image', 'import', bundleOf('sonar', 'v2'))
+  await runs('sonar', 'v2')
+})
