@@ -2,7 +2,7 @@ import type { Digest, Millis } from '../../protocol/index.ts'
 import { isLocalLedger } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import type { ReplacementState, Stage } from './state.ts'
-import type { ReleaseIntent } from './types.ts'
+import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // An image fails only for what it did (I12). A host that is cut off cannot have its health confirmed, and its checks may
 // need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
@@ -40,6 +40,13 @@ export function missedDeadline(
         isInconclusive: false,
       }
 }
+
+/**
+ * Whether a first image is left for the layer's fallback instead of being verified again. The launcher would not wait,
+ * and its rollback counts as a failure.
+ */
+export const canFallBack = ({ hasFallback }: ReplacementState, { from }: ReplaceIntent): boolean =>
+  hasFallback && from === null
 
 /** The strikes once a release is committed. In the group's ledger, that shows that the host is in contact again. */
 export const strikesAfter = ({ inconclusive }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>

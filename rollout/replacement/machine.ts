@@ -58,6 +58,8 @@ export interface ReplacementInit {
   readonly surges?: boolean
   /** The layer runs releases, and is emptied when its app is not wanted on this host. */
   readonly removable?: boolean
+  /** Emptying the layer returns the host to what worked, as the agent layer returns to the packaged fleetd. */
+  readonly hasFallback?: boolean
   /** What the current slot holds at start. */
   readonly current: Digest | null
   /** The persisted intent at start. */
@@ -108,6 +110,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     layer: init.layer,
     surges: init.surges === true,
     removable: init.removable === true,
+    hasFallback: init.hasFallback === true,
     seat: init.node,
     random: init.random,
     dateOf: init.dateOf ?? (now => now),

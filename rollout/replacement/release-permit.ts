@@ -1,7 +1,7 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { Permit } from '../ledger/value.ts'
 import { reconcile } from './acquire-permit.ts'
-import { strikesAfter } from './cut-off.ts'
+import { canFallBack, strikesAfter } from './cut-off.ts'
 import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from './state.ts'
 import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
@@ -16,7 +16,9 @@ function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason:
 }
 
 export function release(m: ReplacementState, held: ReplaceIntent | Permit, result: Outcome, reason: string): void {
-  const intent = intentToRelease(held, result, reason)
+  const plain = intentToRelease(held, result, reason)
+  const fallsBack = plain.inconclusive !== undefined && 'act' in held && canFallBack(m, held)
+  const intent: ReleaseIntent = fallsBack ? { ...plain, fallsBack } : plain
   const { token, outcome } = intent
   m.givenBack = token
   m.stage = { at: 'releasing', intent, again: null }

@@ -112,6 +112,7 @@ export interface ReplacementState {
   /** The layer is the host itself: a new host is launched, and this one leaves once that has taken over. */
   readonly surges: boolean
   readonly removable: boolean
+  readonly hasFallback: boolean
   readonly random: Random
   readonly dateOf: (now: Millis) => Millis
   stage: Stage

@@ -57,6 +57,8 @@ export interface ReleaseIntent {
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
   /** The attempt ended without a verdict, so its outcome is `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
+  /** The layer must be emptied before the permit is released, so that its fallback runs again. */
+  readonly fallsBack?: true
 }
 
 /** The current slot's taint: the reason why it must be reinstalled. */

@@ -2,7 +2,7 @@ import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
-import { missedDeadline } from './cut-off.ts'
+import { canFallBack, missedDeadline } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
@@ -58,7 +58,8 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
       const { reason, isInconclusive } = missedDeadline(m, m.stage, now)
       // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
       const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
-      if (isInconclusive && isCurrent && !canGoBack(m, intent)) return keepVerifying(m, now, intent)
+      if (isInconclusive && isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent))
+        return keepVerifying(m, now, intent)
       return revert(m, isInconclusive ? { ...intent, inconclusiveAt: now } : intent, reason)
     }
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.

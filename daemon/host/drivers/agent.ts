@@ -20,6 +20,16 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
     let givenUp = false
     let ending = false
 
+    async function exitFor(slot: string | null, signal: AbortSignal): Promise<never> {
+      ending = true
+      changed()
+      const next = slot === null ? 'the packaged fleetd' : `fleetd from slot ${slot}`
+      init.log.info({ slot }, `layer ${init.layer}: exiting so that the launcher starts ${next}`)
+      init.restart?.()
+      await ended(signal)
+      throw new FleetError('unavailable', 'the daemon is being replaced')
+    }
+
     return {
       async start() {
         assertLaunched(init.directory, process.env)
@@ -68,12 +78,13 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           })
         await launcher.point(slot)
         if (isRollback) await launcher.endTrial()
-        ending = true
-        changed()
-        init.log.info({ slot }, `layer ${init.layer}: exiting so that the launcher starts fleetd from slot ${slot}`)
-        init.restart?.()
-        await ended(signal)
-        throw new FleetError('unavailable', 'the daemon is being replaced')
+        return exitFor(slot, signal)
+      },
+
+      async remove(_drain, signal) {
+        await launcher.unpoint()
+        await launcher.endTrial()
+        return exitFor(null, signal)
       },
 
       async settle(failed) {

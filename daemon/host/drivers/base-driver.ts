@@ -81,7 +81,7 @@ export interface DriverRunner {
   /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
   flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
   /** Calls `drain`, then stops the program and empties the slots. */
-  remove?(drain: () => Promise<void>): Promise<void>
+  remove?(drain: () => Promise<void>, signal: AbortSignal): Promise<void>
   /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
@@ -231,7 +231,7 @@ export function createBaseDriver(
     remove: signal =>
       inTurn(signal, async () => {
         if (runner.remove === undefined) throw notRemovable(layer)
-        await runner.remove(() => drainForRemoval(signal))
+        await runner.remove(() => drainForRemoval(signal), signal)
       }),
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
     settings: active,

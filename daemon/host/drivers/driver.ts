@@ -123,7 +123,8 @@ export interface DriverSteps {
   flip(image: Digest, signal: AbortSignal, options?: FlipOptions): Promise<void>
   /**
    * Runs the drain hook, stops the program whatever the hook answers, and empties the slots. Data and logs stay. The
-   * next daemon completes an interrupted removal. Throws `refused` unless fleetd runs the program itself.
+   * next daemon completes an interrupted removal. Throws `refused` unless fleetd runs the program itself. The `agent`
+   * driver exits instead, so that the packaged fleetd starts.
    */
   remove(signal: AbortSignal): Promise<void>
   /** Undoes a flip that changed only the run settings. */

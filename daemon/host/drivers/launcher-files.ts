@@ -28,6 +28,8 @@ export interface LauncherFiles {
   beginTrial(trial: Trial): Promise<void>
   /** Makes the launcher start this slot's fleetd from now on. Throws `refused` if the slot has no such executable. */
   point(slot: string): Promise<void>
+  /** Makes the launcher start the packaged fleetd from now on. */
+  unpoint(): Promise<void>
   /** Ends the trial, so that the running fleetd stays. */
   endTrial(): Promise<void>
   /** Clears the record of a rollback, so that the slot can be tried again. */
@@ -66,6 +68,7 @@ export function createLauncherFiles(directory: string, program: string): Launche
       await rename(next, file('current'))
       await syncDirectory(folder)
     },
+    unpoint: () => remove('current'),
     endTrial: () => remove('trial'),
     clearRollback: () => remove('refused'),
   }

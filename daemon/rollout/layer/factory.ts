@@ -96,6 +96,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     const layer: Layer = createLayer({
       layer: name,
       removable: layerConfig === undefined,
+      hasFallback: layerConfig?.driver === 'agent',
       lockMode: layerConfig && lockModeOf(layerConfig),
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,

@@ -17,6 +17,8 @@ export interface LayerInit {
   readonly isBuiltIn?: boolean
   /** It runs releases, and has no configuration on this host. */
   readonly removable?: boolean
+  /** It is an agent layer: without an image, the packaged fleetd runs. */
+  readonly hasFallback?: boolean
   /** `exclusive`: replacing it restarts the daemon or ends the host. `system`: it may reboot the host. */
   readonly lockMode?: Exclude<LockMode, 'shared'> | undefined
   readonly layer: string

@@ -54,6 +54,7 @@ export function createLayer(init: LayerInit): Layer {
     layer,
     surges: driver.surge !== undefined,
     removable: init.removable === true,
+    hasFallback: init.hasFallback === true,
     current: driver.current().digest ?? null,
     intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),

@@ -6,7 +6,7 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
-import { pause } from '../../base/time-limit.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -17,13 +17,15 @@ export type PermitRequest = Effect<'ask-permit'>
 type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
+/** A new fleetd waits only this long for the voters, so that its deadline comes before the launcher's. */
+const RESUME_TIMEOUT_MS = 10_000
 
 /** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
 export interface LayerLedger {
   /** Takes the host's lock, which the caller ends. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
   /** Reads the permit by quorum, to check that it is still held. */
-  reread(token: number | null, asked: Millis): Promise<ReplacementInput>
+  reread(token: number | null, asked: Millis, isResuming: boolean): Promise<ReplacementInput>
   release(release: Effect<'release'>): Promise<ReplacementInput>
   /** Reports this host's result. A success is retried until a quorum answers. A newer report replaces a pending one. */
   report(report: Report): Promise<ReplacementInput | undefined>
@@ -69,12 +71,17 @@ export function createLayerLedger(
         answer.type === 'refused' ? answer.refusal : { refused: 'budget' as const, reason: 'no permit was granted' }
       return { type: 'not-granted', refusal, reason: refusal.reason }
     },
-    reread: async (token, asked) => ({ type: 'reread', asked, value: await ledger.read(token, signal) }),
+    async reread(token, asked, isResuming) {
+      const limit = isResuming && init.hasFallback === true ? timeLimit(RESUME_TIMEOUT_MS, signal) : signal
+      return { type: 'reread', asked, value: await ledger.read(token, limit) }
+    },
     async release(release) {
       const { token, outcome, reason } = release
-      const isInconclusive = shared.intent?.act === 'release' && shared.intent.inconclusive !== undefined
+      const intent = shared.intent?.act === 'release' ? shared.intent : undefined
+      const isInconclusive = intent?.inconclusive !== undefined
       // Settle the slot first: without the permit, the driver must not roll back by itself.
       try {
+        if (intent?.fallsBack === true && driver.current().digest !== undefined) await driver.remove(signal)
         await driver.settle(outcome === 'rolledback' || isInconclusive)
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }

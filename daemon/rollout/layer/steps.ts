@@ -75,7 +75,7 @@ export function createLayerSteps(
       case 'reread':
         // This comes before the drain, which withdraws all of the host's services.
         if (stage === 'handing-over') await activation.evacuate(token)
-        return ledger.reread(token, step.asked)
+        return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
         await progress.flipping()
         return activation.flip(step.image, step.actBy)

@@ -1,5 +1,5 @@
 import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { LedgerView, RolloutStatusView } from '../../../protocol/index.ts'
@@ -9,6 +9,8 @@ import { createWorld, type Host } from '../../support/netns.ts'
 import { votersBecome } from '../../support/voters.ts'
 import { eventually } from '../../support/wait.ts'
 import { addressOf, on } from '../support.ts'
+
+const LAUNCHER = resolve(import.meta.dirname, '../../../dist/fleetd-launcher')
 
 export const POLL = { timeout: 120_000, interval: 500 }
 
@@ -24,7 +26,7 @@ export interface Release {
 }
 
 /** Group web on one LAN, for the current test. Its app `shop` is busybox httpd, which serves its own version. */
-export async function lanFleet(count: number, flags: readonly string[] = []) {
+export async function lanFleet(count: number, flags: readonly string[] = [], { hasLauncher = false } = {}) {
   const world = createWorld()
   const lan = world.lan()
   const box = await sandbox()
@@ -41,8 +43,9 @@ export async function lanFleet(count: number, flags: readonly string[] = []) {
     host.plug(lan, 'eth0', [`${addressOf(added++)}/24`])
     const way =
       live[0] === undefined ? { init: true } : { join: [(await live[0].json<{ token: string }>('invite')).token] }
+    const within = [...host.within, ...(hasLauncher ? [LAUNCHER, join(box.dir, host.name, 'layers/agent')] : [])]
     live.push({
-      ...(await box.start({ ...on(host), group: 'web', flags: ['--profile', 'lan', ...flags], ...way })),
+      ...(await box.start({ ...on(host), within, group: 'web', flags: ['--profile', 'lan', ...flags], ...way })),
       host,
     })
     return live.at(-1)!
