@@ -21,7 +21,7 @@ import type { Secrets } from '../host/secrets/index.ts'
 import type { Images, Retention, Scrub, SpareCopies } from '../images/index.ts'
 import type { ReplicaOrders, Replicator } from '../images/replicas/index.ts'
 import type { Pushes } from '../images/tags/index.ts'
-import type { GroupLedgers, Plans, Recoveries, VoterReport } from '../ledger/index.ts'
+import type { EffectiveLedger, GroupLedgers, Plans, Recoveries, VoterReport } from '../ledger/index.ts'
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
 import type { NodeOrders, Reboots, Rollouts } from '../rollout/index.ts'
@@ -92,6 +92,7 @@ export interface HostDeps {
 
 export interface RolloutDeps {
   readonly groups: GroupLedgers
+  readonly localLedgers: () => ReadonlyMap<string, EffectiveLedger>
   readonly plans: Plans
   readonly rollouts: Rollouts
   readonly reboots: Reboots

@@ -1,6 +1,7 @@
-import type { Digest, Plan, Selector, Statement } from '../../protocol/index.ts'
+import type { Digest, Millis, Plan, Selector, Statement } from '../../protocol/index.ts'
 import {
   type HostLabels,
+  isPostponed,
   type LedgerValue,
   type LocalState,
   type LocalView,
@@ -67,6 +68,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   const ownGroup = (): string => context.labels().group
   const stopping = new AbortController()
   const refused = new Set<Digest>()
+  const retries = new Map<Digest, { count: number; at: Millis }>()
   let timer: NodeJS.Timeout | undefined
   /** False until all stored plans are loaded. Before that, a superseded plan could be started. */
   let started = false
@@ -81,6 +83,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     hasQuorum,
     plans: plans.of(ownGroup()).filter(({ id }) => !refused.has(id)),
     now: latest(),
+    retries,
   })
 
   /** The local ledgers, once this host's tags can be matched against the known plans. */
@@ -129,6 +132,8 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
       }
       case 'apply-order': {
         const order = { type: step.action, reason: step.reason, now: latest() }
+        const { value, plan } = localLedgerOf(await own.load(), step.layer)
+        if (isPostponed(value)) retries.set(plan!.id, { count: (retries.get(plan!.id)?.count ?? 0) + 1, at: latest() })
         return (await own.propose(step.layer, order)).type === 'committed'
       }
       case 'report': {

@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type APP_ROUTES,
+  type AppView,
   type CheckedHost,
   FleetError,
   type HostSharedUser,
@@ -33,8 +34,8 @@ type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'network'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts' | 'localLedgers'>
 }
 
 export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
@@ -90,32 +91,42 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     }
   }
 
+  /** Undefined if nothing is known of the group. Without a quorum, a device shows its own newer local ledgers. */
+  async function appsIn(
+    group: string,
+    listed: readonly MemberSnapshot[],
+    filter: { readonly app: string | undefined; readonly undeployed: boolean },
+    signal: AbortSignal,
+  ): Promise<AppView[] | undefined> {
+    const read = await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
+    const value = read ?? groups.known(group)
+    const { self } = cluster.network
+    const common = { now: node.now, blockersOf: rollouts.rollouts.blockersOf }
+    const local = [...(read === null ? rollouts.localLedgers() : [])].filter(
+      ([app, own]) =>
+        app === (filter.app ?? app) && own.value.group === group && own.value.generation > (value?.generation ?? 0),
+    )
+    const own = await Promise.all(
+      local.map(async ([app, { value, plans: plan }]) => {
+        const reason = (await appPeers.report(self, app, signal))?.explanation ?? ''
+        const members = listed.filter(({ id }) => id === self)
+        const state = { ...common, value, members, plan, statusOf: () => ({ reason }) }
+        return appStatuses(state, { ...filter, app }, appPeers, signal)
+      }),
+    )
+    if (value === undefined) return local.length === 0 ? undefined : own.flat()
+    const members = listed.filter(each => each.group === group && (isReachable(each) || !isFenced(value, each.id)))
+    const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
+    const shared = await appStatuses({ ...common, value, members, statusOf, plan: plans.get }, filter, appPeers, signal)
+    return [...shared.filter(({ app }) => !local.some(([name]) => name === app)), ...own.flat()]
+  }
+
   return {
     async 'GET /v1/apps'({ query }, signal) {
       const listed = present()
       const names = [...new Set(listed.map(({ group }) => group))].filter(name => name === (query.group ?? name)).sort()
-      const found = await Promise.all(
-        names.map(async name => {
-          const value =
-            (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
-          if (value === undefined) return undefined
-          const inGroup = listed.filter(each => each.group === name && (isReachable(each) || !isFenced(value, each.id)))
-          const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
-          return appStatuses(
-            {
-              value,
-              members: inGroup,
-              now: node.now,
-              statusOf,
-              plan: plans.get,
-              blockersOf: rollouts.rollouts.blockersOf,
-            },
-            { app: query.app, undeployed: query.undeployed === 'true' },
-            appPeers,
-            signal,
-          )
-        }),
-      )
+      const filter = { app: query.app, undeployed: query.undeployed === 'true' }
+      const found = await Promise.all(names.map(name => appsIn(name, listed, filter, signal)))
       return { apps: found.flatMap(apps => apps ?? []), unknown: names.filter((_, at) => found[at] === undefined) }
     },
 

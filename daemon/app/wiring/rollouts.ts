@@ -36,6 +36,7 @@ export async function createRolloutServices(
   documents.subscribe('plan', rollouts.acceptPlan)
   return {
     groups: ledger,
+    localLedgers: ledger.host.local,
     plans: ledger.plans,
     rollouts,
     reboots: host.reboots,

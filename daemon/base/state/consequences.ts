@@ -10,6 +10,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
     /^state\/handovers/,
     'while it is damaged, this node takes no new vote; delete it only if the file "format" holds 1',
   ],
+  [/^state\/bootstrap/, 'a node that has met no member yet needs "fleetctl join" again'],
   [/^state\/peers/, 'the node waits for a member to dial it, unless --join or mDNS finds one'],
   [/^state\/time/, "expiry checks start again from the host's clock and the signed policies"],
   [/^state\/tags/, 'the configured tags apply; repeat any "fleetctl tags"'],

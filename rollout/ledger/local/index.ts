@@ -3,6 +3,7 @@ export {
   applyLocally,
   isLocalLedger,
   isLocalToken,
+  isPostponed,
   type LocalAction,
   type LocalLedger,
   localGenesis,

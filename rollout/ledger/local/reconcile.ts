@@ -1,4 +1,4 @@
-import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import { hasBit } from '../bits.ts'
 import { isFenced } from '../exclusions.ts'
 import { appState } from '../read.ts'
@@ -17,6 +17,8 @@ export interface ReconcileInput extends LocalView {
   /** True if `group` comes from a recent quorum read; false if no quorum is reachable. */
   readonly hasQuorum: boolean
   readonly now: Millis
+  /** How often each postponed plan has been tried again, and when last. */
+  readonly retries?: ReadonlyMap<Digest, { readonly count: number; readonly at: Millis }>
 }
 
 /** The next step that brings an app's two ledgers in sync. */
@@ -83,9 +85,16 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
     : undefined
 }
 
-/** Whether a plan that was postponed could still be started here. */
-const mayRetry = (plan: Statement<Plan>, input: ReconcileInput): boolean =>
-  refusalOf(plan, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
+/** A device whose visits are shorter than the deadline never gets a verdict, and must not go down on each of them. */
+const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
+
+/** Whether a plan that was postponed may be started again now. */
+function mayRetry(plan: Statement<Plan>, input: ReconcileInput): boolean {
+  const { count = 0, at = 0 } = input.retries?.get(plan.id) ?? {}
+  const delayMs = Math.min(RETRIES.maxDelayMs, RETRIES.firstDelayMs * 4 ** (count - RETRIES.atOnce))
+  if (count >= RETRIES.atOnce && input.now - at < delayMs) return false
+  return refusalOf(plan, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
+}
 
 function orderToApply(
   { value, plan }: LocalLedger,

@@ -73,7 +73,7 @@ test('a release whose secret the device lacks leaves the old one running, and sa
   await importPlan('log', 'v1')
   await isDone('log')
   expect(await importPlan('log', 'v2')).toMatchObject({ started: true })
-  await expect.poll(async () => (await device.ctl('rollout', 'explain', 'device')).stdout, POLL).toMatch(/secret KEY/)
+  await expect.poll(async () => (await device.ctl('status')).stdout, POLL).toMatch(/secret KEY/)
   expect(running([device], 'log')).toEqual(['v1'])
 })
 

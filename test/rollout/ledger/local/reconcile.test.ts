@@ -10,7 +10,7 @@ import {
   type LocalLedger,
   settled,
 } from '../../../../rollout/index.ts'
-import { image, NOW, plan } from '../fixtures.ts'
+import { image, later, NOW, plan } from '../fixtures.ts'
 import { group } from '../group.ts'
 import { DEVICE, deviceAndGroup, VOTER } from './device.ts'
 
@@ -274,4 +274,21 @@ test.each(['undo', 'expiry'])('a device does not try a plan again after its %s',
   else world.pass(2_000)
   world.connect()
   expect(world.own().phase).toBe('rolled-back')
+})
+
+test.each([
+  [1, 0, 'rolling'],
+  [2, 9, 'rolled-back'],
+  [2, 10, 'rolling'],
+  [3, 39, 'rolled-back'],
+  [20, 24 * 60, 'rolling'],
+])('after %i retries without a verdict, and %i minutes, the plan is %s', (count, minutes, phase) => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(2 * 86_400_000) })
+  connected(world)
+  world.replace('cut-off')
+  world.device.retries.set(world.own().plan, { count, at: later(0) })
+  world.pass(minutes * 60_000)
+  world.connect()
+  expect(world.own().phase).toBe(phase)
 })
