@@ -1,6 +1,6 @@
 // Why a rollout or a host does not move, and what to do about it. The daemon, fleetctl and the page all take these words
 // from here. The page bundles this file, so it must import no schema.
-import type { Blocked, GroupVoters, PermitView, Remedy, RolloutStatusView } from './api/index.ts'
+import type { Blocked, GroupVoters, MissingImage, PermitView, Remedy, RolloutStatusView } from './api/index.ts'
 import { formatDuration } from './input/duration.ts'
 
 export type HostDiagnosis = Blocked['hosts'][number]
@@ -70,6 +70,15 @@ export const orderRemedy = (
 /** The hosts that hold up a rollout, and the command that it waits for. Empty if it needs nothing. */
 export const obstaclesOf = ({ blocked, remedy }: Pick<RolloutStatusView, 'blocked' | 'remedy'>): string =>
   [blocked?.message, remedy && remedyText(remedy)].filter(Boolean).join('; ')
+
+/** The doctor of fleetctl 0.2 parses `text`, so its form is fixed. */
+export function describeMissing({ image, holders }: MissingImage): { problem: string; remedy: string; text: string } {
+  const heldBy = holders.map(({ name, status }) => `${name} (${status})`).join(', ')
+  const names = holders.map(({ name }) => name).join(' or ')
+  const problem = `no live member has all of image ${image}${heldBy && `, last held by ${heldBy}`}`
+  const remedy = `${names && `start fleetd on ${names}, or `}build or import the same image on any member`
+  return { problem, remedy, text: `${problem}: ${remedy}` }
+}
 
 /** The voters that cannot vote, each with the cause. */
 export const silentVoters = ({ voters }: GroupVoters): string[] =>

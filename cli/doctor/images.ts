@@ -1,5 +1,6 @@
-import { describeMissing, type MissingImage } from '../../protocol/api/explanation.ts'
+import type { MissingImage } from '../../protocol/api/explanation.ts'
 import type { MemberView } from '../../protocol/api/index.ts'
+import { describeMissing } from '../../protocol/diagnosis.ts'
 import { missingImagesInText } from '../../protocol/legacy/missing-image-text.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'

@@ -1,7 +1,6 @@
 // Why a rollout is where it is, and what to do about it.
-import { describeMissing } from '../../protocol/api/explanation.ts'
 import type { Remedy, RolloutStatusView } from '../../protocol/api/index.ts'
-import { obstaclesOf, orderRemedy, remedyText } from '../../protocol/diagnosis.ts'
+import { describeMissing, obstaclesOf, orderRemedy, remedyText } from '../../protocol/diagnosis.ts'
 import { flagsFor, hasEnded } from './find.ts'
 
 type Orders = Pick<RolloutStatusView, 'group' | 'app' | 'alternatives'>

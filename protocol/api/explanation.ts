@@ -11,15 +11,6 @@ export const missingImageSchema = z.object({
 })
 export type MissingImage = z.infer<typeof missingImageSchema>
 
-/** The doctor of fleetctl 0.2 parses `text`, so its form is fixed. */
-export function describeMissing({ image, holders }: MissingImage): { problem: string; remedy: string; text: string } {
-  const heldBy = holders.map(({ name, status }) => `${name} (${status})`).join(', ')
-  const names = holders.map(({ name }) => name).join(' or ')
-  const problem = `no live member has all of image ${image}${heldBy && `, last held by ${heldBy}`}`
-  const remedy = `${names && `start fleetd on ${names}, or `}build or import the same image on any member`
-  return { problem, remedy, text: `${problem}: ${remedy}` }
-}
-
 export const explanationPartSchema = z.object({
   /** Absent if it is about the whole host. */
   layer: label.optional(),
