@@ -162,6 +162,7 @@ async function withoutRollout(
   if (app === undefined) return undefined
   if (isUnderWay(app.rollout)) {
     if (app.rollout.image.digest !== digest || app.rollout.phase === 'paused') return undefined
+    if (app.rollout.expires !== undefined && app.rollout.expires < Date.now()) return undefined
     context.show(
       summaryOf(candidate, false),
       () => `${labelOf(manifest)} is already being rolled out to group ${group}`,

@@ -5,6 +5,7 @@ import { type AppView, type Digest, FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { imageExport } from '../images/bundles.ts'
 import { stamp } from '../output/text.ts'
+import { DEVICE_EXPIRY_MS } from '../rollouts/plan/compose.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import { assertOperator } from '../trust/authority.ts'
 import type { Signer } from '../trust/signer.ts'
@@ -12,13 +13,12 @@ import type { Deployment } from './candidate.ts'
 import { areDevices, rolloutToSupersede } from './devices.ts'
 import type { DeployFile } from './file.ts'
 import { findApp } from './group.ts'
-import { type Host, warn } from './preflight.ts'
+import { requireCurrentDaemon } from './legacy/old-daemon.ts'
+import { type Host, listed, warn } from './preflight.ts'
 import { digestOf } from './release.ts'
 import { announce } from './report.ts'
-import { rollOut } from './roll-out.ts'
+import { isUnderWay, rollOut } from './roll-out.ts'
 
-/** A file may travel for much longer than the usual week. */
-const EXPIRES_MS = 90 * 86_400_000
 /** The settings that only the group's voters can enforce. */
 const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPerZone', 'orderBy'] as const
 
@@ -33,6 +33,7 @@ export async function assertExportable(
   const refuse = (why: string): never => {
     throw new FleetError('bad-input', `cannot export to ${output}: ${why}`)
   }
+  await requireCurrentDaemon(context, '--export')
   assertOperator(authority, key.publicKey, context.keyFile)
   if (sign !== undefined) refuse('the plan must be approved first; then deploy again with --export and without --sign')
   if (file.placement !== undefined)
@@ -67,7 +68,7 @@ export function paceForExport(
 }
 
 const localPace = (asked: RolloutStartOptions): RolloutStartOptions => ({
-  expires: EXPIRES_MS,
+  expires: DEVICE_EXPIRY_MS,
   ...Object.fromEntries(Object.entries(asked).filter(([name]) => !SHARED.some(each => each === name))),
   coordination: 'local',
 })
@@ -103,6 +104,15 @@ async function startLocalPlan(
   app: AppView | undefined,
 ): Promise<number> {
   const image = digestOf(manifest)
+  const waiting = (app?.hosts ?? []).filter(
+    ({ digest, reachable, lastSeen, standing }) =>
+      digest !== image && reachable && lastSeen === undefined && standing?.state !== 'unselected',
+  )
+  if (pace.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
+    throw new FleetError(
+      'conflict',
+      `no bundle was written: its plan would update ${listed(waiting.map(({ name }) => name))} without the budget; deploy with --export again once the rollout has reached them`,
+    )
   const devices = hosts.filter(({ intermittent }) => intermittent).map(({ node }) => node)
   const isMixed = devices.length > 0 && !areDevices(hosts)
   // A release that has completed here is not denied because one more device cannot run it.

@@ -2,18 +2,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
-import {
-  type AppView,
-  FleetError,
-  fields,
-  LIMITS,
-  type Placement,
-  type Release,
-  settings,
-} from '../../protocol/index.ts'
+import { type AppView, fields, LIMITS, type Placement, type Release, settings } from '../../protocol/index.ts'
 import { durationAmbiguity, parseDuration } from '../../protocol/input/duration.ts'
 import type { Context } from '../context.ts'
 import { describePlacement } from '../output/placement.ts'
+import { oldDaemon, requireCurrentDaemon } from './legacy/old-daemon.ts'
 import type { Host } from './preflight.ts'
 
 const DEFAULT_FAILOVER_MS = 60_000
@@ -65,19 +58,12 @@ export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | nu
 
 /** The placement to send. A daemon of 0.2 takes none, so for it null becomes undefined, and any other is refused. */
 export async function placementToSend(
-  { client }: Context,
+  context: Context,
   placement: Placement | null,
 ): Promise<Placement | null | undefined> {
-  const [{ id, name, version }, { members }] = await Promise.all([
-    client.call('GET /v1/info'),
-    client.call('GET /v1/members'),
-  ])
-  if (members.find(member => member.id === id)?.features?.includes('app-ledger') === true) return placement
-  if (placement === null) return undefined
-  throw new FleetError(
-    'refused',
-    `the daemon on ${name} is fleetd ${version}, which is too old for placement; upgrade it`,
-  )
+  if (placement === null) return (await oldDaemon(context)) === undefined ? null : undefined
+  await requireCurrentDaemon(context, 'placement')
+  return placement
 }
 
 /** For a dry run, which has no draft: the names of the app's hosts that are not among `placed`. */

@@ -9,7 +9,7 @@ import { imageName } from '../rollouts/go-back.ts'
 import { describeFailure, type Failure } from '../rollouts/host-stages.ts'
 import { delayOf, pausedHint, reasonsOf } from '../rollouts/reasons.ts'
 import { findApp } from './group.ts'
-import { listed } from './preflight.ts'
+import { listed, warn } from './preflight.ts'
 
 /** Unhealthy hosts that are named after a rollback. */
 const MAX_LISTED = 5
@@ -43,7 +43,9 @@ export function appReport(context: Context, app: string, action: Action): Report
       failureOf(status, failures).forEach(complain)
       const back = action === 'rollback' ? 'has started' : 'is being rolled back'
       const state = status.phase === 'reversing' ? back : `has reached ${status.ok} of ${plural(status.total, 'host')}`
-      say(`${subjectOf(status)} ${state}, and goes on by itself as these offline devices return: ${listed(devices)}`)
+      const text = `${subjectOf(status)} ${state}, and goes on by itself as these offline devices return: ${listed(devices)}`
+      if (context.json) warn(context, text)
+      else say(text)
       context.hint(`See how far each is behind with: fleetctl status ${app}`)
     },
     async conclude(status, code, failures) {

@@ -121,7 +121,8 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         return code
       }
       if (last !== undefined) {
-        report.leave?.(last, offline!, stages.failures())
+        report.show(last)
+        followed.report?.leave?.(last, offline!, stages.failures())
         return last.phase === 'reversing' && followed.wanted !== 'rolled-back' ? ROLLED_BACK : 0
       }
       await wait(RETRY_MS, undefined, { signal: context.signal })

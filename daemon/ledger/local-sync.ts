@@ -153,7 +153,9 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const wanted = [true, false].flatMap(hasQuorum => reconcileSteps(inputOf(state, cached, hasQuorum)))
     // The voters have not learned of a local plan, or this node's copy of their value is stale.
     const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
-    if (wanted.length === 0 && !isAhead) return
+    // The time for the next attempt at a postponed plan comes without any event.
+    if (wanted.length === 0 && !isAhead)
+      return state.ledgers.some(({ value }) => isPostponed(value)) ? retryLater() : undefined
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)
     for (const step of reconcileSteps(inputOf(await load(), read ?? groups.known(ownGroup()), read !== null)))
       if (!stopping.signal.aborted && (await performStep(step))) again = true

@@ -185,8 +185,10 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
-  // End the backoff on pause, so that resume retries at once.
-  if (setLedger(m, value).phase === 'paused' && m.setback !== null) m.setback = { ...m.setback, until: now }
+  // A pause ends the backoff, so that resume retries at once. One that was over already has not caused the pause.
+  const wasPaused = m.ledger?.phase === 'paused'
+  if (setLedger(m, value).phase === 'paused' && !wasPaused && m.setback !== null)
+    m.setback = now < m.setback.until ? { ...m.setback, until: now } : null
   if (m.stage.at === 'resuming' && m.stage.again === null) {
     m.stage = { ...m.stage, again: now }
     return runDue(m, now)

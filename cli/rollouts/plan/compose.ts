@@ -52,6 +52,8 @@ const DEFAULTS = {
 } as const
 /** A plan that is unfinished after a week was probably forgotten, and must not resume by surprise. */
 const DEFAULT_EXPIRY_MS = 7 * 24 * 60 * 60_000
+/** Devices may be offline for longer than that. */
+export const DEVICE_EXPIRY_MS = 90 * 24 * 60 * 60_000
 
 export interface PlanContext {
   readonly policy: Policy
@@ -74,6 +76,8 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
   const strategy = strategyOf(request)
   if (strategy === 'surge') assertSurges(draft)
   const roster = orderRoster(draft, request.orderBy === undefined ? undefined : context.tagOf(request.orderBy))
+  const isForDevices = roster.every(({ node }) => context.classOf(node) === 'intermittent')
+  const expires = request.expires ?? (isForDevices ? DEVICE_EXPIRY_MS : DEFAULT_EXPIRY_MS)
   return checked(planSchema, {
     group: draft.group,
     generation: draft.generation,
@@ -99,11 +103,10 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     ...healthTimes(request),
     // A protected group waits for operators' consent, which can take days.
     progressDeadline:
-      request.progressDeadline ??
-      (isProtected(context.policy, draft.group) ? (request.expires ?? DEFAULT_EXPIRY_MS) : NO_GATES.progressDeadline),
+      request.progressDeadline ?? (isProtected(context.policy, draft.group) ? expires : NO_GATES.progressDeadline),
     // Capped at half of the hosts, so that a small group still rolls back.
     maxFailed: request.maxFailed ?? Math.min(DEFAULTS.maxFailed[strategy], Math.ceil(size / 2)),
-    notAfter: context.now + (request.expires ?? DEFAULT_EXPIRY_MS),
+    notAfter: context.now + expires,
     force: request.force ?? false,
     reason: request.reason ?? '',
   })

@@ -97,7 +97,8 @@ export function remediesOf(
   const [next] = isBlocked ? [] : awaited(value, plan).map(nameOf)
   if (next === undefined) return { alternatives: ends }
   const remedy = { advice: `to see what ${next} waits for`, command: `fleetctl rollout explain ${next}` }
-  return { remedy, alternatives: ends }
+  const retry = { ...orderRemedy('resume', { group, app }), advice: 'to retry a drain hook that failed' }
+  return { remedy, alternatives: [retry, ...ends] }
 }
 
 /** The stages of a plan that has several: its canaries and the rest, or its waves. */

@@ -132,7 +132,7 @@ export function writtenOff(
   const step = permits.find(permit => isStepOf(app, permit))
   const index = plan.roster.indexOf(step === undefined ? node : seatOf(step))
   if (index < 0) return advance(app, plan)
-  const without = withoutFenced({ ...app, writtenOff: setBit(app.writtenOff, index) }, plan)
+  const without = withoutFenced({ ...unstalled(app, plan), writtenOff: setBit(app.writtenOff, index) }, plan)
   return step?.kind === 'replace' && index < plan.canary ? fail(without, plan, step, reason) : advance(without, plan)
 }
 

@@ -60,7 +60,8 @@ function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): bo
 
 /**
  * Whether this node has finished a plan, and only the group's ledger can say what it runs next: the app's latest plan
- * does not bind the node, or the plan was undone and its roster does not name the node, which may have had no image.
+ * does not bind the node, or superseded the plan and was undone, or the plan was undone and its roster does not name the
+ * node, which may have had no image.
  */
 function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
   const { node, state, group, plans } = view
@@ -70,8 +71,9 @@ function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
   const isFinished = hasBit(own.failed, 0) || (isOver(own.phase) && (own.phase === 'rolled-back') === wasUndone)
   if (!isFinished) return false
   if (wasUndone && !plan.body.roster.includes(node)) return true
-  const latest = plans.find(({ id }) => id === appState(group, plan.body.layer).history.at(-1)?.plan)?.body
-  return latest !== undefined && latest.generation > own.generation && binds(latest, view) === false
+  const latest = plans.find(({ id }) => id === appState(group, plan.body.layer).history.at(-1)?.plan)
+  if (latest === undefined || latest.body.generation <= own.generation) return false
+  return binds(latest.body, view) === false || (phaseIn(group, plan) === 'aborted' && isUndone(phaseIn(group, latest)))
 }
 
 export const isDismissed = (plan: Statement<Plan>, view: LocalView): boolean =>

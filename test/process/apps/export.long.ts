@@ -76,6 +76,29 @@ test('hosts that share a budget go first, and a release that fails on them is no
   await runs(device, 'v2')
 })
 
+test('an export does not overtake a rollout that shares a budget', async () => {
+  const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent', 'intermittent')
+  await accepted(...deployOf(box, 'nav', 'v1'))
+  await kill(hosts[2])
+  const args = deployOf(box, 'nav', 'v2', { check: 'false', rollout: { canary: 1 } })
+  await accepted(...args, '--detach')
+  expect(await shore.ctl(...args, '--detach', '--export', bundle)).toMatchObject({
+    code: 6,
+    stderr: expect.stringContaining('without the budget'),
+  })
+  expect(await historyOf(shore)).toEqual(['nav:v2 canary', 'nav:v1 done'])
+})
+
+test('deploying again renews a local plan that has expired, and JSON output names the offline devices', async () => {
+  const { box, shore, hosts, accepted } = await fleet('intermittent')
+  await kill(hosts[0])
+  const release = (expires: string) => deployOf(box, 'nav', 'v1', { rollout: { coordination: 'local', expires } })
+  expect(await accepted(...release('5s'), '--format', 'json')).toContain('offline devices return: n0')
+  await accepted(...release('1h'))
+  await runs(await hosts[0].restart(), 'v1')
+  expect(await historyOf(shore)).toHaveLength(2)
+})
+
 test('an export that cannot work is refused before anything is deployed', async () => {
   const { box, shore, bundle } = await fleet('cloud', 'intermittent')
   const args = deployOf(box, 'nav', 'v1')

@@ -43,6 +43,11 @@ describe('a rollout that stalled behind a host without a permit', () => {
     expect(ledger.roll('v3').attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'phase' })
   })
 
+  test('completes when the last host is written off', () => {
+    const ledger = stalled(group().roll('v1').start('v2').step(a).step(b))
+    expect(ledger.act({ type: 'write-off', node: c, reason: 'gone' }).app().phase).toBe('done')
+  })
+
   test('goes on with a rollback too', () => {
     const ledger = stalled(group().roll('v1').start('v2').step(a).order('undo'))
     expect(ledger.step(a).app().phase).toBe('rolled-back')

@@ -85,7 +85,7 @@ const STALL = { ...order('stall', 'nothing has moved'), now: NOW + 86_400_000 } 
 test.each([
   ['paused', [order('pause')], {}, ['resume', 'undo', 'abort']],
   ['paused, and irreversible', [order('pause')], { reversible: false }, ['resume', 'abort']],
-  ['stalled', [STALL], {}, ['explain', 'undo', 'abort']],
+  ['stalled', [STALL], {}, ['explain', 'resume', 'undo', 'abort']],
   ['running', [], {}, []],
 ])('a rollout that is %s is offered only the commands that help', (_state, actions, body, verbs) => {
   const { remedy = [], alternatives = [] } = rollout({}, actions, { previous: image('old'), ...body }).remedies

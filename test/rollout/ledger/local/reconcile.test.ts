@@ -292,3 +292,16 @@ test.each([
   world.connect()
   expect(world.own().phase).toBe(phase)
 })
+
+test("a device returns to the group's ledger if its plan's rollback was superseded by a plan that failed too", () => {
+  const world = perApp()
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { select: [] })
+  connected(world)
+  world.replace(true)
+  world.connect()
+  for (const order of ['undo', 'abort']) expect(world.order(order)).toBe(true)
+  world.start(true, 'v3')
+  expect(world.order('undo')).toBe(true)
+  connected(world)
+  expect(world.followed()).toEqual([])
+})

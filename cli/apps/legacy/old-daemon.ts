@@ -1,0 +1,17 @@
+import { FleetError } from '../../../protocol/errors.ts'
+import type { Context } from '../../context.ts'
+
+/** The daemon that fleetctl talks to, if it runs 0.1 or 0.2. */
+export async function oldDaemon({ client }: Context): Promise<{ name: string; version: string } | undefined> {
+  const [info, { members }] = await Promise.all([client.call('GET /v1/info'), client.call('GET /v1/members')])
+  return members.find(({ id }) => id === info.id)?.features?.includes('app-ledger') === true ? undefined : info
+}
+
+export async function requireCurrentDaemon(context: Context, feature: string): Promise<void> {
+  const old = await oldDaemon(context)
+  if (old === undefined) return
+  throw new FleetError(
+    'refused',
+    `the daemon on ${old.name} is fleetd ${old.version}, which is too old for ${feature}; upgrade it`,
+  )
+}
