@@ -75,11 +75,15 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     await eventually('30 s to be over', () => performance.now() - stopped >= 30_000, { seconds: 60, everyMs: 500 })
     expect((await fleet.ledger(0)).permits.map(permit => permit.token)).toContain(token)
     fleet.daemons[index]!.kill('SIGCONT')
-    // It was away for longer than the deadline, so the rollout may end without it. It then catches up.
+    // The roster lacks it if it was failed before the draft, and the rollout may end without it. It then catches up.
     const caughtUp = await fleet.until(
       0,
       'all to be updated',
-      ({ phase, ok }) => phase === 'done' && ok === here.length,
+      ({ phase, ok, total, target, permits }) =>
+        phase === 'done' &&
+        ok === total &&
+        permits.length === 0 &&
+        here.every(each => fleet.recorder.running(fleet.hosts[each]!.name) === target),
     )
     expect(caughtUp).toMatchObject({ failed: 0, image: { version: image } })
     judged(here.length)
