@@ -60,7 +60,7 @@ const COMMANDS: readonly Spec[] = [
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {
-  0: 'done, or left to offline devices',
+  0: 'done',
   1: 'failed',
   2: 'usage',
   3: 'rolled back',
