@@ -158,6 +158,9 @@ async function story(): Promise<void> {
     { seconds: 60, everyMs: 30 },
   )
   const victim = ids.find(({ daemon, id }) => id === victimPermit.node || daemon.name === victimPermit.node)!
+  // A daemon that is killed before it has stored its permit gives that one back, and asks for another.
+  const begun = `"token":${victimPermit.token},"event":"disrupt-begin"`
+  await eventually('the holder to begin', () => victim.daemon.log().includes(begun), { everyMs: 10 })
   victim.daemon.kill('SIGKILL')
   await victim.daemon.exited()
   await eventually('the killed node to be seen as failed', async () => {
