@@ -83,7 +83,8 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
       async propose(action, signal) {
         const key = action.type === 'release' ? await keyOfPermit(action.token, layer) : keyOf(layer)
         if (key !== undefined) return own.propose(key, action)
-        if (action.inconclusive) return { type: 'no-quorum', reason: "this layer follows its group's ledger" }
+        if (action.type === 'unwell' && action.inconclusive)
+          return { type: 'no-quorum', reason: "this layer follows its group's ledger" }
         // Layers stamp actions with the trusted clock. The group's ledger uses wall clocks, as other hosts do.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },

@@ -103,6 +103,7 @@ const actionSchema = z.discriminatedUnion('type', [
     token: count,
     outcome: z.enum(['ok', 'rolledback', 'skipped']),
     reason: text,
+    inconclusive: z.literal(true).optional(),
     now: time,
   }),
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),

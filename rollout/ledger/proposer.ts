@@ -1,5 +1,6 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import { apply, type GroupRules, plansNeeded, successor, withRules } from './apply.ts'
+import { endingBefore } from './legacy/avoid-denial.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
   acceptPhase,
@@ -71,6 +72,8 @@ interface State {
   phase: Phase | undefined
   /** A majority has answered the current phase, which is a read. */
   hasReadMajority: boolean
+  /** The value that is being written only prepares for the action. */
+  isPreparing: boolean
   serial: number
   lastError: string
 }
@@ -99,6 +102,7 @@ export function createProposer(init: ProposerInit): Proposer {
     epoch: { first: init.first, isUnverified: init.isUnverified === true, round: init.round, reads: 0 },
     phase: undefined,
     hasReadMajority: false,
+    isPreparing: false,
     serial: 0,
     lastError: 'no voter has answered',
   }
@@ -174,7 +178,7 @@ function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type
       state.timer.recordLatency(now)
       return onPromised(state, now, result.ballot, result.value)
     case 'accepted':
-      return onCommitted(state, now, result.decision)
+      return state.isPreparing ? restart(state, now) : onCommitted(state, now, result.decision)
     case 'installed':
       return onInstalled(state, now, result.first)
     case 'preempted':
@@ -197,7 +201,9 @@ function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[]
 
 function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValue): ProposerEffect[] {
   const { init, epoch } = state
-  const action = value.successors === null ? init.action : null
+  const wanted = value.successors === null ? init.action : null
+  const action = wanted && (endingBefore(value, wanted, init.plan) ?? wanted)
+  state.isPreparing = action !== wanted
   const decision: Decision | undefined = action === null ? { type: 'committed', value } : decide(init, value, action)
   if (decision === undefined) {
     state.lastError = 'a plan has not reached this node yet'

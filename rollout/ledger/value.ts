@@ -106,6 +106,8 @@ export type LedgerAction =
       readonly token: number
       readonly outcome: 'ok' | 'rolledback' | 'skipped'
       readonly reason: string
+      /** The host was cut off, so the outcome says nothing about the image (I12). */
+      readonly inconclusive?: true | undefined
       readonly now: Millis
     }
   /**

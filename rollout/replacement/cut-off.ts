@@ -1,16 +1,17 @@
 import type { Digest, Millis } from '../../protocol/index.ts'
-import { isLocalLedger } from '../ledger/local/ledger.ts'
+import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import type { ReplacementState, Stage } from './state.ts'
 import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // An image fails only for what it did (I12). A host that is cut off cannot have its health confirmed, and its checks may
 // need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
-// when contact returns each time that the host goes back.
+// when contact returns each time that the host goes back. A bad link can look the same, so the host then fails its turn
+// without denying the image.
 
 /** Contact that returns this soon after going back is a strike against the image. Redialling can take a minute. */
 const PROMPT_RETURN_MS = 90_000
-/** After this many strikes in a row, the next attempt counts whatever happens. */
+/** After this many strikes in a row, the next attempt is the last. */
 const MAX_STRIKES = 2
 
 /** Whether the layer is unhealthy at a time when that could count against the image. */
@@ -18,28 +19,28 @@ export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementS
   health.state !== 'passing' &&
   (stage.at === 'verifying' || (ledger !== null && isForward(activePhase(ledger)) && current === plan?.body.image))
 
-/** Why the new image has missed its deadline, and whether that says nothing about it. */
+/** Why the new image has missed its deadline, and whether its host was cut off. */
 export function missedDeadline(
   { health, cutOffAt }: ReplacementState,
   { intent, flippedAt, healthySince, confirm }: Extract<Stage, { at: 'verifying' }>,
   now: Millis,
-): { reason: string; isInconclusive: boolean } {
+): { reason: string; wasCutOff: boolean } {
   const within = `within ${intent.deadline / 1000} s`
   const wasCutOff = cutOffAt !== null && cutOffAt >= flippedAt
   const isUnconfirmed = confirm !== 'not-yet' || (healthySince !== null && now - healthySince >= intent.minHealthy)
   const detail =
     healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
-  if (!wasCutOff && !isUnconfirmed) return { reason: `not healthy ${within}: ${detail}`, isInconclusive: false }
+  if (!wasCutOff && !isUnconfirmed) return { reason: `not healthy ${within}: ${detail}`, wasCutOff: false }
   const cause = isUnconfirmed
     ? `its checks pass, but its peers did not confirm that ${within}`
     : `it was cut off from its peers, and not healthy ${within} (${detail})`
-  return (intent.strikes ?? 0) < MAX_STRIKES
-    ? { reason: `${cause}; it will try again`, isInconclusive: true }
-    : {
-        reason: `${cause}; this was attempt ${MAX_STRIKES + 1}, and it reached them soon after each earlier one`,
-        isInconclusive: false,
-      }
+  const next = isLastAttempt(intent)
+    ? `this was attempt ${MAX_STRIKES + 1}, and it reached them soon after each earlier one; the image is not denied`
+    : 'it will try again'
+  return { reason: `${cause}; ${next}`, wasCutOff: true }
 }
+
+export const isLastAttempt = ({ strikes = 0 }: ReplaceIntent): boolean => strikes >= MAX_STRIKES
 
 /**
  * Whether a first image is left for the layer's fallback instead of being verified again. The launcher would not wait,
@@ -48,17 +49,14 @@ export function missedDeadline(
 export const canFallBack = ({ hasFallback }: ReplacementState, { from }: ReplaceIntent): boolean =>
   hasFallback && from === null
 
-/** The strikes once a release is committed. In the group's ledger, that shows that the host is in contact again. */
-export const strikesAfter = ({ inconclusive }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
-  inconclusive !== undefined && now - inconclusive.at < PROMPT_RETURN_MS
-    ? { plan: inconclusive.plan, count: inconclusive.strikes + 1, wentBackAt: inconclusive.at }
+/**
+ * The strikes once a release is committed, which shows that the host is in contact again. A local ledger commits without
+ * contact, and spaces out its own retries.
+ */
+export const strikesAfter = ({ inconclusive, token }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
+  inconclusive !== undefined && !isLocalToken(token) && now - inconclusive.at < PROMPT_RETURN_MS
+    ? { plan: inconclusive.plan, count: inconclusive.strikes + 1 }
     : null
-
-/** A local ledger commits at once, and holds the plan back until the host is in contact. Call before it changes. */
-export function expireStrikes(m: ReplacementState, now: Millis): void {
-  const isHeldBack = isLocalLedger(m.value) && (m.ledger?.phase === 'rolled-back' || m.ledger?.phase === 'paused')
-  if (isHeldBack && m.strikes !== null && now - m.strikes.wentBackAt >= PROMPT_RETURN_MS) m.strikes = null
-}
 
 export const strikesAgainst = ({ strikes }: ReplacementState, plan: Digest): { strikes?: number } =>
   strikes?.plan === plan ? { strikes: strikes.count } : {}

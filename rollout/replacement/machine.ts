@@ -10,7 +10,7 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
-import { expireStrikes, isInDoubt } from './cut-off.ts'
+import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
@@ -181,7 +181,6 @@ function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
 type Input<Type extends ReplacementInput['type']> = Extract<ReplacementInput, { type: Type }>
 
 function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }: Input<'ledger'>): void {
-  expireStrikes(m, now)
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
@@ -355,6 +354,11 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'cut-off':
       m.cutOffAt = now
       return
+    case 'contact-checked':
+      if (input.isCutOff) m.cutOffAt = now
+      if (m.stage.at !== 'verifying' || m.stage.contact !== 'asked') return
+      m.stage = { ...m.stage, contact: 'checked' }
+      return checkVerification(m, now)
     case 'confirmed':
       if (m.stage.at !== 'verifying' || m.stage.confirm !== 'asked') return
       if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : succeed(m, m.stage.intent)

@@ -10,9 +10,9 @@ import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason: string): ReleaseIntent {
   const intent: ReleaseIntent = { act: 'release', token: held.token, outcome, reason }
   if (outcome !== 'rolledback' || !('act' in held)) return intent
-  const { plan, to, converges, inconclusiveAt: at, strikes = 0 } = held
+  const { plan, to, converges, inconclusiveAt: at, strikes = 0, unproven } = held
   if (at !== undefined) return { ...intent, outcome: 'skipped', inconclusive: { plan, at, strikes } }
-  return converges === true ? { ...intent, failedToFollow: { plan, image: to } } : intent
+  return { ...intent, ...(unproven && { unproven }), ...(converges && { failedToFollow: { plan, image: to } }) }
 }
 
 export function release(m: ReplacementState, held: ReplaceIntent | Permit, result: Outcome, reason: string): void {
@@ -43,9 +43,11 @@ export function leave(m: ReplacementState): void {
 /** For a surging layer: whether the new host has taken over, so that this one never returns to service. */
 const hasTakenOver = (outcome: Outcome): boolean => outcome === 'ok' || outcome === 'passed'
 
-export function proposeRelease(m: ReplacementState, { token, outcome, reason }: ReleaseIntent): void {
+export function proposeRelease(m: ReplacementState, intent: ReleaseIntent): void {
+  const { token, outcome, reason, inconclusive, unproven } = intent
+  const flag = inconclusive !== undefined || unproven ? ({ inconclusive: true } as const) : {}
   // A node that only reached a barrier still needs its update, so the ledger records `skipped`.
-  m.effects.push({ type: 'release', token, outcome: outcome === 'passed' ? 'skipped' : outcome, reason })
+  m.effects.push({ type: 'release', token, outcome: outcome === 'passed' ? 'skipped' : outcome, reason, ...flag })
 }
 
 /** Called once the ledger no longer holds the permit. */

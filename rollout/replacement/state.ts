@@ -66,6 +66,8 @@ export type Stage =
       readonly flippedAt: Millis
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
+      /** The check at the deadline of whether the host is cut off. */
+      readonly contact?: 'asked' | 'checked'
       /** Under a local permit, it has missed a deadline while cut off and cannot go back. That may last for months. */
       readonly awaitsContact?: true
     }
@@ -143,7 +145,7 @@ export interface ReplacementState {
   setback: Setback | null
   /** When the host was last found to be cut off. */
   cutOffAt: Millis | null
-  strikes: { readonly plan: Digest; readonly count: number; readonly wentBackAt: Millis } | null
+  strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
    * A request for a permit is unanswered, perhaps one for an earlier target. There is only one at a time: after its

@@ -25,6 +25,8 @@ export interface ReplaceIntent {
   readonly failure: string | null
   /** Set with `failure` if that says nothing about the image: when the layer went back. */
   readonly inconclusiveAt?: Millis
+  /** Set with `failure` if the host was cut off on its last attempt too. The turn fails, but the image is not denied. */
+  readonly unproven?: true
   /** How many attempts before this one suggest that the image cuts the host off (see cut-off.ts). */
   readonly strikes?: number
   /** The change is no step of a roster. Whatever `kind` says, the ledger's permit is of kind `renew`. */
@@ -57,6 +59,7 @@ export interface ReleaseIntent {
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
   /** The attempt ended without a verdict, so its outcome is `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
+  readonly unproven?: true
   /** The layer must be emptied before the permit is released, so that its fallback runs again. */
   readonly fallsBack?: true
 }
@@ -136,6 +139,7 @@ export type ReplacementInput =
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
   /** The host cannot reach its group. Repeated while that lasts and the layer `isInDoubt`. */
   | { readonly type: 'cut-off' }
+  | { readonly type: 'contact-checked'; readonly isCutOff: boolean }
   /** Whether enough peers see this node alive and passing. */
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
   /** The release is committed. */
@@ -171,11 +175,13 @@ export type ReplacementEffect =
   /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */
   | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
+  | { readonly type: 'check-contact' }
   | {
       readonly type: 'release'
       readonly token: number
       readonly outcome: Exclude<Outcome, 'passed'>
       readonly reason: string
+      readonly inconclusive?: true
     }
   /** Leave the fleet and terminate this host after the handover. The only reply is `retire-failed`. */
   | { readonly type: 'retire' }

@@ -2,9 +2,9 @@ import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
-import { canFallBack, missedDeadline } from './cut-off.ts'
+import { canFallBack, isLastAttempt, missedDeadline } from './cut-off.ts'
 import { release } from './release-permit.ts'
-import { POLL_MS, type ReplacementState, save, setStatus } from './state.ts'
+import { POLL_MS, type ReplacementState, type Stage, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // After the flip: wait until the layer has stayed healthy and peers confirm it, or revert to the previous image.
@@ -54,14 +54,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'another generation has started')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    if (intent.kind === 'replace' || isWrittenOff) {
-      const { reason, isInconclusive } = missedDeadline(m, m.stage, now)
-      // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
-      const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
-      if (isInconclusive && isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent))
-        return keepVerifying(m, now, intent)
-      return revert(m, isInconclusive ? { ...intent, inconclusiveAt: now } : intent, reason)
-    }
+    if (intent.kind === 'replace' || isWrittenOff) return onMissedDeadline(m, now, m.stage)
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
@@ -76,6 +69,23 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     m.effects.push({ type: 'confirm' })
     setStatus(m, 'verifying', 'healthy; waiting for peers to confirm it')
   }
+}
+
+function onMissedDeadline(m: ReplacementState, now: Millis, stage: Extract<Stage, { at: 'verifying' }>): void {
+  const { intent, contact } = stage
+  const { reason, wasCutOff } = missedDeadline(m, stage, now)
+  if (!wasCutOff) {
+    if (contact === 'checked') return revert(m, intent, reason)
+    // An outage that has only just begun has not been noticed yet.
+    if (contact === undefined) m.effects.push({ type: 'check-contact' })
+    m.stage = { ...stage, contact: 'asked' }
+    return
+  }
+  if (isLastAttempt(intent)) return revert(m, { ...intent, unproven: true }, reason)
+  // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
+  const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
+  if (isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent)) return keepVerifying(m, now, intent)
+  revert(m, { ...intent, inconclusiveAt: now }, reason)
 }
 
 /** Peers have usually just not heard yet of a layer that became healthy moments ago, so they are asked again soon. */

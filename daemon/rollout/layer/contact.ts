@@ -3,7 +3,7 @@ import { pause } from '../../base/time-limit.ts'
 import type { EffectRunner } from '../effect-runner.ts'
 import type { LayerMembers } from './members.ts'
 
-const INTERVAL_MS = 2_000
+const INTERVAL_MS = 1_000
 /** Every check ends with an input, so a longer gap between inputs shows that the host was frozen. */
 const FROZEN_MS = 8_000
 

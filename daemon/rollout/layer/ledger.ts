@@ -1,11 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
-import {
-  isLocalToken,
-  type LedgerAction,
-  type ReplacementEffect,
-  type ReplacementInput,
-} from '../../../rollout/index.ts'
+import type { LedgerAction, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
@@ -76,13 +71,12 @@ export function createLayerLedger(
       return { type: 'reread', asked, value: await ledger.read(token, limit) }
     },
     async release(release) {
-      const { token, outcome, reason } = release
+      const { token, outcome, reason, inconclusive } = release
       const intent = shared.intent?.act === 'release' ? shared.intent : undefined
-      const isInconclusive = intent?.inconclusive !== undefined
       // Settle the slot first: without the permit, the driver must not roll back by itself.
       try {
         if (intent?.fallsBack === true && driver.current().digest !== undefined) await driver.remove(signal)
-        await driver.settle(outcome === 'rolledback' || isInconclusive)
+        await driver.settle(outcome === 'rolledback' || inconclusive === true)
       } catch (error) {
         return { type: 'not-released', gone: false, reason: toFleetError(error).message }
       }
@@ -95,11 +89,7 @@ export function createLayerLedger(
       loggedToken = token
       // A hook's output may be longer than the voters accept.
       const cause = reason.slice(0, LIMITS.reason)
-      const flag = isInconclusive && isLocalToken(token) ? ({ inconclusive: true } as const) : {}
-      const answer = await ledger.propose(
-        { type: 'release', node, token, outcome, reason: cause, now: now(), ...flag },
-        signal,
-      )
+      const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
       const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
       // An earlier attempt may have been committed even though its answer was lost.

@@ -1,5 +1,6 @@
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import { majorityOf, type UnavailableMember } from '../../../rollout/index.ts'
+import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -8,6 +9,7 @@ import type { RosterPosition } from './roster-position.ts'
 
 /** How long after its start a daemon may still be connecting to its peers. */
 const CONNECTING_SECONDS = 10
+const RECHECK_MS = 250
 
 /** What one layer needs from the other members. */
 export interface LayerMembers {
@@ -30,6 +32,12 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const isKnownTo = (peer: NodeId): boolean => directory.find(peer)?.features.includes('releases') === true
+  const isInContact = async (signal: AbortSignal): Promise<boolean> => {
+    const all = known(labels().group)?.voters ?? []
+    if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return false
+    const neighbours = directory.alivePeers()
+    return neighbours.length === 0 || (await reachesAny(network, neighbours, signal))
+  }
   return {
     unavailable(driver, byApp) {
       // A surge takes no host down before its successor serves.
@@ -48,12 +56,13 @@ export function createLayerMembers(
             .catch(() => null)) !== null,
       }),
     async isCutOff(signal) {
-      // A device that follows a local plan often starts without a network.
-      if (host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS) return false
-      const all = known(labels().group)?.voters ?? []
-      if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return true
-      const neighbours = directory.alivePeers()
-      return neighbours.length > 0 && !(await reachesAny(network, neighbours, signal))
+      while (!(await isInContact(signal))) {
+        // A device that follows a local plan often starts without a network.
+        if (host.localKeyOf(layer) !== undefined || process.uptime() >= CONNECTING_SECONDS || signal.aborted)
+          return true
+        await pause(RECHECK_MS, signal)
+      }
+      return false
     },
     inheritedPosition: position.update,
     async leave(successor, signal) {

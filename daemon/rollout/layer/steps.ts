@@ -83,6 +83,8 @@ export function createLayerSteps(
         return activation.remove(step.reason)
       case 'confirm':
         return activation.confirm()
+      case 'check-contact':
+        return { type: 'contact-checked', isCutOff: await init.members.isCutOff(signal) }
       case 'release':
         return ledger.release(step)
       case 'already':

@@ -84,18 +84,23 @@ function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   return { ...ended, phase: 'paused', resumeTo: phase }
 }
 
-/** Records a failed host, and gives up at the failure limit. */
-function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, detail: string): AppState {
+/** Records a failed host, and gives up at the failure limit. An `inconclusive` failure denies nothing (I12). */
+function fail(
+  app: AppState,
+  plan: Plan,
+  host: Pick<Permit, 'node' | 'seat'>,
+  { reason, inconclusive }: Pick<ActionOf<'release'>, 'reason' | 'inconclusive'>,
+): AppState {
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
   // An image that goes on serving on its old hosts is not denied because a new one could not run it.
   const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
-  // Nobody knows what the image did on a host that was written off (I12).
-  const denied = onlyMoves || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
+  const denied =
+    onlyMoves || inconclusive || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
   return giveUp(denied, plan, {
     code: 'host-failed',
     node: host.node,
-    detail: [...detail].slice(0, MAX_DETAIL).join(''),
+    detail: [...reason].slice(0, MAX_DETAIL).join(''),
   })
 }
 
@@ -108,17 +113,13 @@ const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation
 
 /** `permit` has been removed from the ledger. One of an earlier generation records nothing. */
-export function released(
-  before: AppState,
-  plan: Plan,
-  permit: Permit,
-  { outcome, reason }: ActionOf<'release'>,
-): AppState {
+export function released(before: AppState, plan: Plan, permit: Permit, action: ActionOf<'release'>): AppState {
+  const { outcome } = action
   if (!isStepOf(before, permit)) return advance(before, plan)
   const app = unstalled(before, plan)
   if (outcome === 'skipped') return advance(app, plan)
   const isForwardStep = permit.kind === 'replace'
-  if (outcome === 'rolledback') return isForwardStep ? fail(app, plan, permit, reason) : advance(app, plan)
+  if (outcome === 'rolledback') return isForwardStep ? fail(app, plan, permit, action) : advance(app, plan)
   return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
 }
 
@@ -133,7 +134,9 @@ export function writtenOff(
   const index = plan.roster.indexOf(step === undefined ? node : seatOf(step))
   if (index < 0) return advance(app, plan)
   const without = withoutFenced({ ...unstalled(app, plan), writtenOff: setBit(app.writtenOff, index) }, plan)
-  return step?.kind === 'replace' && index < plan.canary ? fail(without, plan, step, reason) : advance(without, plan)
+  return step?.kind === 'replace' && index < plan.canary
+    ? fail(without, plan, step, { reason, inconclusive: true })
+    : advance(without, plan)
 }
 
 /**
@@ -168,7 +171,7 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
   if (hasBit(app.failed, index)) return RECORDED
   if (app.permits.some(permit => permit.node === action.node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
-  return fail(app, plan, action, action.reason)
+  return fail(app, plan, action, { reason: action.reason })
 }
 
 export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf<'already'>): AppState | Refusal {

@@ -28,7 +28,7 @@ export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
 })
 
 /** An `inconclusive` release or failure says nothing about the image, because the host was cut off (I12). */
-export type LocalAction = LedgerAction & { readonly inconclusive?: true }
+export type LocalAction = LedgerAction & { readonly inconclusive?: true | undefined }
 
 /** Applies an action to the local ledger. Pure: the caller must persist the result before acting on it. */
 export function applyLocally(ledger: LocalLedger, action: LocalAction, node: NodeId): LocalLedger | Refusal {

@@ -8,6 +8,10 @@ import { lanFleet, POLL, served } from './lan-fleet.ts'
 const rollout = { minHealthy: '6s', deadline: '20s' }
 const NEEDS_NETWORK = 'grep -q up /sys/class/net/eth0/operstate'
 
+const isVerifyingV2 = machine => machine.log().split('fetching shop:v2').slice(1).join().includes('"state":"verifying"')
+const firstToVerifyV2 = live =>
+  eventually('a host to verify v2', () => live.find(isVerifyingV2), { seconds: 60, everyMs: 20 })
+
 describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its network', { timeout: 300_000 }, () => {
   test.each([
     ['pass', 'true', 'its checks pass, but its peers did not confirm that within 20 s'],
@@ -32,9 +36,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     const check = `sh -c '${thawed.isOpen}'`
     await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
-    const isVerifying = machine =>
-      machine.log().split('fetching shop:v2').slice(1).join().includes('"state":"verifying"')
-    const victim = await eventually('a host to verify v2', () => live.find(isVerifying), { seconds: 60 })
+    const victim = await firstToVerifyV2(live)
     live.push(...live.splice(live.indexOf(victim), 1))
     victim.kill('SIGSTOP')
     await expect.poll(ledger, POLL).toMatchObject({ phase: 'paused' })
@@ -42,6 +44,24 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     victim.kill('SIGCONT')
     await expect.poll(ledger, POLL).toMatchObject({ phase: 'done', denied: [] })
     await allServe('v2')
+  })
+
+  test('just before its deadline does not fail the release', async () => {
+    const { live, release, ledger } = await lanFleet(3)
+    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+    const deploy = release('v2', { check: 'false', rollout: { minHealthy: '100ms', deadline: '1500ms', maxFailed: 1 } })
+    const verifier = firstToVerifyV2(live)
+    await live[0].ctl(...deploy, '--detach')
+    const victim = await verifier
+    // Unlike a pulled cable, this shows only when a request times out.
+    victim.host.drop('iifname eth0')
+    live.push(...live.splice(live.indexOf(victim), 1))
+    await expect.poll(() => victim.log(), POLL).toContain('not healthy within 1.5 s')
+    // The next attempt would be judged.
+    expect(await live[0].ctl('rollout', 'pause')).toMatchObject({ code: 0 })
+    victim.host.hearAll()
+    await expect.poll(ledger, POLL).toMatchObject({ permits: [] })
+    expect(await ledger()).toMatchObject({ phase: 'paused', denied: [] })
   })
 
   test('after its turn does not fail the release', async () => {
@@ -57,7 +77,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     await allServe('v2')
   })
 
-  test('whenever it runs the new release has that release denied', async () => {
+  test('whenever it runs the new release ends the rollout, and does not deny the release', async () => {
     const { live, release, allServe, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     await live[0].ctl(...release('v2', { rollout: { minHealthy: '4s', deadline: '10s' } }), '--detach')
@@ -68,7 +88,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
       .poll(ledger, { ...POLL, timeout: 240_000 })
       .toMatchObject({
         phase: 'rolled-back',
-        denied: [expect.anything()],
+        denied: [],
         reason: expect.stringContaining('attempt 3'),
       })
       .finally(() => clearInterval(cables))

@@ -1,7 +1,15 @@
 import { expect, test } from 'vitest'
 import { type NodeId, seededRandom } from '../../../protocol/index.ts'
-import { createProposer, genesis, type ProposerEffect } from '../../../rollout/index.ts'
-import { NODES, NOW } from './fixtures.ts'
+import {
+  createLedgerClient,
+  createProposer,
+  genesis,
+  KnownEpoch,
+  type ProposerEffect,
+  vote,
+} from '../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW } from './fixtures.ts'
+import { grant, group } from './group.ts'
 
 const [a, b, dead] = NODES as [NodeId, NodeId, NodeId]
 
@@ -18,4 +26,37 @@ test('a read settles the value after one timeout when the live voters disagree a
   for (const [round, from] of [a, b].entries())
     proposer.step(NOW, { type: 'reply', from, serial, reply: { type: 'state', ballot: { round, node: a }, value } })
   expect(wake(wake(asked))[0]).toMatchObject({ type: 'ask', request: { type: 'prepare' } })
+})
+
+/** Proposes to real voters whose ledger has the old format, while the canary of v2 holds its permit. */
+async function duringCanary(action, reversible = true) {
+  const first = group('legacy').roll('v1').start('v2', { canary: 1, reversible }).act(grant(a)).value
+  const ballot = { round: 0, node: a }
+  const states = new Map(first.voters.map(node => [node, { first, value: first, promised: ballot, accepted: ballot }]))
+  const context = { plan: knownPlans, planRejection: () => undefined, recovered: () => undefined, now: () => NOW }
+  const client = createLedgerClient({
+    ...{ self: b, epoch: new KnownEpoch(first), plan: knownPlans, mayWrite: () => true },
+    ...{ random: seededRandom(1), now: () => NOW },
+    async send(self, request) {
+      const { state, reply } = vote(states.get(self), request, { ...context, self })
+      states.set(self, state)
+      return reply
+    },
+  })
+  const proposal = { node: a, token: first.permits[0].token, reason: 'lost', now: NOW, ...action }
+  const { type, value } = await client.propose(proposal, new AbortController().signal)
+  expect({ type, permits: value.permits }).toEqual({ type: 'committed', permits: [] })
+  return value
+}
+
+test.each([
+  ['written off', { type: 'write-off' }],
+  ['cut off', { type: 'release', outcome: 'rolledback', inconclusive: true }],
+])('in the old format, a canary that is %s ends the rollout and denies nothing', async (_, action) => {
+  expect(await duringCanary(action)).toMatchObject({ phase: 'rolled-back', denied: [] })
+  expect(await duringCanary(action, false)).toMatchObject({ phase: 'aborted', denied: [] })
+})
+
+test('in the old format, a canary that fails its checks denies the image', async () => {
+  expect(await duringCanary({ type: 'release', outcome: 'rolledback' })).toMatchObject({ denied: [image('v2')] })
 })

@@ -44,6 +44,8 @@ function straggler(version: string | null = 'v1') {
           { type: 'flipped', image: effect.image },
           { type: 'health', health: effect.image === image('v1') ? 'passing' : 'failing', reason: 'http 500' },
         ]
+      case 'check-contact':
+        return [{ type: 'contact-checked', isCutOff: false }]
       case 'release':
         ledger.act({ ...effect, node })
         return [{ type: 'released' }, observe()]

@@ -7,6 +7,7 @@ import {
   type ReplacementInput,
   singleNodePlan,
 } from '../../../rollout/index.ts'
+import { endingBefore } from '../../../rollout/ledger/legacy/avoid-denial.ts'
 import { image, knownPlans, later, NODES, plan } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
@@ -16,6 +17,7 @@ const DEADLINE_MS = 40_000
 const PASSING = { type: 'health', health: 'passing', reason: 'every check passes' } as const
 const FAILING = { type: 'health', health: 'failing', reason: 'no database' } as const
 const CUT_OFF = { type: 'cut-off' } as const
+const IN_CONTACT = { type: 'contact-checked', isCutOff: false } as const
 
 /** The first host of a rollout from v1 to v2, which ends at the first failure. */
 function firstHost() {
@@ -41,7 +43,10 @@ function firstHost() {
   }
   const release = (afterMs = 0) => {
     const effect = step({ type: 'intent-persisted' }, afterMs).find(({ type }) => type === 'release')
-    ledger.act({ ...effect, node })
+    const action = { ...effect, node, now: later(ms) }
+    const ending = endingBefore(ledger.value, action, knownPlans)
+    if (ending !== undefined) ledger.act(ending)
+    ledger.act(action)
     observe()
     step({ type: 'released' })
     return effect
@@ -64,6 +69,7 @@ test.each([
   ['no peer confirms its health', [PASSING, DEADLINE_MS], 'its peers did not confirm that within 40 s'],
   ['its checks need the network', [FAILING, CUT_OFF, DEADLINE_MS], 'cut off from its peers'],
   ['the network returns too late', [FAILING, CUT_OFF, DEADLINE_MS - 1, PASSING, 1], 'cut off from its peers'],
+  ['it is cut off just before the deadline', [FAILING, DEADLINE_MS, { ...IN_CONTACT, isCutOff: true }], 'cut off'],
 ])('a host goes back without failing the image if %s', (_, inputs, reason) => {
   const { ledger, attempt } = firstHost()
   expect(attempt(inputs)).toMatchObject({ outcome: 'skipped', reason: expect.stringContaining(reason) })
@@ -73,23 +79,24 @@ test.each([
 test('an outage does not excuse the next attempt', () => {
   const { ledger, attempt } = firstHost()
   attempt([FAILING, CUT_OFF, DEADLINE_MS])
-  expect(attempt([FAILING, DEADLINE_MS]).reason).toBe('not healthy within 40 s: no database')
+  expect(attempt([FAILING, DEADLINE_MS, IN_CONTACT]).reason).toBe('not healthy within 40 s: no database')
   expect(ledger.value.denied).toEqual([image('v2')])
 })
 
 test('an image that becomes healthy too late is not said to pass its checks', () => {
-  expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1])).toMatchObject({
+  expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1, IN_CONTACT])).toMatchObject({
     outcome: 'rolledback',
     reason: 'not healthy within 40 s: its checks have not passed for 5 s in a row',
   })
 })
 
 test.each([
-  ['fails on the third attempt if going back restores contact', 1_000, 'rolledback'],
-  ['never fails if the outages outlast it', 120_000, 'skipped'],
-])('an image that is never confirmed %s', (_, offlineMs, last) => {
-  const { attempt } = firstHost()
+  ['ends its rollout on the third attempt if going back restores contact', 1_000, 'rolledback', 'rolled-back'],
+  ['is tried again if the outages outlast it', 120_000, 'skipped', 'rolling'],
+])('an image that is never confirmed is not denied, and %s', (_, offlineMs, last, phase) => {
+  const { attempt, ledger } = firstHost()
   expect([1, 2, 3].map(() => attempt([PASSING, DEADLINE_MS], offlineMs).outcome)).toEqual(['skipped', 'skipped', last])
+  expect(ledger.app()).toMatchObject({ phase, denied: [] })
 })
 
 test('an updated host that was cut off has the deadline to recover before it reports a failure', () => {
@@ -107,14 +114,11 @@ test('a host that cannot go back keeps its permit until the image has had a dead
   const { step, flip, release } = firstHost()
   flip(false)
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
-  step(DEADLINE_MS)
+  step(DEADLINE_MS, IN_CONTACT)
   expect(release().outcome).toBe('rolledback')
 })
 
-test.each([
-  ['fails on the third attempt if going back restores contact', 1_000, 'rolledback'],
-  ['never fails if the outages outlast it', 120_000, 'skipped'],
-])('under a local plan, an image that is tried while the host is cut off %s', (_, offlineMs, last) => {
+test('under a local plan, short outages in a row never fail the image', () => {
   const body = { coordination: 'local', strategy: 'at-once', roster: [node], maxUnavailable: 1 } as const
   const signed = plan({ ...body, image: image('v2'), previous: image('v1'), minHealthy: 5_000, deadline: DEADLINE_MS })
   const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
@@ -138,9 +142,9 @@ test.each([
     step({ type: 'flipped', image: image('v2') }, FAILING, CUT_OFF, DEADLINE_MS, { type: 'intent-persisted' })
     const effects = step({ type: 'flipped', image: image('v1') }, PASSING, { type: 'intent-persisted' })
     const release = effects.find(effect => effect.type === 'release')!
-    act({ ...release, ...(release.outcome === 'skipped' && { inconclusive: true }) })
-    step({ type: 'released' }, offlineMs)
+    act(release)
+    step({ type: 'released' }, 1_000)
     return release.outcome
   })
-  expect(outcomes).toEqual(['skipped', 'skipped', last])
+  expect(outcomes).toEqual(['skipped', 'skipped', 'skipped'])
 })

@@ -216,7 +216,7 @@ test('a host that is ill after an undo gives its permit back when operators want
   expect(acts(late, { type: 'ledger', value: followed, plans: knownPlans })).toEqual(['release'])
 })
 
-test('what had begun before a restart is judged and taken back though no voter answers: it may be the new image that keeps them away', () => {
+test('after a restart, a new image is verified and rolled back even if no voter answers', () => {
   // Nobody tells it of any ledger.
   const stages = (machine: ReturnType<typeof restarted>): string => {
     const asks = machine.step(NOW, { type: 'wake' }).some(({ type }) => type === 'reread')
@@ -230,7 +230,8 @@ test('what had begun before a restart is judged and taken back though no voter a
   const machine = restarted('v2')
   stages(machine)
   const late = millis(NOW + INTENT.deadline)
-  expect(machine.step(late, { type: 'wake' })).toContainEqual({
+  expect(machine.step(late, { type: 'wake' })).toContainEqual({ type: 'check-contact' })
+  expect(machine.step(late, { type: 'contact-checked', isCutOff: false })).toContainEqual({
     type: 'persist-intent',
     intent: { ...INTENT, failure: expect.stringMatching(/not healthy within/) },
   })
@@ -244,6 +245,7 @@ test('a clock that is set forward takes none of the time in which an image has t
     machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
     for (const step of before) machine.step(millis(NOW + hour), step)
     machine.step(millis(NOW + hour + 1), { type: 'health', health: 'failing', reason: 'it starts' })
+    machine.step(millis(NOW + hour + 1), { type: 'contact-checked', isCutOff: false })
     return machine.view().stage
   }
   expect(after()).toBe('reverting')

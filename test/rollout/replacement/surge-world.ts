@@ -240,6 +240,8 @@ export function createCloud(
         instance.drained = true
         return later(500, () => ({ type: 'drained', answer: random.int(4) === 0 ? 'busy' : 'ok', reason: '' }))
       }
+      case 'check-contact':
+        return later(10, () => ({ type: 'contact-checked', isCutOff: false }))
       case 'confirm':
         return later(100, () => ({ type: 'confirmed', enough: true, reason: '' }))
       case 'release':

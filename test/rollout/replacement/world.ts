@@ -292,6 +292,8 @@ export function createWorld(
           }))
           return { type: 'flipped', image: effect.image }
         })
+      case 'check-contact':
+        return later(0, () => ({ type: 'contact-checked', isCutOff: false }))
       case 'confirm':
         return later(random.int(100), () => ({ type: 'confirmed', enough: true, reason: '' }))
       case 'release':

@@ -61,6 +61,7 @@ export function bootLayer(world: World, host: Host, layer: Layer): void {
   layer.asking = false
   layer.reporting = false
   layer.position = {}
+  layer.clockLeadMs = host.clock() - world.now
   const removable = layer.isRelease && world.broken !== 'never-stopped'
   layer.machine = createReplacement({ node: host.node, layer: name, removable, current, intent, random: world.random })
   reportHealth(world, host, layer)
@@ -73,6 +74,9 @@ const planOf = (world: World, intent: Intent | null): Statement<Plan> | undefine
 export function input(world: World, host: Host, layer: Layer, next: ReplacementInput): void {
   const wasFrozen = world.schedule.churn !== undefined && layer.lastInputAt < host.pausedUntil
   layer.lastInputAt = world.now
+  const by = host.clock() - world.now - layer.clockLeadMs
+  layer.clockLeadMs += by
+  if (by > 0) input(world, host, layer, { type: 'clock-jumped', by })
   if (wasFrozen && layer.machine.view().isInDoubt) layer.machine.step(host.clock(), { type: 'cut-off' })
   if (next.type === 'granted' || next.type === 'not-granted') layer.asking = false
   for (const effect of layer.machine.step(host.clock(), next)) perform(world, host, layer, effect)
@@ -185,13 +189,14 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       })
     case 'confirm':
       return later(1, () => ({ type: 'confirmed', enough: !isOffline(world, host), reason: '' }))
+    case 'check-contact':
+      return later(0, () => ({ type: 'contact-checked', isCutOff: findsItselfCutOff(world, host) }))
     case 'release': {
-      const { token, outcome } = effect
+      const { token, outcome, inconclusive } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
-      const isInconclusive = layer.intent?.act === 'release' && layer.intent.inconclusive !== undefined
-      if (isInconclusive) tally.inconclusive += 1
+      if (inconclusive) tally.inconclusive += 1
       // A layer that skips its step has been undrained already.
-      if (outcome !== 'skipped' || isInconclusive || layer.wasEmpty) layer.disrupted = false
+      if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
       // The worst moment to be killed: the proposal has left, and may be completed by anybody at any time.
       if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)
@@ -200,7 +205,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
           host.kill()
         })
       if (ownPermit(world, host, layer) !== undefined) return later(1, () => ({ type: 'released' }))
-      const action: LedgerAction = { type: 'release', node: host.node, token, outcome, reason: '', now: host.clock() }
+      const action: LedgerAction = { ...effect, node: host.node, reason: '', now: host.clock() }
       return propose(world, host, action, answer => {
         if (answer.type === 'no-quorum')
           return input(world, host, layer, { type: 'not-released', gone: false, reason: '' })

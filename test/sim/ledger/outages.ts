@@ -6,10 +6,11 @@ import { isOffline } from './world.ts'
 const CONTACT_CHECK_MS = 200
 const RECLAIM_CHECK_MS = 1_000
 
-/** Sometimes takes the network from a host that has just flipped, for up to three deadlines. At most once per host. */
+/** Sometimes takes the network from a host that has just flipped, for up to three deadlines. A bad link stays bad. */
 export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, runChecks: () => void): void {
   const { schedule, random, agenda } = world
-  if (schedule.outages === undefined || !world.faulty || host.offlineUntil > 0 || random.int(3) > 0) return
+  if (schedule.outages === undefined || !world.faulty || isOffline(world, host)) return
+  if (host.offlineUntil === 0 && random.int(3) > 0) return
   world.tally.outage += 1
   host.offlineUntil = world.now + 1 + random.int(3 * deadlineMs)
   world.calmSince = Math.max(world.calmSince, host.offlineUntil)

@@ -39,6 +39,8 @@ export interface Layer {
   position: { readonly seat?: NodeId }
   wakes: number
   lastInputAt: number
+  /** How far the host's clock was ahead at the last input. */
+  clockLeadMs: number
   /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
   disrupted: boolean
   /** Its slot was empty when its last replacement began, so it has no service to return to. */
@@ -308,5 +310,5 @@ export type Rollout = Progress & { readonly layer: string; readonly stopped?: bo
 /** I12: an image is denied only if it was unhealthy for another reason than a lost network. */
 export interface DenialCheck {
   blame(image: Digest): void
-  committed(before: LedgerValue, value: LedgerValue): void
+  committed(value: LedgerValue): void
 }

@@ -12,7 +12,7 @@ import {
   rolloutOf,
   rolloutsOf,
 } from './checks/read.ts'
-import { type Signed, violationsBetween } from './checks/transitions.ts'
+import { abortsInsteadOfDenying, type Signed, violationsBetween } from './checks/transitions.ts'
 import type { Watch, World } from './types.ts'
 
 /** After the faults, a generation must end within this plus ⌈N/K⌉ · two deadlines (to the new image, and back). */
@@ -50,6 +50,7 @@ export function createWatch(begin: LedgerValue): Watch {
         found('I3: nobody has ordered this recovery')
       return
     }
+    if (abortsInsteadOfDenying(before, value, signed)) said.add(`abort ${value.generation}`)
     violations.push(...violationsBetween(before, value, signed))
   }
 

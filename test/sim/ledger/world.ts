@@ -136,6 +136,7 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
     asking: false,
     wakes: 0,
     lastInputAt: 0,
+    clockLeadMs: 0,
     disrupted: false,
     wasEmpty: false,
     drained: false,

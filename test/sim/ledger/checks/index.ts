@@ -18,7 +18,7 @@ export function createChecks(world: () => World): Checks {
     committed(before, value) {
       disruption.committed(before, value)
       if (world().schedule.churn === undefined) return
-      denials.committed(before, value)
+      denials.committed(value)
       targets.committed(value)
       budget.committed(before, value)
       leaves.committed(before, value)

@@ -45,3 +45,11 @@ const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean 
   plan.onFailure === 'stop' &&
   plan.previous === null &&
   (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)
+
+/** In the old format, a voter aborts a rollout without a way back when it loses a host during that host's turn. */
+export function abortsInsteadOfDenying(before: LedgerValue, value: LedgerValue, signed: Signed): boolean {
+  const plan = signed.plan(value.plan)
+  if (hasApps(value) || value.phase !== 'aborted' || plan === undefined) return false
+  const hadTurn = before.permits.some(({ kind, generation }) => kind === 'replace' && generation === plan.generation)
+  return hadTurn && (plan.previous === null || !plan.reversible)
+}
