@@ -1,4 +1,4 @@
-import type { Digest, Millis, Plan, Selector, Statement } from '../../protocol/index.ts'
+import type { Digest, Plan, Selector, Statement } from '../../protocol/index.ts'
 import {
   type HostLabels,
   isPostponed,
@@ -68,7 +68,6 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   const ownGroup = (): string => context.labels().group
   const stopping = new AbortController()
   const refused = new Set<Digest>()
-  const retries = new Map<Digest, { count: number; at: Millis }>()
   let timer: NodeJS.Timeout | undefined
   /** False until all stored plans are loaded. Before that, a superseded plan could be started. */
   let started = false
@@ -83,7 +82,6 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     hasQuorum,
     plans: plans.of(ownGroup()).filter(({ id }) => !refused.has(id)),
     now: latest(),
-    retries,
   })
 
   /** The local ledgers, once this host's tags can be matched against the known plans. */
@@ -132,8 +130,6 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
       }
       case 'apply-order': {
         const order = { type: step.action, reason: step.reason, now: latest() }
-        const { value, plan } = localLedgerOf(await own.load(), step.layer)
-        if (isPostponed(value)) retries.set(plan!.id, { count: (retries.get(plan!.id)?.count ?? 0) + 1, at: latest() })
         return (await own.propose(step.layer, order)).type === 'committed'
       }
       case 'report': {

@@ -15,6 +15,8 @@ export interface LocalLedger {
   readonly value: LegacyValue
   /** The whole plan that `value` names. */
   readonly plan: Statement<Plan> | null
+  /** How often the plan was started again after an attempt without a verdict, and when last. */
+  readonly retries?: { readonly count: number; readonly at: Millis } | undefined
 }
 
 /** The first token of a local ledger. Group ledgers never get this high, so a token shows which ledger granted it. */
@@ -49,7 +51,7 @@ export function applyLocally(ledger: LocalLedger, action: LocalAction, node: Nod
   // The reducer of 0.1 grants the whole host, which would keep the other apps waiting.
   const app = action.type === 'grant' ? action.app : undefined
   const permits = app === undefined ? result.permits : result.permits.map(permit => ({ ...permit, app }))
-  return { value: { ...result, permits }, plan }
+  return { ...ledger, value: { ...result, permits } }
 }
 
 const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and will try again'
@@ -73,9 +75,10 @@ function releaseWithoutVerdict(
 }
 
 /** The reducer starts a generation only once, so the earlier attempt is forgotten. */
-function beginAgain({ value, plan }: LocalLedger, now: Millis, node: NodeId): LocalLedger | Refusal {
+function beginAgain({ value, plan, retries }: LocalLedger, now: Millis, node: NodeId): LocalLedger | Refusal {
   const before = { ...value, plan: null, generation: value.generation - 1, history: value.history.slice(0, -1) }
-  return begin({ value: before, plan: null }, { type: 'start', plan: plan!, now }, node)
+  const begun = begin({ value: before, plan: null }, { type: 'start', plan: plan!, now }, node)
+  return isRefusal(begun) ? begun : { ...begun, retries: { count: (retries?.count ?? 0) + 1, at: now } }
 }
 
 /** A newer plan replaces one that is still running, because the node may have missed any number of plans. */

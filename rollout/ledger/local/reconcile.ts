@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
+import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import { hasBit } from '../bits.ts'
 import { isFenced } from '../exclusions.ts'
 import { appState } from '../read.ts'
@@ -17,8 +17,6 @@ export interface ReconcileInput extends LocalView {
   /** True if `group` comes from a recent quorum read; false if no quorum is reachable. */
   readonly hasQuorum: boolean
   readonly now: Millis
-  /** How often each postponed plan has been tried again, and when last. */
-  readonly retries?: ReadonlyMap<Digest, { readonly count: number; readonly at: Millis }>
 }
 
 /** The next step that brings an app's two ledgers in sync. */
@@ -89,19 +87,20 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
 const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
 
 /** Whether a plan that was postponed may be started again now. */
-function mayRetry(plan: Statement<Plan>, input: ReconcileInput): boolean {
-  const { count = 0, at = 0 } = input.retries?.get(plan.id) ?? {}
+function mayRetry({ plan, retries }: LocalLedger, input: ReconcileInput): boolean {
+  const { count = 0, at = 0 } = retries ?? {}
   const delayMs = Math.min(RETRIES.maxDelayMs, RETRIES.firstDelayMs * 4 ** (count - RETRIES.atOnce))
   if (count >= RETRIES.atOnce && input.now - at < delayMs) return false
-  return refusalOf(plan, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
+  return refusalOf(plan!, { ...input, state: { ...input.state, ledgers: [] } }) === undefined
 }
 
 function orderToApply(
-  { value, plan }: LocalLedger,
+  own: LocalLedger,
   phase: RolloutPhase,
   reason: string,
   input: ReconcileInput,
 ): ReconcileStep | undefined {
+  const { value, plan } = own
   const order = (action: Extract<ReconcileStep, { type: 'apply-order' }>['action']): ReconcileStep => ({
     type: 'apply-order',
     layer: plan!.body.layer,
@@ -114,7 +113,7 @@ function orderToApply(
     case 'rolling':
     case 'soaking':
     case 'done':
-      if (isPostponed(value)) return mayRetry(plan!, input) ? order('resume') : undefined
+      if (isPostponed(value)) return mayRetry(own, input) ? order('resume') : undefined
       // A rollout that paused because it failed on this node stays paused, even if the group continues.
       return value.phase === 'paused' && !hasBit(value.failed, 0) ? order('resume') : undefined
     case 'aborted':

@@ -48,7 +48,8 @@ export const withLocalLedger = (state: LocalState, ledger: LocalLedger): LocalSt
 })
 
 type Packed = [value: Uint8Array, plan: Uint8Array | null]
-type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest[] }?]
+type Retries = Record<Digest, LocalLedger['retries']>
+type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest[]; retries?: Retries }?]
 
 const pack = ({ value, plan }: LocalLedger): Packed => [encodeValue(value), plan?.bytes ?? null]
 
@@ -57,18 +58,20 @@ export function encodeLocal(state: LocalState): Uint8Array {
   const { initial, ledgers, dismissed } = state
   const first = ledgers.findLast(({ value }) => value.permits.length > 0) ?? ledgers.at(-1) ?? initial
   const others = ledgers.filter(ledger => ledger !== first).map(pack)
-  return encode([...pack(withShared(first, state)), { initial: pack(initial), others, dismissed }])
+  const retries = Object.fromEntries(ledgers.flatMap(each => (each.retries ? [[each.plan!.id, each.retries]] : [])))
+  return encode([...pack(withShared(first, state)), { initial: pack(initial), others, dismissed, retries }])
 }
 
 /** Throws `corrupt` unless the bytes came from `encodeLocal`, or from an earlier release. `open` decodes a plan. */
 export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalState {
-  const unpack = ([packed, plan]: Packed): LocalLedger => {
-    const value = decodeValue(packed)
-    if (isPerApp(value)) throw new TypeError("it has the format of a group's ledger")
-    return { value, plan: plan === null ? null : open(plan) }
-  }
   try {
     const [value, plan, rest] = decode(bytes, bytes.byteLength) as Stored
+    const unpack = ([packedValue, packedPlan]: Packed): LocalLedger => {
+      const value = decodeValue(packedValue)
+      if (isPerApp(value)) throw new TypeError("it has the format of a group's ledger")
+      const retries = value.plan === null ? undefined : rest?.retries?.[value.plan]
+      return { value, plan: packedPlan === null ? null : open(packedPlan), ...(retries && { retries }) }
+    }
     const first = unpack([value, plan])
     const state =
       rest === undefined

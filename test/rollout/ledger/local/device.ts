@@ -37,7 +37,6 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     began: [] as Plan[],
     tokens: [] as number[],
     isIntermittent: true,
-    retries: new Map(),
   }
   let group = initial
   let time = 0
@@ -63,7 +62,6 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
   const input = (hasQuorum: boolean): ReconcileInput => ({
     ...{ node: DEVICE, state: device.state, group: device.heard, hasQuorum, now: later(time) },
     isIntermittent: device.isIntermittent,
-    retries: device.retries,
     // The device has no tags.
     matches: select => select.length === 0,
     plans: device.seen.toSorted((a, b) => b.body.generation - a.body.generation),

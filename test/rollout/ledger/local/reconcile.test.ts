@@ -282,12 +282,17 @@ test.each([
   [2, 10, 'rolling'],
   [3, 39, 'rolled-back'],
   [20, 24 * 60, 'rolling'],
-])('after %i retries without a verdict, and %i minutes, the plan is %s', (count, minutes, phase) => {
+])('after %i retries without a verdict, a restart and %i minutes, the plan is %s', (count, minutes, phase) => {
   const world = perApp()
-  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(2 * 86_400_000) })
+  for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
   connected(world)
   world.replace('cut-off')
-  world.device.retries.set(world.own().plan, { count, at: later(0) })
+  for (let retry = 0; retry < count; retry++) {
+    world.pass(86_400_000)
+    world.connect()
+    world.replace('cut-off')
+  }
+  world.restartOffline()
   world.pass(minutes * 60_000)
   world.connect()
   expect(world.own().phase).toBe(phase)
