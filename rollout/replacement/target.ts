@@ -222,7 +222,7 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
   const paused = value.phase === 'paused' && !isPausedByStall(value)
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused
-    ? `the rollout is paused: ${describePhase(value, situation.plan?.body)}`
+    ? ['the rollout is paused', describePhase(value, situation.plan?.body)].filter(Boolean).join(': ')
     : (blocked?.reason ?? full ?? 'asking for a permit')
   return {
     type: 'replace',

@@ -177,6 +177,40 @@ describe.skipIf(lacks(...NEEDS))('deploy, status, explain, doctor and the page a
     await expectNoProblem(here)
   })
 
+  test.each([
+    ['undo', 'rolled-back'],
+    ['abort', 'aborted'],
+  ])('the alternative to %s a paused rollout', async (verb, phase) => {
+    const { live, release, firstOn, status } = await fleetOnV1()
+    const deploy = live[0].ctl(...release('v2', SLOW))
+    await firstOn('v2')
+    const [here] = live
+    expect(await here.ctl('rollout', 'pause')).toMatchObject({ code: 0 })
+    expect(await deploy).toMatchObject({ code: 4 })
+    await expect
+      .poll(async () => (await here.ctl('rollout', 'explain', here.name)).stdout, POLL)
+      .toContain('the rollout is paused; to go on')
+    await runPrinted(here, (await here.ctl('doctor')).stdout, `rollout ${verb}`)
+    await expect.poll(status, POLL).toMatchObject({ phase })
+  })
+
+  test('a stall that a failing drain hook causes, which needs a retry', async () => {
+    const { box, live, release, allServe } = await lanFleet(3)
+    const [here] = live
+    const broken = join(box.dir, 'broken')
+    const hooks = { drain: `test ! -e ${broken}` }
+    expect(await here.ctl(...release('v1', { hooks }))).toMatchObject({ code: 0 })
+    writeFileSync(broken, '')
+    const deploy = await here.ctl(...release('v2', { hooks, rollout: { deadline: '10s', progressDeadline: '1s' } }))
+    expect(deploy.code).toBe(4)
+    const { stdout } = await here.ctl('doctor')
+    expect(stdout).toContain(`To retry a drain hook that failed, run: fleetctl rollout resume ${SHOP}`)
+    rmSync(broken)
+    await runPrinted(here, stdout, 'rollout resume')
+    await allServe('v2')
+    await expectNoProblem(here)
+  })
+
   test('a rollout that a failure paused, which cannot be resumed', async () => {
     const { live, release, allServe } = await lanFleet(3, ['--web', WEB])
     const [here, , about] = live
