@@ -1,6 +1,6 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import { apply, type GroupRules, plansNeeded, successor, withRules } from './apply.ts'
-import { endingBefore } from './legacy/avoid-denial.ts'
+import { withoutDenial } from './legacy/avoid-denial.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
   acceptPhase,
@@ -202,8 +202,8 @@ function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[]
 function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValue): ProposerEffect[] {
   const { init, epoch } = state
   const wanted = value.successors === null ? init.action : null
-  const action = wanted && (endingBefore(value, wanted, init.plan) ?? wanted)
-  state.isPreparing = action !== wanted
+  const action = wanted !== null && value.voters.includes(init.self) ? withoutDenial(value, wanted, init.plan) : wanted
+  state.isPreparing = action?.type !== wanted?.type
   const decision: Decision | undefined = action === null ? { type: 'committed', value } : decide(init, value, action)
   if (decision === undefined) {
     state.lastError = 'a plan has not reached this node yet'

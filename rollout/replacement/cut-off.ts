@@ -35,7 +35,7 @@ export function missedDeadline(
     ? `its checks pass, but its peers did not confirm that ${within}`
     : `it was cut off from its peers, and not healthy ${within} (${detail})`
   const next = isLastAttempt(intent)
-    ? `this was attempt ${MAX_STRIKES + 1}, and it reached them soon after each earlier one; the image is not denied`
+    ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected each time that it went back; the image is not denied`
     : 'it will try again'
   return { reason: `${cause}; ${next}`, wasCutOff: true }
 }

@@ -3,7 +3,7 @@ import { warn } from '../../apps/preflight.ts'
 import { withQuickPace } from '../../apps/roll-out.ts'
 import type { Context } from '../../context.ts'
 import { readRollout } from '../../rollouts/find.ts'
-import { follow, PAUSED } from '../../rollouts/follow.ts'
+import { follow } from '../../rollouts/follow.ts'
 import { giveOrder } from '../../rollouts/order.ts'
 import { draftPlan, type RolloutStartOptions, warnOfDelays } from '../../rollouts/start.ts'
 import { signAndSubmit } from '../../rollouts/submit.ts'
@@ -37,18 +37,18 @@ export async function upgradeGroup(
   const code = await (generation === undefined
     ? start()
     : follow(context, { group, app: AGENT_LAYER, generation, untilPaused: true }))
-  if (code !== PAUSED || !(await abortFailedFirstUpgrade(context, signer, group))) return code
+  if (code === 0 || code === ROLLED_BACK || !(await abortFailedFirstUpgrade(context, signer, group))) return code
   warn(context, `the upgrade of group ${group} was aborted; the host that failed goes back to its packaged fleetd`)
   return ROLLED_BACK
 }
 
-/** With no image to go back to, a failed upgrade pauses, and would block the next one. */
+/** With no image to go back to, a failed upgrade pauses and would block the next, unless a voter has aborted it. */
 async function abortFailedFirstUpgrade(context: Context, signer: Signer, group: string): Promise<boolean> {
   const params = { group }
   const { phase, failed, target, generation, reason } = await readRollout(context, { group, app: AGENT_LAYER })
-  if (phase !== 'paused' || failed === 0 || target !== null) return false
+  if ((phase !== 'paused' && phase !== 'aborted') || failed === 0 || target !== null) return false
   const { generations } = await context.client.call('GET /v1/rollouts/:group/history', { params })
   if (generations.find(each => each.generation === generation)?.layer !== AGENT_LAYER) return false
-  await giveOrder(context, { group, generation, verb: 'abort', reason }, signer)
+  if (phase === 'paused') await giveOrder(context, { group, generation, verb: 'abort', reason }, signer)
   return true
 }

@@ -17,8 +17,10 @@ export interface LayerMembers {
   unavailable(driver: Pick<Driver, 'surge' | 'settings'>, byApp: boolean): readonly UnavailableMember[]
   /** Asks peers whether they see this node, or its successor, alive and healthy. */
   confirm(node: NodeId, signal: AbortSignal): Promise<{ enough: boolean; reason: string }>
-  /** Whether this host has lost most of its group's voters, or all of its neighbours. */
+  /** Whether this host has lost most of its group's voters, or all of its neighbours. Not while it is connecting. */
   isCutOff(signal: AbortSignal): Promise<boolean>
+  /** Like `isCutOff`, but waits for a daemon that has just started to connect. */
+  staysCutOff(signal: AbortSignal): Promise<boolean>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
   /** Hands off this node's votes and leaves the fleet, after `successor` has taken over. */
@@ -32,6 +34,8 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const isKnownTo = (peer: NodeId): boolean => directory.find(peer)?.features.includes('releases') === true
+  // A device that follows a local plan often starts without a network.
+  const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
     if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return false
@@ -55,11 +59,10 @@ export function createLayerMembers(
             .read(null, signal)
             .catch(() => null)) !== null,
       }),
-    async isCutOff(signal) {
+    isCutOff: async signal => !isConnecting() && !(await isInContact(signal)),
+    async staysCutOff(signal) {
       while (!(await isInContact(signal))) {
-        // A device that follows a local plan often starts without a network.
-        if (host.localKeyOf(layer) !== undefined || process.uptime() >= CONNECTING_SECONDS || signal.aborted)
-          return true
+        if (!isConnecting() || signal.aborted) return true
         await pause(RECHECK_MS, signal)
       }
       return false

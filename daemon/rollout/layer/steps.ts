@@ -84,7 +84,7 @@ export function createLayerSteps(
       case 'confirm':
         return activation.confirm()
       case 'check-contact':
-        return { type: 'contact-checked', isCutOff: await init.members.isCutOff(signal) }
+        return { type: 'contact-checked', isCutOff: await init.members.staysCutOff(signal) }
       case 'release':
         return ledger.release(step)
       case 'already':

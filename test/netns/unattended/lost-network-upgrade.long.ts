@@ -10,16 +10,21 @@ import { lanFleet, POLL } from './lan-fleet.ts'
 
 const NEXT = '9.0.0'
 
+async function nextPackage(box) {
+  const directory = join(box.dir, 'next')
+  mkdirSync(directory)
+  writeFileSync(join(directory, 'package.json'), JSON.stringify({ type: 'module', version: NEXT }))
+  await bundleAgent(directory, { version: NEXT })
+  return directory
+}
+
 describe.skipIf(lacks(...NAMESPACES))('a host that loses its network', { timeout: 400_000 }, () => {
   test.each([
     ['before the new fleetd starts', 'exiting so that the launcher starts fleetd'],
     ['while the new fleetd is verified', 'healthy; must stay healthy'],
   ])('in its first upgrade, %s, goes back and tries again', async (_, moment) => {
     const { box, live, ledger } = await lanFleet(3, [], { hasLauncher: true })
-    const directory = join(box.dir, 'next')
-    mkdirSync(directory)
-    writeFileSync(join(directory, 'package.json'), JSON.stringify({ type: 'module', version: NEXT }))
-    await bundleAgent(directory, { version: NEXT })
+    const directory = await nextPackage(box)
     void live[0].ctl('upgrade', directory, '--min-healthy', '5s', '--deadline', '20s')
 
     const victim = await eventually('a host to upgrade', () => live.find(each => each.log().includes(moment)), {
@@ -39,5 +44,25 @@ describe.skipIf(lacks(...NAMESPACES))('a host that loses its network', { timeout
     expect(await ledger()).toMatchObject({ phase: 'done', denied: [] })
     const { members } = await live[0].json<{ members: MemberView[] }>('members')
     expect(members.map(({ version }) => version)).toEqual([NEXT, NEXT, NEXT])
+  })
+
+  test('whenever it runs the new fleetd ends the upgrade with exit code 3, and denies nothing', async () => {
+    const { box, live, ledger } = await lanFleet(3, [], { hasLauncher: true })
+    const args = ['upgrade', await nextPackage(box), '--min-healthy', '5s', '--deadline', '12s']
+    const first = live[0].ctl(...args)
+    const countIn = (machine, text) => machine.log().split(text).length - 1
+    const flipsOf = machine => countIn(machine, 'exiting so that the launcher starts fleetd from slot')
+    const victim = await eventually('a host to upgrade', () => live.find(flipsOf), { seconds: 120, everyMs: 50 })
+    const isFollower = victim === live[0]
+    live.push(...live.splice(live.indexOf(victim), 1))
+    const upgrade = isFollower ? live[0].ctl(...args) : first
+    for (const attempt of [1, 2, 3]) {
+      await eventually(`attempt ${attempt}`, () => flipsOf(victim) === attempt, { seconds: 120, everyMs: 50 })
+      victim.host.cable('eth0', 'down')
+      await expect.poll(() => countIn(victim, 'fleetd now runs from slot (none)'), POLL).toBe(attempt)
+      victim.host.cable('eth0', 'up')
+    }
+    expect(await upgrade).toMatchObject({ code: 3 })
+    expect(await ledger()).toMatchObject({ phase: 'aborted', denied: [], reason: expect.stringContaining('attempt 3') })
   })
 })

@@ -53,8 +53,9 @@ test.each([
   ['written off', { type: 'write-off' }],
   ['cut off', { type: 'release', outcome: 'rolledback', inconclusive: true }],
 ])('in the old format, a canary that is %s ends the rollout and denies nothing', async (_, action) => {
-  expect(await duringCanary(action)).toMatchObject({ phase: 'rolled-back', denied: [] })
-  expect(await duringCanary(action, false)).toMatchObject({ phase: 'aborted', denied: [] })
+  const ended = { denied: [], reason: expect.stringMatching(/^the canary failed: .*lost/) }
+  expect(await duringCanary(action)).toMatchObject({ ...ended, phase: 'rolled-back' })
+  expect(await duringCanary(action, false)).toMatchObject({ ...ended, phase: 'aborted' })
 })
 
 test('in the old format, a canary that fails its checks denies the image', async () => {

@@ -7,7 +7,7 @@ import {
   type ReplacementInput,
   singleNodePlan,
 } from '../../../rollout/index.ts'
-import { endingBefore } from '../../../rollout/ledger/legacy/avoid-denial.ts'
+import { withoutDenial } from '../../../rollout/ledger/legacy/avoid-denial.ts'
 import { image, knownPlans, later, NODES, plan } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
@@ -44,8 +44,8 @@ function firstHost() {
   const release = (afterMs = 0) => {
     const effect = step({ type: 'intent-persisted' }, afterMs).find(({ type }) => type === 'release')
     const action = { ...effect, node, now: later(ms) }
-    const ending = endingBefore(ledger.value, action, knownPlans)
-    if (ending !== undefined) ledger.act(ending)
+    const first = withoutDenial(ledger.value, action, knownPlans)
+    if (first !== action) ledger.act(first)
     ledger.act(action)
     observe()
     step({ type: 'released' })

@@ -59,6 +59,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       members: {
         unavailable: () => [],
         isCutOff: async () => false,
+        staysCutOff: async () => false,
         confirm: async () => ({ enough: true, reason: '' }),
         inheritedPosition: () => undefined,
         leave: async () => undefined,
