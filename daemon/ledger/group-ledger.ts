@@ -1,3 +1,4 @@
+import type { NodeId } from '../../protocol/index.ts'
 import {
   isActive,
   isTrustedNotice,
@@ -159,6 +160,14 @@ export class GroupLedger {
     return true
   }
 
+  /** Asks this neighbour, or any, for a newer value. */
+  async catchUp(peer?: NodeId): Promise<void> {
+    const { members, stopping } = this.#deps
+    const { value } = this.view
+    const notice = value && (await this.news.askNeighbour(value, stopping, peer))
+    if (notice !== undefined && members.isGroup(this.view.group)) this.receive(notice)
+  }
+
   /** Follows the ledger, and has its next poll soon and by quorum. */
   verifySoon(): void {
     if (this.#needsQuorumRead) return
@@ -233,14 +242,11 @@ export class GroupLedger {
   }
 
   async #poll(known: LedgerValue | undefined): Promise<void> {
-    const { network, members, stopping } = this.#deps
+    const { network, stopping } = this.#deps
     // While no value is known, use a short timeout so that discovery is repeated soon.
     if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
     else if (this.#needsQuorumRead || (isActive(known) && known.voters.includes(network.self)))
       await this.read(stopping)
-    else {
-      const notice = await this.news.askNeighbour(known, stopping)
-      if (notice !== undefined && members.isGroup(known.group)) this.receive(notice)
-    }
+    else await this.catchUp()
   }
 }

@@ -73,8 +73,19 @@ export function createLedger(
   const isLocal = (): boolean => host.local().size > 0
 
   subscriptions.topic('rollouts', groups.gossip)
-  // A host that was disconnected has results to report, or has missed decisions.
-  subscriptions.links({ linkUp: () => host.reconcile() })
+  subscriptions.links({
+    linkUp(peer) {
+      // A host that was disconnected has results to report, or has missed decisions.
+      host.reconcile()
+      const { group, class: hostClass } = node.labels()
+      // A device may be offline again before its next poll, on any number of visits.
+      if (hostClass !== 'intermittent' || !groups.has(group)) return
+      groups
+        .of(group)
+        .catchUp(peer)
+        .catch(error => log.debug({ group, err: error }, 'failed to ask a new neighbour for the ledger'))
+    },
+  })
 
   return {
     propose: groups.propose,

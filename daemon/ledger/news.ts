@@ -81,8 +81,11 @@ export class GroupNews {
   }
 
   /** Asks one neighbour for a newer value. */
-  async askNeighbour(known: Position, signal: AbortSignal): Promise<SignedValue | undefined> {
-    const peer = this.#deps.random.pick(this.#deps.members.neighbours())
+  async askNeighbour(
+    known: Position,
+    signal: AbortSignal,
+    peer: NodeId | undefined = this.#deps.random.pick(this.#deps.members.neighbours()),
+  ): Promise<SignedValue | undefined> {
     return peer === undefined ? undefined : this.#ask(peer, known, signal)
   }
 
