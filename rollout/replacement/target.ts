@@ -2,7 +2,7 @@ import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/ind
 import { hasBit } from '../ledger/bits.ts'
 import { describePhase, isFenced, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/readmit.ts'
-import { activePhase, isBehind, isForward, isOver } from '../ledger/stages.ts'
+import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage } from '../ledger/stages.ts'
 import { isPausedByStall } from '../ledger/stall.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
@@ -145,12 +145,13 @@ function rosterStep(situation: InRollout): Move | undefined {
 }
 
 /** The ledger records a failure by roster entry, so it does not say whether this node or a stand-in had it. */
-const failedBefore = ({ value }: Situation, index: number): Move =>
-  nothing(
-    hasBit(value.ok, index)
-      ? `updated in generation ${value.generation}, but became unhealthy afterwards`
-      : `failed in generation ${value.generation} and rolled back to the previous image, or a stand-in for it did`,
-  )
+function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
+  const generation = `generation ${value.generation}`
+  if (hasBit(value.ok, index)) return nothing(`updated in ${generation}, but became unhealthy afterwards`)
+  return rollbackImage(body) === null
+    ? nothing(`it or a stand-in for it failed in ${generation}; ${cannotRollBack(body)}`)
+    : nothing(`failed in ${generation} and rolled back to the previous image, or a stand-in for it did`)
+}
 
 function forward(situation: InRollout, index: number): Move {
   const { now, current, value, plan, mark, failing } = situation

@@ -146,6 +146,11 @@ describe('a converging host is held by', () => {
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or a stand-in for it/))
   })
 
+  test('its own failure in a first rollout, without claiming to have gone back', () => {
+    const ledger = group().start('v1', { maxFailed: 1 }).step(NODES[0]!, 'rolledback')
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 1; .*no previous image/))
+  })
+
   test('its own failure in the generation that completed', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(NODES[0]!, 'rolledback').finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 2/))
