@@ -151,7 +151,9 @@ test.skipIf(skip)(
     await build('v5')
     expect(await start('v5', '--max-unavailable', '3')).toMatchObject({ code: 0 })
     await allRun('v5')
-    expect(first.log().slice(logged)).toMatch(/layer worker: the app is stopped.*layer host: going out of service/s)
+    expect(first.log().slice(logged)).toMatch(
+      /"layer":"worker"[^\n]*the program was stopped.*layer host: going out of service/s,
+    )
     await expect.poll(() => running(daemons(), 'worker'), POLL).toEqual(['v1'])
   },
   1_800_000,
