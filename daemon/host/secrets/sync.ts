@@ -1,5 +1,13 @@
 import type { Logger } from 'pino'
-import { type Digest, LIMITS, type NodeId, type Secret, type Statement, sha256 } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  FleetError,
+  LIMITS,
+  type NodeId,
+  type Secret,
+  type Statement,
+  sha256,
+} from '../../../protocol/index.ts'
 import { AntiEntropy, type ReplicatedSet } from '../../cluster/anti-entropy.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
@@ -70,12 +78,14 @@ export class Sync implements ReplicatedSet {
       const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
+    // Their exchange fails, so that the round is repeated once their member records have arrived.
+    yield* due.filter(id => peers.groupOf(id) === undefined)
   }
 
   async exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void> {
     const { store, peers, holder } = this.init
     const group = peers.groupOf(peer)
-    if (group === undefined) return
+    if (group === undefined) throw new FleetError('unavailable', 'its member record has not arrived')
     const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
     const request = { group, certificate: peers.certificate(), fingerprint, isReply }
     const offered = await peers.ask(peer, 'secret-offer', request, signal)

@@ -1,6 +1,6 @@
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { openNewEntry, type SecretEntry } from '../../../../daemon/host/secrets/index.ts'
 import {
   type Digest,
@@ -145,6 +145,24 @@ describe('sync', () => {
     await expect(a.secrets.publish(first, never)).rejects.toThrow(/has removed/)
     for (const host of [a, b]) await expect(resolved(host, first)).rejects.toEqual(refusal('not-found', /was removed/))
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
+  })
+
+  test('a host catches up with a new neighbor whose member record arrives late', async () => {
+    const b = await site.add('b', 'web')
+    await site.stop(b)
+    await published('first-value')
+    const record = site.members.get(a.id)
+    site.members.delete(a.id)
+    await site.start(b)
+    // Nor has its return reached the other host, which would otherwise start an exchange.
+    site.members.set(b.id, { ...site.members.get(b.id), status: 'failed' })
+    // A round begins by reading the host's group.
+    const get = vi.fn(() => 'web')
+    Object.defineProperty(b, 'group', { get })
+    b.secrets.linkUp(a.id)
+    await eventually('a round without the record', () => get.mock.calls.length > 0)
+    site.members.set(a.id, record)
+    await eventually('the value to arrive', () => holds(b, 'first-value'), { seconds: 10 })
   })
 
   test('a removal reaches an extra host that has since moved to another group', async () => {
