@@ -10,7 +10,7 @@ const PARTS: Readonly<Record<string, RegExp>> = {
   images: /^test\/process\/(image|bundles|corrupting-peer|oci|swarm)/,
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
   rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,
-  host: /^test\/process\/(damage|discovery|drivers\/|handlers|keep|reload|shutdown)/,
+  host: /^test\/process\/(damage|discovery|drivers\/|handlers|keep|machines\/|reload|shutdown)/,
   unattended: /^test\/netns\/unattended\//,
   network: /^test\/netns\//,
   membership: /^test\/process\/(clocks|events|first-meeting|leave|members\/|power-cut|queries|rtt|stranger|twenty)/,

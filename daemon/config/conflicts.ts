@@ -35,7 +35,11 @@ function* networkConflicts(config: Config): Generator<string> {
 function* layerConflicts({ layers, stateful, services, promises }: Config): Generator<string> {
   for (const [name, { driver }] of Object.entries(layers))
     if (stateful && driver === 'instance')
-      yield `layers.${name}: this host is stateful, and the instance driver destroys a host along with its disks; use the exec, service or process driver`
+      yield `layers.${name}: this host is stateful, and the instance driver destroys a host along with its disks; use the machine, exec, service or process driver`
+  const machine = Object.keys(layers).find(name => layers[name]!.driver === 'machine')
+  for (const [name, { driver }] of Object.entries(layers))
+    if (machine !== undefined && name !== machine && ['machine', 'agent', 'instance'].includes(driver))
+      yield `layers.${name}: layer ${machine} replaces the whole system, with its fleetd, so the host cannot also have a layer with the ${driver} driver`
   const known = Object.keys(layers).join(', ') || 'none'
   for (const [section, entries] of Object.entries({ services, promises }))
     for (const [name, { layer }] of Object.entries<{ layer?: string | undefined }>(entries))

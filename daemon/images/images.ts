@@ -1,5 +1,5 @@
 import { type Digest, FleetError, openManifest, sha256, toFleetError } from '../../protocol/index.ts'
-import { buildImage, bytesOnDisk, imageNotFound, unpackImage } from '../../rollout/index.ts'
+import { buildImage, bytesOnDisk, imageFilesOf, imageNotFound, unpackImage } from '../../rollout/index.ts'
 import { createImageFetcher } from './fetcher.ts'
 import { type ImageServer, serveImages } from './server.ts'
 import { createTraffic } from './transfer/traffic.ts'
@@ -145,6 +145,7 @@ function createContent(init: ImagesInit, fetcher: ImageFetcher): ImageContent {
       const repaired = lacking.filter(at => store.has(image.index[at]!.digest)).length
       return { chunks: image.index.length, bad, missing, repaired }
     },
+    files: imageFilesOf(store),
     unpack: (digest, directory, signal, donor) =>
       init.during(digest, async () => {
         const image = store.image(digest)

@@ -7,6 +7,7 @@ import type {
   ChunkWriter,
   Donor,
   ImageCatalog,
+  ImageFiles,
   StoredImage,
 } from '../../rollout/index.ts'
 import type { Network } from '../network/index.ts'
@@ -88,6 +89,7 @@ export interface ImageContent {
     options: { signal: AbortSignal; repair: boolean; onProgress?: (bytes: number) => void },
   ): Promise<{ chunks: number; bad: Digest[]; missing: Digest[]; repaired: number }>
   unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
+  readonly files: ImageFiles
 }
 
 /** Chunk traffic since the daemon started. */

@@ -5,7 +5,7 @@ import {
   emptyLocalState,
   encodeLocal,
   isRefusal,
-  type LocalAction,
+  type LedgerAction,
   type LocalState,
   localLedgerOf,
   type ProposerOutcome,
@@ -20,7 +20,7 @@ export interface LocalLedgerStore {
   /** Undefined until it is loaded. */
   known(): LocalState | undefined
   /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
-  propose(layer: string, action: LocalAction): Promise<ProposerOutcome>
+  propose(layer: string, action: LedgerAction): Promise<ProposerOutcome>
   setDismissed(plans: readonly Digest[]): Promise<void>
 }
 
@@ -57,7 +57,7 @@ export function createLocalLedgerStore(init: {
     loaded.set(group, state)
   }
 
-  const write = async (layer: string, action: LocalAction): Promise<ProposerOutcome> => {
+  const write = async (layer: string, action: LedgerAction): Promise<ProposerOutcome> => {
     const state = await load()
     const before = localLedgerOf(state, layer)
     const result = applyLocally(before, action, node)

@@ -2,8 +2,8 @@ import {
   emptyLocalState,
   followedLedgers,
   isLocalToken,
+  type LedgerAction,
   type LedgerValue,
-  type LocalAction,
   type LocalLedger,
   type LocalView,
   localKeyOf,
@@ -26,7 +26,7 @@ export interface EffectiveLedger {
 
 /** The ledger that a layer follows: its group's or, for a plan with `coordination: local`, a local one. */
 export interface FollowedLedger {
-  propose(action: LocalAction, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** Reads the ledger that granted the permit `token`, or the followed one for null. Null if there is no quorum. */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
 }

@@ -177,8 +177,10 @@ export const draftSchema = z.object({
   image: z.object({ digest, version, reversible: z.boolean() }),
   /** The generation that the plan must have. */
   generation: counter,
-  /** The image that a rollback restores. */
+  /** The image that a rollback restores. 64 zeros stand for the system that the hosts were installed with. */
   previous: digest.nullable(),
+  /** The layer is the hosts' system, so one that is not selected never installs the image. */
+  wholeHost: z.literal(true).optional(),
   /** The phase of the rollout that must end before the plan can start. */
   phase,
   /** That rollout, if it has not ended. */

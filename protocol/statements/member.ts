@@ -117,6 +117,8 @@ export const layerStatusSchema = z.object({
   settingsChanged: z.literal(true).optional(),
   /** Replacing it may take down every app of the host. */
   wholeHost: z.literal(true).optional(),
+  /** It can go back to the system that the host was installed with. */
+  restorable: z.literal(true).optional(),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 

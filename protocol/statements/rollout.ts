@@ -94,7 +94,7 @@ export const planSchema = z
     image: digest,
     /** `name:version`: see `planVersionOf`. The digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
-    /** The image to roll back to: the target of the last finished generation, or null if there was none. */
+    /** The image to roll back to: the target of the last finished generation, or else `INSTALLED_SYSTEM` or null. */
     previous: digest.nullable(),
     /**
      * The layer's earlier images in this group, oldest first. An outdated node passes through each barrier after its

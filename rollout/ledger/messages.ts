@@ -67,6 +67,8 @@ const seat = node.optional()
 const meant = z.object({ generation: count, wave: count }).optional()
 const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.optional() }
 const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
+const inconclusive = z.literal(true).optional()
+
 const grantSchema = z
   .object({
     type: z.literal('grant'),
@@ -103,11 +105,11 @@ const actionSchema = z.discriminatedUnion('type', [
     token: count,
     outcome: z.enum(['ok', 'rolledback', 'skipped']),
     reason: text,
-    inconclusive: z.literal(true).optional(),
+    inconclusive,
     now: time,
   }),
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),
-  z.object({ type: z.literal('unwell'), node, seat, generation: count, ...reason }),
+  z.object({ type: z.literal('unwell'), node, seat, generation: count, inconclusive, ...reason }),
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
   z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),

@@ -127,6 +127,7 @@ export type LedgerAction =
       readonly node: NodeId
       readonly generation: number
       readonly reason: string
+      readonly inconclusive?: true | undefined
       readonly now: Millis
     })
   /** The rollout stops waiting for roster members that are gone. One that returns catches up. Voters propose it. */

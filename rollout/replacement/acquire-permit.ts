@@ -3,9 +3,11 @@ import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { strikesAgainst } from './cut-off.ts'
 import { FAR } from './gates.ts'
+import { release } from './release-permit.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
+import { isEmpty, reasonToGiveUp } from './system.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
-import type { ReplaceIntent } from './types.ts'
+import type { HostCondition, ReplaceIntent } from './types.ts'
 
 // The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
 
@@ -59,7 +61,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   switch (move.type) {
     case 'nothing':
       becomeIdle(m)
-      setStatus(m, m.current === null ? 'empty' : 'running', move.reason)
+      setStatus(m, isEmpty(m) ? 'empty' : 'running', move.reason)
       return
     case 'already':
       return reportAlready(m, now, m.ledger, move.image)
@@ -88,6 +90,11 @@ export function reconcile(m: ReplacementState, now: Millis): void {
         )
         return
       }
+      const givenUp = reasonToGiveUp(m, wanted)
+      if (givenUp !== undefined) {
+        becomeIdle(m)
+        return setStatus(m, 'failed', givenUp)
+      }
       if (
         (m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking') &&
         isSameChange(m.stage.wanted, wanted)
@@ -106,7 +113,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
       if (headStart > 0)
         setStatus(
           m,
-          m.current === null ? 'empty' : 'running',
+          isEmpty(m) ? 'empty' : 'running',
           `waiting to fetch ${wanted.version}: nodes earlier in the rollout fetch it first`,
         )
       else stage(m, wanted)
@@ -123,7 +130,7 @@ function reportAlready(m: ReplacementState, now: Millis, value: AppState, image:
   if (m.stage.at === 'awaiting-health' && m.stage.again !== null)
     return setStatus(m, 'running', `already running the target image; waiting for it to be healthy: ${m.health.reason}`)
   m.effects.push({ type: 'already', generation: value.generation, image })
-  if (m.current !== null) setStatus(m, 'running', 'already running the target image')
+  if (m.current !== null) setStatus(m, isEmpty(m) ? 'empty' : 'running', 'already running the target image')
 }
 
 /** A cached value may be stale, and must not stop an app. remove.ts takes the answer. */
@@ -265,7 +272,12 @@ export function askReady(m: ReplacementState, wanted: ReplacementTarget): void {
   setStatus(m, 'staged', 'running the ready hook')
 }
 
-export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: ReplacementTarget): void {
+export function onPermitGranted(
+  m: ReplacementState,
+  permit: Permit,
+  wanted: ReplacementTarget,
+  before: HostCondition | undefined,
+): void {
   m.failures = 0
   m.flipFailures = 0
   const kind = wanted.converges ? wanted.kind : permit.kind
@@ -279,7 +291,8 @@ export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: Rep
     minHealthy: wanted.minHealthy,
     deadline: wanted.deadline,
     failure: null,
-    ...strikesAgainst(m, wanted.plan),
+    ...strikesAgainst(m, permit.token, wanted.plan, wanted.image),
+    ...(before === undefined ? {} : { before }),
     ...(m.mark?.reconfigures === true && kind === 'replace' && m.current === wanted.image
       ? { reconfigures: true }
       : {}),
@@ -287,6 +300,7 @@ export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: Rep
     ...(wanted.passing ? { passing: true } : {}),
     ...(m.conditions.reversible || kind !== 'replace' ? {} : { oneWay: true }),
   }
+  if (m.refusal !== null) return release(m, { ...intent, unproven: true }, 'rolledback', m.refusal)
   m.stage = { at: 'binding', intent }
   save(m, intent)
   setStatus(m, 'waiting', `holds permit ${permit.token}`)

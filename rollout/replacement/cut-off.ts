@@ -2,15 +2,16 @@ import type { Digest, Millis } from '../../protocol/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
 import type { ReplacementState, Stage } from './state.ts'
+import { outagesCountFrom, timesTried } from './system.ts'
 import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // An image fails only for what it did (I12). A host that is cut off cannot have its health confirmed, and its checks may
 // need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
 // when contact returns each time that the host goes back. A bad link can look the same, so the host then fails its turn
-// without denying the image.
+// without denying the image. A system costs two reboots per attempt, so for it the first strike is the last.
 
 /** Contact that returns this soon after going back is a strike against the image. Redialling can take a minute. */
-const PROMPT_RETURN_MS = 90_000
+export const PROMPT_RETURN_MS = 90_000
 /** After this many strikes in a row, the next attempt is the last. */
 const MAX_STRIKES = 2
 
@@ -21,12 +22,13 @@ export const isInDoubt = ({ health, stage, ledger, plan, current }: ReplacementS
 
 /** Why the new image has missed its deadline, and whether its host was cut off. */
 export function missedDeadline(
-  { health, cutOffAt }: ReplacementState,
+  m: ReplacementState,
   { intent, flippedAt, healthySince, confirm }: Extract<Stage, { at: 'verifying' }>,
   now: Millis,
 ): { reason: string; wasCutOff: boolean } {
+  const { health, cutOffAt } = m
   const within = `within ${intent.deadline / 1000} s`
-  const wasCutOff = cutOffAt !== null && cutOffAt >= flippedAt
+  const wasCutOff = cutOffAt !== null && cutOffAt >= outagesCountFrom(m, flippedAt, intent.deadline)
   const isUnconfirmed = confirm !== 'not-yet' || (healthySince !== null && now - healthySince >= intent.minHealthy)
   const detail =
     healthySince === null ? health.reason : `its checks have not passed for ${intent.minHealthy / 1000} s in a row`
@@ -34,6 +36,8 @@ export function missedDeadline(
   const cause = isUnconfirmed
     ? `its checks pass, but its peers did not confirm that ${within}`
     : `it was cut off from its peers, and not healthy ${within} (${detail})`
+  // What follows for a system shows only once it has gone back.
+  if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
     ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected each time that it went back; the image is not denied`
     : 'it will try again'
@@ -58,5 +62,7 @@ export const strikesAfter = ({ inconclusive, token }: ReleaseIntent, now: Millis
     ? { plan: inconclusive.plan, count: inconclusive.strikes + 1 }
     : null
 
-export const strikesAgainst = ({ strikes }: ReplacementState, plan: Digest): { strikes?: number } =>
-  strikes?.plan === plan ? { strikes: strikes.count } : {}
+export function strikesAgainst(m: ReplacementState, token: number, plan: Digest, image: Digest): { strikes?: number } {
+  if (m.system !== null) return isLocalToken(token) ? {} : { strikes: timesTried(m, plan, image) }
+  return m.strikes?.plan === plan ? { strikes: m.strikes.count } : {}
+}

@@ -1,5 +1,6 @@
 import {
   type Digest,
+  INSTALLED_SYSTEM,
   isUndeployment,
   type Millis,
   type NodeId,
@@ -64,7 +65,8 @@ export function desiredImage(given: DesiredInput): Desired {
   const stop = reasonToStop(input, plan?.body)
   if (stop !== undefined) return stop
   if (plan !== undefined) return duringRollout(input, plan)
-  if (target === null) return stay('on-target', `no rollout of layer ${layer} has completed`)
+  if (target === null)
+    return toInstalledSystem(input) ?? stay('on-target', `no rollout of layer ${layer} has completed`)
   return current === target.image ? stay('on-target', "it runs the group's target") : towardsTarget(input, target)
 }
 
@@ -102,6 +104,15 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
     return { type: 'move', kind: 'replace', image, plan }
   const follows = isSelected ? '; this node is not in its roster, and follows when it has finished' : ''
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
+}
+
+/** A first system that was undone leaves no target, so its own plan takes back the hosts that had followed it. */
+function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
+  const past = value.history.findLast(({ image }) => image === current)
+  const plan = past !== undefined && (past.end ?? value).phase === 'rolled-back' ? plans(past.plan) : undefined
+  return plan?.body.previous === INSTALLED_SYSTEM
+    ? { type: 'move', kind: 'revert', image: INSTALLED_SYSTEM, plan }
+    : undefined
 }
 
 /** Of the plan that selects this host, the undone plan whose image it runs, and the hold, the newest decides. */

@@ -96,6 +96,13 @@ function reasonNotToConverge(
   return move.wanted.open ? undefined : move.wanted.waitingFor
 }
 
+/** Completes a system's flip after the reboot in its middle. The new system may be why no quorum answers. */
+export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
+  m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
+  m.effects.push({ type: 'flip', image: intent.to, actBy: null })
+  setStatus(m, 'starting', `completing the switch under permit ${intent.token}`)
+}
+
 function flip(m: ReplacementState, intent: ReplaceIntent, actBy: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null }
   m.health = { state: 'unknown', reason: 'no check has run since the flip' }

@@ -2,13 +2,17 @@
 export { type Desired, desiredImage, isLeftOut, type StayCause } from './desired.ts'
 export { PERMIT_READ_VALID_MS } from './drain-and-flip.ts'
 export { createReplacement, type Replacement, type ReplacementInit } from './machine.ts'
+export { type SystemInit, systemHealth } from './system.ts'
 export { type Move, nextMove, type ReplacementTarget } from './target.ts'
 export type {
+  Attempts,
   Conditions,
   Consent,
+  HostCondition,
   Intent,
   Mark,
   ReplacementEffect,
   ReplacementInput,
+  SwitchReport,
 } from './types.ts'
 export { nextOnUpgradePath } from './upgrade-path.ts'

@@ -1,4 +1,4 @@
-import { type Digest, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
+import { type Digest, INSTALLED_SYSTEM, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import { coversApps } from '../ledger/state.ts'
 import type { Permit } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
@@ -12,6 +12,7 @@ import {
 } from './acquire-permit.ts'
 import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
+import { onFlipFailed } from './flip-failure.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
 import { onRemovalRead, onRemoved, onRemoveFailed } from './remove.ts'
@@ -29,16 +30,18 @@ import {
   setStatus,
 } from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
+import type { SystemInit } from './system.ts'
 import { nextWake, runDue } from './timing.ts'
 import type { Conditions, Intent, Mark, ReplacementEffect, ReplacementInput } from './types.ts'
 import {
   beginRecovery,
   checkVerification,
+  commit,
   goBack,
   nextConfirmation,
   onClockJump,
+  onContactChecked,
   recover,
-  revert,
   succeed,
   verify,
 } from './verify-health.ts'
@@ -47,9 +50,6 @@ import {
 const NO_CONDITIONS: Conditions = { requires: {}, reversible: true }
 
 const UNSELECTED: HostLabels = { name: '', matches: () => false }
-
-/** The layer reverts after this many failed flips. */
-const FLIP_ATTEMPTS = 5
 
 export interface ReplacementInit {
   readonly node: NodeId
@@ -60,6 +60,8 @@ export interface ReplacementInit {
   readonly removable?: boolean
   /** Emptying the layer returns the host to what worked, as the agent layer returns to the packaged fleetd. */
   readonly hasFallback?: boolean
+  /** Set if a flip may reboot the host. */
+  readonly system?: SystemInit | undefined
   /** What the current slot holds at start. */
   readonly current: Digest | null
   /** The persisted intent at start. */
@@ -111,11 +113,13 @@ export function createReplacement(init: ReplacementInit): Replacement {
     surges: init.surges === true,
     removable: init.removable === true,
     hasFallback: init.hasFallback === true,
+    system: init.system ?? null,
+    attempts: init.system?.attempts ?? null,
     seat: init.node,
     random: init.random,
     dateOf: init.dateOf ?? (now => now),
     stage: init.intent === null ? { at: 'idle' } : { at: 'resuming', intent: init.intent, again: null },
-    current: init.current,
+    current: init.current ?? (init.system === undefined ? null : INSTALLED_SYSTEM),
     ledger: null,
     value: null,
     plan: undefined,
@@ -125,6 +129,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     mark: init.mark ?? null,
     consent: null,
     conditions: NO_CONDITIONS,
+    refusal: null,
     beside: {},
     health: { state: 'unknown', reason: 'no check has run yet' },
     saving: null,
@@ -197,7 +202,7 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   reportIfUnhealthy(m, now)
 }
 
-function onGranted(m: ReplacementState, now: Millis, { permit, apps = [] }: Input<'granted'>): void {
+function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before }: Input<'granted'>): void {
   // A `recover` permit allows nothing and is only released.
   if (permit.kind === 'recover') return releaseRecoveryPermit(m, permit)
   if (m.stage.at !== 'asking') return
@@ -212,25 +217,22 @@ function onGranted(m: ReplacementState, now: Millis, { permit, apps = [] }: Inpu
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
     return release(m, permit, 'skipped', `the permit was granted for generation ${permit.generation}`)
   if (!coversApps(permit, apps)) return release(m, permit, 'skipped', 'the host got another app after the grant')
-  onPermitGranted(m, permit, m.stage.wanted)
+  onPermitGranted(m, permit, m.stage.wanted, before)
 }
 
-function onFlipFailed(m: ReplacementState, now: Millis, input: Input<'flip-failed'>): void {
-  if (m.stage.at === 'flipping') {
-    // The flip never started, so the old image is still running with its previous health.
-    if (input.why !== 'failed') m.health = m.stage.before
-    if (input.why === 'late') return reread(m, now, m.stage.intent)
-    if (input.why === 'failed') m.flipFailures += 1
-    if (input.why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS) return revert(m, m.stage.intent, input.reason)
-    m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
-    setStatus(m, 'starting', input.reason)
-  } else if (m.stage.at === 'reverting') {
-    m.stage = { ...m.stage, again: backoff(m, now) }
-    setStatus(m, 'reverting', input.reason)
-  } else if (m.stage.at === 'installing') {
-    m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
-    setStatus(m, 'starting', input.reason)
+function onStageFailed(m: ReplacementState, now: Millis, { image, reason, isFinal }: Input<'stage-failed'>): void {
+  const { stage } = m
+  if (stage.at !== 'installing' && stage.at !== 'staging') return
+  if (image !== (stage.at === 'staging' ? stage.wanted.image : stage.image)) return
+  // The rollout must not wait for a host that can never follow it. The host fails its turn, without going down.
+  if (isFinal === true && stage.at === 'staging' && stage.wanted.kind === 'replace' && !stage.wanted.converges) {
+    m.conditions = NO_CONDITIONS
+    m.refusal = reason
+    m.stage = { at: 'asking', wanted: stage.wanted, asked: null, again: null }
+    return schedulePermitRequest(m, now, stage.wanted)
   }
+  m.stage = { ...stage, again: backoff(m, now) }
+  setStatus(m, 'fetching', reason)
 }
 
 function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void {
@@ -244,13 +246,17 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return onLedger(m, now, input)
     case 'marked':
     case 'consent':
-      if (input.type === 'marked' && input.mark?.ordered === true && m.mark?.ordered !== true) m.setback = null
+      if (input.type === 'marked' && input.mark?.ordered === true && m.mark?.ordered !== true) {
+        m.setback = null
+        m.attempts = null
+      }
       if (input.type === 'marked') m.mark = input.mark
       else m.consent = input.consent
       if (holdsNothing(m.stage.at) && m.stage.at !== 'installing') reconcile(m, now)
       return
     case 'staged':
       m.conditions = input.conditions ?? NO_CONDITIONS
+      m.refusal = null
       if (m.stage.at === 'staging' && m.stage.wanted.image === input.image) return askReady(m, m.stage.wanted)
       if (m.stage.at === 'installing' && m.stage.image === input.image) return install(m, now, input.image)
       return
@@ -260,14 +266,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       if (m.stage.at === 'installing' && m.stage.again !== null) m.stage = { ...m.stage, again: now }
       return
     case 'stage-failed':
-      if (
-        (m.stage.at === 'installing' && m.stage.image === input.image) ||
-        (m.stage.at === 'staging' && m.stage.wanted.image === input.image)
-      ) {
-        m.stage = { ...m.stage, again: backoff(m, now) }
-        setStatus(m, 'fetching', input.reason)
-      }
-      return
+      return onStageFailed(m, now, input)
     case 'ready':
       if (m.stage.at !== 'readying') return
       if (input.answer === 'ok') {
@@ -355,16 +354,21 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       m.cutOffAt = now
       return
     case 'contact-checked':
-      if (input.isCutOff) m.cutOffAt = now
-      if (m.stage.at !== 'verifying' || m.stage.contact !== 'asked') return
-      m.stage = { ...m.stage, contact: 'checked' }
-      return checkVerification(m, now)
+      return onContactChecked(m, now, input.isCutOff)
     case 'confirmed':
       if (m.stage.at !== 'verifying' || m.stage.confirm !== 'asked') return
-      if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : succeed(m, m.stage.intent)
+      if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : commit(m, m.stage.intent)
       m.stage = { ...m.stage, confirm: nextConfirmation(now, m.stage.healthySince) }
       setStatus(m, 'verifying', input.reason)
       return checkVerification(m, now)
+    case 'committed':
+      if (m.stage.at === 'committing') succeed(m, m.stage.intent)
+      return
+    case 'commit-failed':
+      if (m.stage.at !== 'committing') return
+      m.stage = { ...m.stage, again: backoff(m, now) }
+      setStatus(m, 'verifying', `cannot make the new system the default: ${input.reason}`)
+      return
     case 'released':
       if (m.stage.at === 'releasing') return released(m, now, m.stage.intent)
       return

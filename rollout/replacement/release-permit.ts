@@ -3,6 +3,7 @@ import type { Permit } from '../ledger/value.ts'
 import { reconcile } from './acquire-permit.ts'
 import { canFallBack, strikesAfter } from './cut-off.ts'
 import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from './state.ts'
+import { attemptsAfter } from './system.ts'
 import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // Releases the permit: persist the release intent, propose it, then clear the intent.
@@ -18,7 +19,9 @@ function intentToRelease(held: ReplaceIntent | Permit, outcome: Outcome, reason:
 export function release(m: ReplacementState, held: ReplaceIntent | Permit, result: Outcome, reason: string): void {
   const plain = intentToRelease(held, result, reason)
   const fallsBack = plain.inconclusive !== undefined && 'act' in held && canFallBack(m, held)
-  const intent: ReleaseIntent = fallsBack ? { ...plain, fallsBack } : plain
+  const attempts = 'act' in held ? attemptsAfter(m, held, result, reason) : undefined
+  const intent: ReleaseIntent = { ...plain, ...(fallsBack && { fallsBack }), ...(attempts && { attempts }) }
+  m.attempts = attempts ?? m.attempts
   const { token, outcome } = intent
   m.givenBack = token
   m.stage = { at: 'releasing', intent, again: null }

@@ -1,11 +1,12 @@
 import type { Millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
-import { drain, reread, returnToService } from './drain-and-flip.ts'
+import { drain, reread, resumeFlip, returnToService } from './drain-and-flip.ts'
 import { proposeRelease, released } from './release-permit.ts'
 import { backoff, heldPermit, type ReplacementState, recordRead, setStatus } from './state.ts'
+import { reportOn } from './system.ts'
 import type { Intent, ReplaceIntent } from './types.ts'
-import { recover, revert, verify } from './verify-health.ts'
+import { recover, revert, succeed, verify } from './verify-health.ts'
 
 // Resumes a replacement from the persisted intent after a restart.
 
@@ -14,7 +15,7 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
   if (value === null) {
     // After the flip, verify or revert even without a quorum, as without a restart: the new image may be the reason why
     // the voters are unreachable.
-    if (hasBegun(m, intent)) return intent.failure === null ? verify(m, now, intent) : revert(m, intent, intent.failure)
+    if (intent.act === 'replace' && hasBegun(m, intent)) return carryOn(m, now, intent)
     m.stage = { at: 'resuming', intent, again: backoff(m, now) }
     return
   }
@@ -24,6 +25,8 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
 }
 
 function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerValue): void {
+  // A trial ends with a commit or a reboot, whoever holds the permit by now.
+  if (intent.act === 'replace' && m.system?.hasTrial === true && hasBegun(m, intent)) return carryOn(m, now, intent)
   if (heldPermit(m, value, intent) === undefined) {
     // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
     if (intent.act === 'release') return released(m, now, intent)
@@ -41,15 +44,26 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
   }
   // Launching and terminating a host are both idempotent, so either can be repeated.
   if (m.surges) return intent.failure === null ? reread(m, now, intent) : revert(m, intent, intent.failure)
-  // The node may still be out of service even if it is back on the previous image.
-  if (intent.failure !== null) return revert(m, intent, intent.failure)
-  if (isDone(m, intent)) return verify(m, now, intent)
+  if (hasBegun(m, intent)) return carryOn(m, now, intent)
   drain(m, now, intent)
 }
 
+function carryOn(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
+  // The node may still be out of service even if it is back on the previous image.
+  if (intent.failure !== null) return revert(m, intent, intent.failure)
+  const report = reportOn(m, intent)
+  if (report?.state === 'failed')
+    return revert(m, report.isUnproven ? { ...intent, unproven: true } : intent, report.reason)
+  if (report?.state === 'switching') return resumeFlip(m, intent, now)
+  if (report?.state === 'committed') return succeed(m, intent)
+  verify(m, now, intent)
+}
+
 /** Whether the layer has already flipped or begun to revert. Never true for a surging layer, which keeps serving. */
-export const hasBegun = (m: ReplacementState, intent: Intent): intent is ReplaceIntent =>
-  intent.act === 'replace' && !m.surges && (intent.failure !== null || isDone(m, intent))
+export const hasBegun = (m: ReplacementState, intent: Intent): boolean =>
+  intent.act === 'replace' &&
+  !m.surges &&
+  (intent.failure !== null || reportOn(m, intent) !== undefined || isDone(m, intent))
 
 /** Whether the flip has happened. A renewal keeps the same digest, so only the cleared taint shows that it is done. */
 const isDone = ({ current, mark }: ReplacementState, { from, to }: ReplaceIntent): boolean =>

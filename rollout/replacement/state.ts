@@ -14,8 +14,18 @@ import { isNewer } from '../ledger/position.ts'
 import { appState } from '../ledger/read.ts'
 import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
+import type { SystemInit } from './system.ts'
 import type { ReplacementTarget } from './target.ts'
-import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
+import type {
+  Attempts,
+  Conditions,
+  Consent,
+  Intent,
+  Mark,
+  ReleaseIntent,
+  ReplaceIntent,
+  ReplacementEffect,
+} from './types.ts'
 
 /** Retry delays for a busy hook or flip, and for peers that have not confirmed the node's health. */
 export const POLL_MS = { busy: 10_000, firstConfirm: 50, confirm: 1_000 }
@@ -58,6 +68,8 @@ export type Stage =
       readonly at: 'flipping'
       readonly intent: ReplaceIntent
       readonly before: ReplacementState['health']
+      /** Since when this daemon has been completing a system's flip that had begun. That needs no quorum. */
+      readonly resumedAt?: Millis
       readonly again: Millis | null
     }
   | {
@@ -71,6 +83,7 @@ export type Stage =
       /** Under a local permit, it has missed a deadline while cut off and cannot go back. That may last for months. */
       readonly awaitsContact?: true
     }
+  | { readonly at: 'committing'; readonly intent: ReplaceIntent; readonly again: Millis | null }
   | { readonly at: 'reverting'; readonly intent: ReplaceIntent; readonly again: Millis | null }
   /** On the previous image, whether reverted or never flipped. The permit is released once the node is healthy. */
   | {
@@ -79,6 +92,8 @@ export type Stage =
       readonly since: Millis
       readonly outcome: 'rolledback' | 'skipped'
       readonly reason: string
+      /** A system was cut off, and the check of whether going back has restored contact is running. */
+      readonly checksContact?: boolean
     }
   /** Drained, but the flip was called off. */
   | {
@@ -115,6 +130,8 @@ export interface ReplacementState {
   readonly surges: boolean
   readonly removable: boolean
   readonly hasFallback: boolean
+  readonly system: SystemInit | null
+  attempts: Attempts | null
   readonly random: Random
   readonly dateOf: (now: Millis) => Millis
   stage: Stage
@@ -133,6 +150,8 @@ export interface ReplacementState {
   consent: Consent | null
   /** The conditions of the most recently staged image. */
   conditions: Conditions
+  /** Why this host can never run that image, if so. */
+  refusal: string | null
   /** What the other layers of the host run. */
   beside: Readonly<Record<string, Digest | null>>
   health: { state: Health; reason: string }

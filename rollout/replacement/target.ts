@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import { type Digest, type Millis, type NodeId, type Plan, type Statement, shortNameOf } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { describePhase, isFenced, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/readmit.ts'
@@ -171,14 +171,14 @@ function backward(situation: InRollout, index: number): Move {
     return nothing(`generation ${generation} is rolling back; this node has nothing to roll back`)
   if (previous === null) return nothing(`generation ${generation} has no previous image to roll back to`)
   if (current === previous) return { type: 'already', image: current }
-  const to = { image: previous, version: previous.slice(0, 12) }
+  const to = { image: previous, version: shortNameOf(previous) }
   return replace(situation, { plan, kind: 'revert', converges: false, ...to }, undefined)
 }
 
 function converge(situation: Situation, { plan, kind, image }: Extract<Desired, { type: 'move' }>): Move {
   const { body } = plan
   const isBack = kind === 'revert'
-  const to = isBack ? { image, version: image.slice(0, 12) } : nextOnUpgradePath(body, positionOf(situation, body))
+  const to = isBack ? { image, version: shortNameOf(image) } : nextOnUpgradePath(body, positionOf(situation, body))
   const blocked =
     otherLayerGate(situation) ?? (isBack ? undefined : windowGate(body, situation.now)) ?? consentGate(situation, plan)
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)

@@ -1,10 +1,10 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { askReady, confirmRemoval, planToInstall, reconcile, requestPermit, stage } from './acquire-permit.ts'
-import { drain, reread } from './drain-and-flip.ts'
+import { drain, reread, resumeFlip } from './drain-and-flip.ts'
 import { proposeRelease, retire } from './release-permit.ts'
 import { type ReplacementState, save } from './state.ts'
 import { drainLast, handOver } from './surge.ts'
-import { checkVerification, goBack, recover } from './verify-health.ts'
+import { checkVerification, commit, goBack, recover } from './verify-health.ts'
 
 // The replacement machine's timers: when it next wakes, and what it does then.
 
@@ -31,7 +31,9 @@ export function runDue(m: ReplacementState, now: Millis): void {
     case 'rereading':
       return reread(m, now, at.intent)
     case 'flipping':
-      return reread(m, now, at.intent)
+      return at.resumedAt === undefined ? reread(m, now, at.intent) : resumeFlip(m, at.intent, at.resumedAt)
+    case 'committing':
+      return commit(m, at.intent)
     case 'reverting':
       m.stage = { ...at, again: null }
       goBack(m, at.intent)
@@ -83,7 +85,7 @@ export function nextWake(m: ReplacementState, now: Millis): Millis | null {
       return ahead.length === 0 ? null : millis(Math.min(...ahead))
     }
     case 'recovering':
-      return millis(m.stage.since + m.stage.intent.deadline)
+      return m.stage.checksContact === true ? null : millis(m.stage.since + m.stage.intent.deadline)
     default:
       return m.stage.again
   }

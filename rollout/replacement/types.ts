@@ -25,7 +25,7 @@ export interface ReplaceIntent {
   readonly failure: string | null
   /** Set with `failure` if that says nothing about the image: when the layer went back. */
   readonly inconclusiveAt?: Millis
-  /** Set with `failure` if the host was cut off on its last attempt too. The turn fails, but the image is not denied. */
+  /** Set with `failure` if the image may not be its cause. The turn fails, but the image is not denied. */
   readonly unproven?: true
   /** How many attempts before this one suggest that the image cuts the host off (see cut-off.ts). */
   readonly strikes?: number
@@ -37,6 +37,30 @@ export interface ReplaceIntent {
   readonly oneWay?: true
   /** `to` is the image that runs, with other run settings. Going back restores the old ones. */
   readonly reconfigures?: true
+  /** Set for a system. */
+  readonly before?: HostCondition
+}
+
+/** What a host had before it went down for a new system, and must have again. */
+export interface HostCondition {
+  /** The other layers that passed their checks. */
+  readonly healthy: readonly string[]
+  readonly hadPeers: boolean
+}
+
+/** What a system's driver knows at start about the flip under permit `token`. */
+export type SwitchReport = { readonly token: number } & (
+  | { readonly state: 'switching' | 'on-trial' | 'committed' }
+  /** `isUnproven`: a power cut could have had the same effect. */
+  | { readonly state: 'failed'; readonly reason: string; readonly isUnproven: boolean }
+)
+
+/** A host's tries of one system under one plan. */
+export interface Attempts {
+  readonly plan: Digest
+  readonly image: Digest
+  readonly times: number
+  readonly failure: string | null
 }
 
 /** The parts of an image's manifest that constrain a replacement. */
@@ -62,6 +86,8 @@ export interface ReleaseIntent {
   readonly unproven?: true
   /** The layer must be emptied before the permit is released, so that its fallback runs again. */
   readonly fallsBack?: true
+  /** Stored before the intent, and kept after it. */
+  readonly attempts?: Attempts
 }
 
 /** The current slot's taint: the reason why it must be reinstalled. */
@@ -115,11 +141,17 @@ export type ReplacementInput =
   | { readonly type: 'consent'; readonly consent: Consent | null }
   /** What the other layers of this host run. */
   | { readonly type: 'beside'; readonly layers: Readonly<Record<string, Digest | null>> }
-  | { readonly type: 'stage-failed'; readonly image: Digest; readonly reason: string }
+  /** `isFinal`: this host can never run the image. */
+  | { readonly type: 'stage-failed'; readonly image: Digest; readonly reason: string; readonly isFinal?: boolean }
   /** The `ready` hook's result. `busy`: retry later (exit 75). */
   | { readonly type: 'ready'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
   /** `apps`: those that the request named, because they go down with this layer. */
-  | { readonly type: 'granted'; readonly permit: Permit; readonly apps?: readonly string[] | undefined }
+  | {
+      readonly type: 'granted'
+      readonly permit: Permit
+      readonly apps?: readonly string[] | undefined
+      readonly before?: HostCondition | undefined
+    }
   | { readonly type: 'not-granted'; readonly refusal: Refusal | 'no-quorum'; readonly reason: string }
   | { readonly type: 'intent-persisted' }
   /** The write failed, and the previous intent is still on disk. */
@@ -142,6 +174,8 @@ export type ReplacementInput =
   | { readonly type: 'contact-checked'; readonly isCutOff: boolean }
   /** Whether enough peers see this node alive and passing. */
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
+  | { readonly type: 'committed' }
+  | { readonly type: 'commit-failed'; readonly reason: string }
   /** The release is committed. */
   | { readonly type: 'released' }
   /** The release was not committed. `gone`: the ledger no longer holds the permit. Otherwise it is retried. */
@@ -175,7 +209,10 @@ export type ReplacementEffect =
   /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */
   | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
-  | { readonly type: 'check-contact' }
+  /** Ends a system's trial: the host boots it from now on. */
+  | { readonly type: 'commit' }
+  /** With `waitMs`, the answer is delayed for up to that long while the host is cut off. */
+  | { readonly type: 'check-contact'; readonly waitMs?: number }
   | {
       readonly type: 'release'
       readonly token: number

@@ -1,4 +1,4 @@
-import type { Digest, Plan } from '../../protocol/index.ts'
+import { type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.ts'
 
 /**
  * The next image on a node's upgrade path: the first barrier after its current image, or else the plan's image. A node
@@ -9,7 +9,7 @@ export function nextOnUpgradePath(
   current: Digest | null,
 ): { readonly image: Digest; readonly version: string } {
   // A reinstall. The image may be missing from the lineage, for example if its generation was aborted.
-  if (current === null || current === image) return { image, version }
+  if (current === null || current === INSTALLED_SYSTEM || current === image) return { image, version }
   // When returning to an earlier image, ignore the barriers that came after it.
   const end = lineage.findIndex(past => past.image === image)
   const way = end < 0 ? lineage : lineage.slice(0, end)

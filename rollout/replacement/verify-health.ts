@@ -1,8 +1,8 @@
-import { type Millis, millis } from '../../protocol/index.ts'
+import { INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { isLocalToken } from '../ledger/local/ledger.ts'
 import { activePhase, isForward } from '../ledger/stages.ts'
-import { canFallBack, isLastAttempt, missedDeadline } from './cut-off.ts'
+import { canFallBack, isLastAttempt, missedDeadline, PROMPT_RETURN_MS } from './cut-off.ts'
 import { release } from './release-permit.ts'
 import { POLL_MS, type ReplacementState, type Stage, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
@@ -54,7 +54,8 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'another generation has started')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    if (intent.kind === 'replace' || isWrittenOff) return onMissedDeadline(m, now, m.stage)
+    const mustGoBack = m.system !== null && (m.system.hasTrial || missedDeadline(m, m.stage, now).wasCutOff)
+    if (intent.kind === 'replace' || isWrittenOff || mustGoBack) return onMissedDeadline(m, now, m.stage)
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
@@ -97,6 +98,33 @@ function keepVerifying(m: ReplacementState, now: Millis, intent: ReplaceIntent):
   if (m.stage.at === 'verifying' && isLocalToken(intent.token)) m.stage = { ...m.stage, awaitsContact: true }
 }
 
+export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boolean): void {
+  if (isCutOff) m.cutOffAt = now
+  if (m.stage.at === 'verifying' && m.stage.contact === 'asked') {
+    m.stage = { ...m.stage, contact: 'checked' }
+    return checkVerification(m, now)
+  }
+  if (m.stage.at !== 'recovering' || m.stage.checksContact !== true) return
+  const { intent, reason } = m.stage
+  const { inconclusiveAt: _, ...failed } = intent
+  m.stage = isCutOff
+    ? { ...m.stage, checksContact: false, reason: `${reason}; the old system is cut off too, so it will try again` }
+    : {
+        ...m.stage,
+        checksContact: false,
+        intent: { ...failed, unproven: true },
+        reason: `${reason}; the host reconnected once it was back on the old system`,
+      }
+  recover(m, now)
+}
+
+/** The commit comes before the release is stored: a reset in between must not report success from the old system. */
+export function commit(m: ReplacementState, intent: ReplaceIntent): void {
+  if (m.system?.hasTrial !== true) return succeed(m, intent)
+  m.stage = { at: 'committing', intent, again: null }
+  m.effects.push({ type: 'commit' })
+}
+
 export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   if (intent.passing === true)
     release(m, intent, 'passed', 'healthy and confirmed on a required intermediate image; continuing to the next')
@@ -106,9 +134,17 @@ export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
 const isIrreversible = (m: ReplacementState, { oneWay, to }: ReplaceIntent): boolean =>
   oneWay === true && m.current === to
 
-const canGoBack = (m: ReplacementState, intent: ReplaceIntent): boolean =>
-  m.surges ||
-  (!isIrreversible(m, intent) && intent.from !== null && (intent.from !== intent.to || intent.reconfigures === true))
+function canGoBack(m: ReplacementState, intent: ReplaceIntent): boolean {
+  const { from, to, reconfigures } = intent
+  if (m.surges || m.system?.hasTrial === true) return true
+  if (from === INSTALLED_SYSTEM)
+    return m.current === from || (m.system?.isRestorable === true && !isIrreversible(m, intent))
+  return !isIrreversible(m, intent) && from !== null && (from !== to || reconfigures === true)
+}
+
+/** Whether the layer runs what it ran before the flip. A reinstall on trial has the same image in another slot. */
+const isBack = ({ current, system }: ReplacementState, { from }: ReplaceIntent): boolean =>
+  current === from && system?.isOnTrial !== true
 
 export function revert(m: ReplacementState, intent: ReplaceIntent, failure: string): void {
   m.failures = 0
@@ -119,8 +155,7 @@ export function revert(m: ReplacementState, intent: ReplaceIntent, failure: stri
   }
   m.stage = { at: 'reverting', intent: failed, again: null }
   // Keep the health if the running image does not change: the checks would not report the same state again.
-  if (m.surges || m.current !== failed.from)
-    m.health = { state: 'unknown', reason: 'no check has run since the rollback' }
+  if (m.surges || !isBack(m, failed)) m.health = { state: 'unknown', reason: 'no check has run since the rollback' }
   save(m, failed)
   setStatus(m, 'reverting', failure)
 }
@@ -129,21 +164,28 @@ export function revert(m: ReplacementState, intent: ReplaceIntent, failure: stri
  * Flips back to the previous image. A layer that never left it is only undrained, which for a surging layer terminates
  * the new host.
  */
-export function goBack(m: ReplacementState, { from }: ReplaceIntent): void {
-  m.effects.push(m.surges || m.current === from ? { type: 'undrain' } : { type: 'flip', image: from!, actBy: null })
+export function goBack(m: ReplacementState, intent: ReplaceIntent): void {
+  m.effects.push(
+    m.surges || isBack(m, intent) ? { type: 'undrain' } : { type: 'flip', image: intent.from!, actBy: null },
+  )
 }
 
 /** Releases the permit once the previous image is healthy, or at the deadline. */
 export function recover(m: ReplacementState, now: Millis): void {
-  if (m.stage.at !== 'recovering') return
+  if (m.stage.at !== 'recovering' || m.stage.checksContact === true) return
   const { intent, since, outcome, reason } = m.stage
   if (m.health.state !== 'passing' && now - since < intent.deadline) return
+  // Both systems share the disk and the apps' data, so the fault is probably there.
+  if (m.system !== null && m.health.state === 'failing' && intent.failure !== null)
+    return release(m, { ...intent, unproven: true }, outcome, `${reason}; the old system is not healthy either`)
   release(m, intent.inconclusiveAt === undefined ? intent : { ...intent, inconclusiveAt: now }, outcome, reason)
 }
 
 export function beginRecovery(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
   const reason = intent.failure ?? 'rolled back'
-  m.stage = { at: 'recovering', intent, since: now, outcome: 'rolledback', reason }
+  const checksContact = m.system !== null && intent.inconclusiveAt !== undefined
+  m.stage = { at: 'recovering', intent, since: now, outcome: 'rolledback', reason, checksContact }
+  if (checksContact) m.effects.push({ type: 'check-contact', waitMs: PROMPT_RETURN_MS })
   setStatus(
     m,
     'reverting',

@@ -1,4 +1,4 @@
-import type { Millis, NodeId, Plan, RolloutDraft } from '../../../protocol/index.ts'
+import { type Millis, type NodeId, type Plan, type RolloutDraft, shortNameOf } from '../../../protocol/index.ts'
 import { plain, plural, span, stamp } from '../../output/text.ts'
 import { ASSUMED_START_MS, type Estimate } from './estimate.ts'
 
@@ -16,7 +16,7 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
     `  about ${span(time.likely)} if nothing fails and a host takes ${span(ASSUMED_START_MS)} to come up, at most ${span(time.atMost)}`,
     ...windows(plan, time),
     ...barriers(plan, roster),
-    `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? plan.previous ?? 'none (no previous image)') : 'none (the image is irreversible)'}`,
+    `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? (plan.previous === null ? 'none (no previous image)' : shortNameOf(plan.previous))) : 'none (the image is irreversible)'}`,
     ...warned.map(warning => `  warning: ${warning}`),
     ...roster.map(
       (entry, at) =>

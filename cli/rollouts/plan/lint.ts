@@ -1,4 +1,4 @@
-import type { Plan, RolloutDraft } from '../../../protocol/index.ts'
+import { type Plan, type RolloutDraft, shortNameOf } from '../../../protocol/index.ts'
 
 /** Warnings about a plan that is valid but risky, shown before it is signed. */
 export function warnings(plan: Plan, draft: RolloutDraft): string[] {
@@ -9,7 +9,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
   else if (plan.strategy === 'at-once' && size > 1) found.push(`all ${size} hosts go down at the same time`)
   else if (plan.strategy !== 'surge' && size > 2 && plan.maxUnavailable * 2 >= size)
     found.push(`${plan.maxUnavailable} of ${size} hosts may be down at once, which is half of them or more`)
-  if (draft.unselected > 0)
+  if (draft.unselected > 0 && draft.wholeHost !== true)
     found.push(
       `${draft.unselected} ${draft.unselected === 1 ? 'host' : 'hosts'} of group ${plan.group} not selected: the image still becomes the whole group's target, so a host that joins later starts with it`,
     )
@@ -26,7 +26,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
     found.push('there is no image to go back to: a rollout that fails is paused instead of rolled back')
   const others = plan.previous === null ? [] : draft.roster.filter(({ digest }) => runsOtherImage(plan, digest))
   if (plan.reversible && others.length > 0) {
-    const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? plan.previous!.slice(0, 12)
+    const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? shortNameOf(plan.previous!)
     found.push(
       `an undo brings every host to ${back}, and ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} something else now`,
     )

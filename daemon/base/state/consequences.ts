@@ -29,6 +29,12 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^api-/, 'a new API certificate is made, and clients need its fingerprint from "fleetctl info"'],
   [/^layers\/.*\/slots\.json/, "the layer is installed again from its group's target"],
   [/^layers\/.*\/instance\.json/, 'terminate any host that was launched to replace this one'],
+  [
+    /^layers\/.*\/machine\.json/,
+    "the booted system counts as the installed one, and is replaced by the group's target",
+  ],
+  [/^layers\/.*\/trial\.json/, 'the reboots of a switch in progress are counted from zero'],
+  [/^layers\/.*\/attempts\.json/, 'a system that failed on this host may be booted once more'],
   [/^layers\/.*\/step\.json/, 'an interrupted switch or undo command is not repeated; check which image the host runs'],
 ]
 

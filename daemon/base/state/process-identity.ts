@@ -28,3 +28,7 @@ export const isAlive = ({ pid, startTime }: ProcessIdentity): Promise<boolean> =
     found => found?.startTime === startTime,
     () => true,
   )
+
+/** The kernel's random id for this boot (random(4)). Empty if the system has none. */
+export const bootId = async (): Promise<string> =>
+  (await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '')).trim()

@@ -18,6 +18,9 @@ import { createTainter, type MonitoredLayer, type TainterInit } from './tainter.
 /** The longest timer delay. Very long delays overflow, and the clock may jump. */
 const MAX_DELAY_MS = 60 * 60_000
 
+/** A system that has failed, and that the host no longer runs. */
+type LeftImage = Pick<Evidence, 'image' | 'version'>
+
 /** Taints slots that have drifted, are too old or are named by an operator. It does not replace them. */
 export interface DriftMonitor {
   /** Starts watching a slot, or applies its new settings. */
@@ -34,7 +37,13 @@ export interface DriftMonitor {
   /**
    * Collects evidence before a slot is replaced, with a drift scan if it is tainted. Undefined if nothing is installed.
    */
-  evidence(layer: string, cause: Evidence['cause'], reason: string, signal: AbortSignal): Promise<Evidence | undefined>
+  evidence(
+    layer: string,
+    cause: Evidence['cause'],
+    reason: string,
+    signal: AbortSignal,
+    left?: LeftImage,
+  ): Promise<Evidence | undefined>
   /** The kinds of taint on this node's slots. */
   taints(): string[]
   stop(): Promise<void>
@@ -141,9 +150,9 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
       const either = AbortSignal.any([signal, stopping.signal])
       for (const slot of slots) await scanner.scan(slot, either)
     },
-    async evidence(layer, cause, reason, signal) {
+    async evidence(layer, cause, reason, signal, left) {
       const monitored = slots.find(({ name }) => name === layer)!
-      return collectEvidence(init, scanner, monitored, { cause, reason }, signal)
+      return collectEvidence(init, scanner, monitored, { cause, reason, ...left }, signal)
     },
     taints: () => taintsOf(slots.flatMap(({ driver }) => driver.current().marks)),
     async stop() {
@@ -158,12 +167,14 @@ async function collectEvidence(
   init: DriftMonitorInit,
   scanner: Scanner,
   monitored: MonitoredLayer,
-  { cause, reason }: Pick<Evidence, 'cause' | 'reason'>,
+  { cause, reason, image, version }: Pick<Evidence, 'cause' | 'reason'> & Partial<LeftImage>,
   signal: AbortSignal,
 ): Promise<Evidence | undefined> {
   const { node, now, log } = init
   const { name: layer, driver, labelOf } = monitored
-  const { digest, directory, slot } = driver.current()
+  const { directory, ...current } = driver.current()
+  const digest = image ?? current.digest
+  const slot = image === undefined ? current.slot : (driver.slots().find(each => each.digest === image)?.name ?? '')
   if (digest === undefined || (driver.surge === undefined && slot === undefined)) return undefined
   let drift: Evidence['drift'] = null
   if (cause === 'marked' && directory !== undefined)
@@ -182,7 +193,7 @@ async function collectEvidence(
       name: init.name,
       layer,
       image: digest,
-      version: labelOf(),
+      version: version ?? labelOf(),
       slot: slot ?? '',
       at: now(),
     },

@@ -5,18 +5,19 @@ import {
   type Digest,
   FleetError,
   type Health,
+  INSTALLED_SYSTEM,
   type Launch,
   type LayerStatus,
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
-import { type Donor, makeWritable } from '../../../rollout/index.ts'
+import { type Donor, type ImageFiles, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import { type Checks, createChecks } from './checks/checks.ts'
 import type { CommonConfig } from './config.ts'
-import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
+import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState, SystemSteps } from './driver.ts'
 import { fixedSettings, notRemovable } from './driver.ts'
 import { runLayerHook } from './hooks.ts'
 import type { Sharing } from './slots/slot-writer.ts'
@@ -40,6 +41,8 @@ export interface DriverInit {
   readonly restart?: () => void
   /** Only for the `instance` driver. */
   readonly succession?: Succession
+  /** Only for the `machine` driver. */
+  readonly imageFiles?: ImageFiles
 }
 
 /** What the `instance` driver needs to know about this host's predecessor and successor. */
@@ -85,8 +88,9 @@ export interface DriverRunner {
   /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
-  /** Cleans up after an incomplete flip, returning to `image`, which is still current. */
-  resume?(image: Digest): Promise<void>
+  readonly system?: SystemSteps
+  /** Cleans up after an incomplete flip, returning to what is still current. */
+  resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is sealed. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
   /** `run` changes with each start, so that check results of an earlier run are discarded. */
@@ -137,7 +141,7 @@ export function createBaseDriver(
   const variables = (image: Digest | undefined): Record<string, string> => ({
     FLEET_NODE: init.node,
     FLEET_LAYER: layer,
-    FLEET_IMAGE: image ?? '',
+    FLEET_IMAGE: image === INSTALLED_SYSTEM ? '' : (image ?? ''),
     FLEET_IMAGE_CURRENT: slots.current().digest ?? '',
     FLEET_SLOT: slots.current().slot ?? '',
   })
@@ -184,6 +188,7 @@ export function createBaseDriver(
 
     stage: ({ digest }, unpack, signal) =>
       queues.stage(signal, async either => {
+        if (digest === INSTALLED_SYSTEM) return assertRestorable(runner, layer)
         await runner.perImage?.verify(digest, either)
         const fill = async (target: string, donor?: Donor): Promise<void> => {
           await unpack(target, either, donor)
@@ -197,8 +202,7 @@ export function createBaseDriver(
 
     undrain: signal =>
       inTurn(signal, async () => {
-        const { digest } = slots.current()
-        if (digest !== undefined) await runner.resume?.(digest)
+        await runner.resume?.()
         await undrain(false, signal)
       }),
 
@@ -212,6 +216,7 @@ export function createBaseDriver(
 
     flip: (image, signal, options = {}) =>
       inTurn(signal, async () => {
+        if (image === INSTALLED_SYSTEM && runner.system !== undefined) return runner.flip(image, signal, options)
         if (slots.find(image) === undefined) {
           const name = `image ${image.slice(0, 12)}`
           throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
@@ -234,6 +239,7 @@ export function createBaseDriver(
         await runner.remove(() => drainForRemoval(signal), signal)
       }),
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
+    system: runner.system,
     settings: active,
     restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
@@ -255,6 +261,10 @@ export function createBaseDriver(
     health: monitor.health,
     onHealth: monitor.onHealth,
   }
+}
+
+function assertRestorable({ system }: DriverRunner, layer: string): void {
+  if (system?.isRestorable !== true) throw new FleetError('refused', `layer ${layer} has no undo command`)
 }
 
 /** What checks and hooks need to know about a layer. */

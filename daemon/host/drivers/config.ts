@@ -50,11 +50,53 @@ const execSchema = z.strictObject({
   undo: stepOf(300_000).optional(),
   /** A check, run every second in the current slot. */
   health: stepOf(5_000).optional(),
+  /** Prints the digest of the image that the host has booted, and nothing for the installed system. */
+  booted: stepOf(60_000).optional(),
   /** False if `switch` neither reboots the host nor disturbs its other apps. */
   wholeHost: z.boolean().optional(),
   ...layerFields,
 })
 export type ExecConfig = z.infer<typeof execSchema>
+
+const bootCommands = z.strictObject({
+  /** Prints the slot that has booted: a or b. */
+  booted: stepOf(60_000),
+  /** Makes the next boot, and only that one, use FLEET_SLOT. */
+  try: stepOf(300_000),
+  /** Makes every boot use FLEET_SLOT, which is on trial. */
+  commit: stepOf(300_000),
+  /** Makes every boot use FLEET_SLOT, and none the other slot. */
+  back: stepOf(300_000),
+})
+export type BootCommands = z.infer<typeof bootCommands>
+
+const absolutePath = text.refine(path => path.startsWith('/') && !path.endsWith('/'), 'expected an absolute path')
+/** A file system's own label or UUID would change with its image. */
+const partition = z
+  .string()
+  .regex(/^(PARTLABEL=|PARTUUID=|\/)[^\s"]+$/, 'expected PARTLABEL=NAME, PARTUUID=ID or the path of a device')
+
+/** The layer is the operating system, in one of two root partitions. */
+const machineSchema = z.strictObject({
+  driver: z.literal('machine'),
+  slots: z
+    .array(partition)
+    .length(2, 'expected two partitions')
+    .refine(([a, b]) => a !== b, 'expected two different partitions')
+    .transform(both => both as [string, string]),
+  boot: z
+    .union([z.literal('systemd-boot'), bootCommands], {
+      error: 'expected systemd-boot, or the four commands booted, try, commit and back',
+    })
+    .default('systemd-boot'),
+  /** Where systemd-boot's entries are mounted. */
+  bootPartition: absolutePath.optional(),
+  reboot: stepOf(300_000).prefault('reboot'),
+  ...layerFields,
+  /** How long after the plan's `deadline` the machine resets itself. It covers the time from the kernel to fleetd. */
+  patience: duration.default(180_000),
+})
+export type MachineConfig = z.infer<typeof machineSchema>
 
 /** systemd runs the program, from an operator's unit that refers to a link to the current slot. */
 const serviceSchema = z.strictObject({
@@ -63,7 +105,7 @@ const serviceSchema = z.strictObject({
   /** The systemd instance that manages the unit. */
   scope: z.enum(['system', 'user']).default('system'),
   /** The link to the current slot. Defaults to DATA_DIR/layers/NAME/current. */
-  link: text.refine(path => path.startsWith('/') && !path.endsWith('/'), 'expected an absolute path').optional(),
+  link: absolutePath.optional(),
   /** How long systemd may take to start or stop the unit. */
   timeout: duration.default(90_000),
   ...layerFields,
@@ -86,12 +128,12 @@ const instanceSchema = z.strictObject({
 })
 export type InstanceConfig = z.infer<typeof instanceSchema>
 
-const DRIVERS = ['process', 'container', 'service', 'exec', 'agent', 'instance']
+const DRIVERS = ['process', 'container', 'service', 'exec', 'machine', 'agent', 'instance']
 
 /** The settings of one layer: what runs in its slot, and how its health is checked. */
 export const layerSchema = z.discriminatedUnion(
   'driver',
-  [processSchema, containerSchema, serviceSchema, execSchema, agentSchema, instanceSchema],
+  [processSchema, containerSchema, serviceSchema, execSchema, machineSchema, agentSchema, instanceSchema],
   { error: issue => (issue.code === 'invalid_union' ? `expected one of ${DRIVERS.join(', ')}` : undefined) },
 )
 export type LayerConfig = z.infer<typeof layerSchema>

@@ -7,7 +7,7 @@ import {
   type RunSettings,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { Donor, SlotMark } from '../../../rollout/index.ts'
+import type { Donor, SlotMark, SwitchReport } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -35,6 +35,10 @@ export interface SlotInfo {
 
 /** What a flip does besides making a slot current. */
 export interface FlipOptions {
+  /** The permit that the flip is made under. */
+  readonly token?: number
+  /** The flip leaves an image that has failed. */
+  readonly isRollback?: boolean
   /** How long the image will have to become healthy, in milliseconds. */
   readonly within?: number
   /** An image that ran here before gets the run settings that it had then, and not those that are configured now. */
@@ -141,6 +145,19 @@ export interface DriverSteps {
    * is called, and `undrain` terminates that successor. Only `retire` changes this host.
    */
   readonly surge?: Surge
+  /** Present only if a flip may reboot the host. Then `stage` and `flip` also take `INSTALLED_SYSTEM`. */
+  readonly system?: SystemSteps | undefined
+}
+
+export interface SystemSteps {
+  /** A flip can return to the installed system. */
+  readonly isRestorable: boolean
+  /** What became of the last flip, until `settle`. */
+  report(): SwitchReport | null
+  /** The image that the host ran before this boot, if it has left that outside a flip. */
+  fellBackFrom(): Digest | undefined
+  /** Present if fleetd itself reboots the host, into a system that any reset leaves until it is committed. */
+  readonly trial?: { isRunning(): boolean; commit(): Promise<void> }
 }
 
 /** What is installed in a layer, and the taints of its current slot. */

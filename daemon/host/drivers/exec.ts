@@ -1,12 +1,29 @@
 import { join } from 'node:path'
 import * as z from 'zod'
-import { type Digest, FleetError, parseDigest } from '../../../protocol/index.ts'
-import { PLAIN_FILES, type SparedFiles } from '../../base/state/index.ts'
-import { createBaseDriver, type DriverInit } from './base-driver.ts'
+import { type Digest, fields, INSTALLED_SYSTEM, shortNameOf } from '../../../protocol/index.ts'
+import { PLAIN_FILES, readRecord } from '../../base/state/index.ts'
+import { createBaseDriver, type DriverInit, type DriverRunner, type RunnerContext } from './base-driver.ts'
 import type { ExecConfig } from './config.ts'
-import { type Driver, flipFailure } from './driver.ts'
-import { runInstallCommand } from './install-command.ts'
+import { type Driver, type FlipOptions, flipFailure, type SystemSteps } from './driver.ts'
+import { ExecTrial } from './exec-trial.ts'
+import { type DetachedFiles, outputOf, runInstallCommand } from './install-command.ts'
 import { createProgramRecord } from './process/program-record.ts'
+
+const HEALTH = { interval: 1_000, failures: 3, successes: 1 }
+/** Maps each command to its opposite. */
+const STEPS = { switch: 'undo', undo: 'switch' } as const
+
+/** A command that started and has not succeeded. It may have done part of its work, or all of it before a reboot. */
+const pendingSchema = z.object({
+  step: z.enum(['switch', 'undo']),
+  image: fields.digest,
+  /** The slot that it runs in. The installed system has none, so `undo` runs in that of the image which it leaves. */
+  slot: z
+    .string()
+    .regex(/^[a-i]$/)
+    .optional(),
+})
+type PendingCommand = z.infer<typeof pendingSchema>
 
 /**
  * The `exec` driver: the operator's commands install the image, for example by switching partitions, setting a
@@ -19,123 +36,169 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
     ...rest.checks,
     ...(health === undefined ? [] : [{ ...HEALTH, ...health, name: 'health', exec: health.run }]),
   ]
-  return createBaseDriver({ ...rest, checks }, init, ({ slots, environment, changed }) => {
-    const { files = PLAIN_FILES } = init
-    const record = join(init.directory, 'step.json')
-    // Commands that change the host outlive the daemon. Only their timeout kills them.
-    const detached = {
+  return createBaseDriver({ ...rest, checks }, init, context => new ExecRunner(config, init, context))
+}
+
+class ExecRunner implements DriverRunner {
+  readonly system?: SystemSteps
+  private readonly trial: ExecTrial | undefined
+  /** Commands that change the host outlive the daemon. Only their timeout kills them. */
+  private readonly detached: DetachedFiles
+  private pending: PendingCommand | undefined
+  private run = 1
+  /** A rollback that an earlier daemon started and this one resumes. */
+  private unfinished: Promise<void> = Promise.resolve()
+  private fellBackFrom: Digest | undefined
+
+  constructor(
+    private readonly config: ExecConfig,
+    private readonly init: DriverInit,
+    private readonly context: RunnerContext,
+  ) {
+    this.detached = {
       record: createProgramRecord(join(init.directory, 'command.json')),
       outputFile: join(init.directory, 'command.log'),
     }
-    let pending: PendingCommand | undefined
-    let run = 1
-
-    const step = (
-      name: keyof typeof STEPS | 'prepare',
-      image: Digest,
-      cwd: string,
-      signal?: AbortSignal,
-    ): Promise<void> =>
-      runInstallCommand(config[name], {
-        ...{ name, cwd, log: init.log, env: { ...environment(image), FLEET_DIRECTORY: cwd } },
-        ...(signal === undefined ? { detached } : { signal }),
-      })
-    const savePending = async (next: PendingCommand | undefined): Promise<void> => {
-      if (next === undefined) await files.remove(record)
-      else await files.write(record, JSON.stringify(next))
-      pending = next
-      changed()
+    if (config.wholeHost === false) return
+    const trial = new ExecTrial(init)
+    this.trial = trial
+    this.system = {
+      isRestorable: config.undo !== undefined,
+      report: () => trial.report(this.pending !== undefined),
+      fellBackFrom: () => this.fellBackFrom,
     }
-    /** Chooses `switch` or `undo`. An interrupted command is repeated; a rollback runs the opposite command. */
-    const commandFor = (image: Digest): PendingCommand['step'] => {
-      const { digest, previous } = slots.current()
-      if (config.undo === undefined) return 'switch'
-      if (pending?.image === image) return pending.step
-      if (digest === image) return pending === undefined ? 'switch' : STEPS[pending.step]
-      return previous === image ? 'undo' : 'switch'
+  }
+
+  async start(): Promise<void> {
+    const { directory, layer, log, files = PLAIN_FILES } = this.init
+    const { record } = this.detached
+    this.pending = await readRecord(files, join(directory, 'step.json'), pendingSchema)
+    const booted = await this.booted()
+    const wasKilled = (await record.name()) !== undefined && (await record.find()) === undefined
+    if (wasKilled) await record.clear()
+    await this.trial?.start({ wasKilled, booted })
+    if (this.pending === undefined && booted !== undefined && booted !== this.current()) await this.follow(booted)
+    this.context.changed()
+    if (this.pending?.image !== this.current()) return
+    // Nothing else retries a rollback to the current image. It may be slow, so startup does not wait for it.
+    this.unfinished = this.goTo(this.current()).catch(error =>
+      log.error({ err: error }, `layer ${layer}: failed to resume the rollback that a restart interrupted`),
+    )
+  }
+
+  // Nothing to stop: what the commands installed outlives fleetd.
+  async stop(): Promise<void> {}
+  async restart(): Promise<void> {}
+
+  prepare(image: Digest, cwd: string, signal: AbortSignal): Promise<void> {
+    return runInstallCommand(this.config.prepare, { name: 'prepare', signal, ...this.shell(image, cwd) })
+  }
+
+  async flip(image: Digest, _signal: AbortSignal, { token }: FlipOptions): Promise<void> {
+    await this.unfinished
+    await this.goTo(image, token)
+  }
+
+  async resume(): Promise<void> {
+    await this.unfinished
+    if (this.pending === undefined) return
+    const hasWayBack = this.current() !== INSTALLED_SYSTEM || this.system?.isRestorable === true
+    await (hasWayBack ? this.goTo(this.current()) : this.savePending(undefined))
+  }
+
+  async settle(): Promise<void> {
+    if (this.pending === undefined) await this.trial?.end()
+  }
+
+  state(): ReturnType<DriverRunner['state']> {
+    const { pending, run } = this
+    if (pending === undefined)
+      return { state: 'running', reason: 'the switch to the image is complete', pid: undefined, run }
+    const what = `${pending.image === INSTALLED_SYSTEM ? '' : 'image '}${shortNameOf(pending.image)}`
+    return { state: 'starting', reason: `command ${pending.step} for ${what} has not completed`, pid: undefined, run }
+  }
+
+  async output(): Promise<string> {
+    return ''
+  }
+
+  private current(): Digest {
+    return this.context.slots.current().digest ?? INSTALLED_SYSTEM
+  }
+
+  private shell(image: Digest, cwd: string): Pick<DriverInit, 'log'> & { cwd: string; env: Record<string, string> } {
+    return { cwd, log: this.init.log, env: { ...this.context.environment(image), FLEET_DIRECTORY: cwd } }
+  }
+
+  private pathOf(slot: string): string {
+    return join(this.init.directory, 'slots', slot)
+  }
+
+  /** The slot in which a command about the image runs. */
+  private slotFor(image: Digest): string | undefined {
+    const { slots } = this.context
+    return slots.find(image) ?? this.pending?.slot ?? slots.current().slot
+  }
+
+  /** Asks which image has booted. Anything that no slot holds counts as the installed system. */
+  private async booted(): Promise<Digest | undefined> {
+    const { slots } = this.context
+    const held = slots.list().flatMap(({ digest }) => digest ?? [])
+    const about = this.pending?.image ?? slots.current().digest ?? held[0]
+    const slot = about && this.slotFor(about)
+    if (this.config.booted === undefined || about === undefined || slot === undefined) return undefined
+    try {
+      const said = await outputOf(this.config.booted, { name: 'booted', ...this.shell(about, this.pathOf(slot)) })
+      return held.find(digest => digest === said) ?? INSTALLED_SYSTEM
+    } catch (error) {
+      this.init.log.error({ err: error }, `layer ${this.init.layer}: cannot tell which image has booted`)
+      return undefined
     }
-    /** A rollback that an earlier daemon started and this one resumes. */
-    let unfinished: Promise<void> = Promise.resolve()
-    const goTo = async (image: Digest): Promise<void> => {
-      const command = commandFor(image)
-      const before = pending
-      await savePending({ step: command, image })
-      try {
-        await step(command, image, join(init.directory, 'slots', slots.find(image)!))
-      } catch (error) {
-        // A busy command has changed nothing.
-        if (flipFailure(error).why === 'busy') await savePending(before)
-        throw error
-      }
-      await slots.use(image)
-      run += 1
-      await savePending(undefined)
+  }
+
+  /** The image that was left does not become the previous one, so that it is installed again by `switch`. */
+  private async follow(booted: Digest): Promise<void> {
+    const { slots } = this.context
+    if (this.trial?.report(false) == null) this.fellBackFrom = slots.current().digest
+    await slots.correct(null)
+    await slots.correct(slots.find(booted) ?? null)
+  }
+
+  private async savePending(next: PendingCommand | undefined): Promise<void> {
+    const { directory, files = PLAIN_FILES } = this.init
+    const path = join(directory, 'step.json')
+    await (next === undefined ? files.remove(path) : files.write(path, JSON.stringify(next)))
+    this.pending = next
+    this.context.changed()
+  }
+
+  /** Chooses `switch` or `undo`. An interrupted command is repeated; a rollback runs the opposite command. */
+  private commandFor(image: Digest): PendingCommand['step'] {
+    const { pending } = this
+    const { digest, previous } = this.context.slots.current()
+    if (this.config.undo === undefined) return 'switch'
+    if (image === INSTALLED_SYSTEM) return 'undo'
+    if (pending?.image === image) return pending.step
+    if (digest === image) return pending === undefined ? 'switch' : STEPS[pending.step]
+    return previous === image ? 'undo' : 'switch'
+  }
+
+  private async goTo(image: Digest, token?: number): Promise<void> {
+    const { slots } = this.context
+    const [step, slot, before] = [this.commandFor(image), this.slotFor(image), this.pending]
+    const cwd = slot === undefined ? this.init.directory : this.pathOf(slot)
+    await this.trial?.begin(image, token)
+    await this.savePending({ step, image, slot })
+    try {
+      await runInstallCommand(this.config[step], { name: step, detached: this.detached, ...this.shell(image, cwd) })
+    } catch (error) {
+      // A busy command has changed nothing.
+      if (flipFailure(error).why === 'busy') await this.savePending(before)
+      throw error
     }
-
-    return {
-      async start() {
-        pending = await readPending(record, files)
-        changed()
-        if (pending === undefined || pending.image !== slots.current().digest) return
-        // Nothing else retries a rollback to the current image. It may be slow, so startup does not wait for it.
-        unfinished = goTo(pending.image).catch(error =>
-          init.log.error(
-            { err: error },
-            `layer ${init.layer}: failed to resume the rollback that a restart interrupted`,
-          ),
-        )
-      },
-      // Nothing to stop: what the commands installed outlives fleetd.
-      stop: async () => undefined,
-      restart: async () => undefined,
-      prepare: (image, directory, signal) => step('prepare', image, directory, signal),
-      async flip(image) {
-        await unfinished
-        await goTo(image)
-      },
-      async resume(image) {
-        await unfinished
-        if (pending !== undefined) await goTo(image)
-      },
-      state() {
-        if (pending === undefined)
-          return { state: 'running', reason: 'the switch to the image is complete', pid: undefined, run }
-        const reason = `command ${pending.step} for image ${pending.image.slice(0, 12)} has not completed`
-        return { state: 'starting', reason, pid: undefined, run }
-      },
-      output: async () => '',
-    }
-  })
-}
-
-/** A command that started and has not succeeded. It may have done part of its work, or all of it before a reboot. */
-interface PendingCommand {
-  readonly step: keyof typeof STEPS
-  readonly image: Digest
-}
-/** Maps each command to its opposite. */
-const STEPS = { switch: 'undo', undo: 'switch' } as const
-
-const pendingSchema: z.ZodType<PendingCommand> = z.object({
-  step: z.enum(['switch', 'undo']),
-  image: z
-    .string()
-    .regex(/^[0-9a-f]{64}$/)
-    .transform(parseDigest),
-})
-
-/** Throws `corrupt` if the file is damaged and `files` cannot report that. */
-async function readPending(path: string, files: SparedFiles): Promise<PendingCommand | undefined> {
-  const text = (await files.read(path))?.toString()
-  if (text === undefined) return undefined
-  try {
-    return pendingSchema.parse(JSON.parse(text))
-  } catch (cause) {
-    if (await files.discard(path)) return undefined
-    throw new FleetError('corrupt', `${path} is damaged; check which image the host runs, then remove the file`, {
-      cause,
-    })
+    await (image === INSTALLED_SYSTEM ? slots.correct(null) : slots.use(image))
+    this.run += 1
+    await this.savePending(undefined)
+    await this.trial?.switched()
   }
 }
-
-const HEALTH = { interval: 1_000, failures: 3, successes: 1 }

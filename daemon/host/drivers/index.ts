@@ -9,6 +9,7 @@ import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'
 import { createExecDriver } from './exec.ts'
 import { createInstanceDriver } from './instance.ts'
+import { createMachineDriver } from './machine/index.ts'
 import { createServiceDriver } from './service.ts'
 import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
 import { configuredWorkload } from './workload.ts'
@@ -49,6 +50,8 @@ export function createDriver(config: LayerConfig | undefined, init: SupervisedIn
       return createServiceDriver(config, init)
     case 'exec':
       return createExecDriver(config, init)
+    case 'machine':
+      return createMachineDriver(config, init)
     case 'agent':
       return createAgentDriver(config, init)
     case 'instance':

@@ -2,15 +2,17 @@ import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { FleetError } from '../../../protocol/index.ts'
+import { runCommand } from '../../base/command.ts'
 import { identify, isAlive, type ProcessIdentity } from '../../base/state/index.ts'
 import type { InstallCommandConfig } from './config.ts'
 import { busy } from './driver.ts'
-import { type HookRun, runHook } from './hooks.ts'
+import { describeCommandEnd, type HookRun, runHook } from './hooks.ts'
 import { signalGroup } from './process/process-group.ts'
 import { type ProgramRecord, RUN_VARIABLE } from './process/program-record.ts'
 
 /** How often a command that an earlier daemon started is polled until it exits. */
 const POLL_INTERVAL_MS = 250
+const MAX_ANSWER_CHARS = 1024
 
 /** The files of a command that outlives the daemon. The record keeps the next daemon from running a second copy. */
 export interface DetachedFiles {
@@ -40,6 +42,23 @@ export async function runInstallCommand(
   log[answer === 'failed' ? 'warn' : 'info']({ command: name, answer, output }, `command ${name}: ${reason}`)
   if (answer === 'busy') throw busy(`command ${name} is busy: ${reason}`)
   if (answer === 'failed') throw new FleetError('unavailable', `command ${name}: ${reason}`)
+}
+
+/** Runs a command that answers a question, and returns what it printed. Throws `unavailable` if it fails. */
+export async function outputOf(
+  { run: command, timeout }: InstallCommandConfig,
+  { name, cwd, env }: { readonly name: string; readonly cwd: string; readonly env: Readonly<Record<string, string>> },
+): Promise<string> {
+  const printed = { stdout: '', stderr: '' }
+  const ended = await runCommand({
+    ...{ command, timeout, cwd, env, signal: new AbortController().signal },
+    onOutput(stream, chunk) {
+      printed[stream] = (printed[stream] + chunk.toString()).slice(-MAX_ANSWER_CHARS)
+    },
+  })
+  if (ended.end === 'exited' && ended.code === 0) return printed.stdout.trim()
+  const why = [describeCommandEnd(ended, { timeout, cwd }), printed.stderr.trim()].filter(Boolean).join(': ')
+  throw new FleetError('unavailable', `command ${name}: ${why}`)
 }
 
 async function runDetached(run: HookRun, { record, outputFile }: DetachedFiles): ReturnType<typeof runHook> {

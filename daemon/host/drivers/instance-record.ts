@@ -1,8 +1,8 @@
 import * as z from 'zod'
-import { FleetError, fields, type Millis, millis } from '../../../protocol/index.ts'
+import { fields, millis } from '../../../protocol/index.ts'
 import { slotMarkSchema } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import { PLAIN_FILES, type SparedFiles } from '../../base/state/index.ts'
+import { PLAIN_FILES, readRecord, type SparedFiles } from '../../base/state/index.ts'
 
 const recordSchema = z.object({
   /** When fleetd first started on this host, by the wall clock. */
@@ -23,7 +23,12 @@ export interface InstanceFile {
 /** Throws `corrupt` if the file is damaged and `files` cannot report that. */
 export async function openInstanceFile(path: string, files: SparedFiles = PLAIN_FILES): Promise<InstanceFile> {
   const inTurn = createSerialQueue()
-  let record = await read(path, files)
+  const advice = 'terminate any host that was launched to replace this one'
+  let record: InstanceRecord = (await readRecord(files, path, recordSchema, advice)) ?? {
+    since: millis(Date.now()),
+    marks: [],
+    launch: null,
+  }
   const change: InstanceFile['change'] = next =>
     inTurn(async () => {
       const changed = next(record)
@@ -32,18 +37,4 @@ export async function openInstanceFile(path: string, files: SparedFiles = PLAIN_
     })
   await change(found => found)
   return { get: () => record, change }
-}
-
-async function read(path: string, files: SparedFiles): Promise<InstanceRecord> {
-  const text = (await files.read(path))?.toString()
-  if (text === undefined) return { since: millis(Date.now()) as Millis, marks: [], launch: null }
-  try {
-    return recordSchema.parse(JSON.parse(text))
-  } catch {
-    if (await files.discard(path)) return read(path, PLAIN_FILES)
-    throw new FleetError(
-      'corrupt',
-      `${path} is damaged; terminate any host that was launched to replace this one, then remove the file`,
-    )
-  }
 }

@@ -100,7 +100,8 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
   if (release === undefined) return []
   if (release.undeploy !== undefined)
     return isSupervised ? [] : refuse(`${has}; remove it from the configuration instead`)
-  if (driver === 'agent' || driver === 'instance') refuse(`${has}; use "fleetctl rollout start" for it`)
+  if (driver === 'agent' || driver === 'instance' || driver === 'machine')
+    refuse(`${has}; use "fleetctl rollout start" for it`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
     refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
   return [`layer ${layer} is in its own configuration, which wins over the release's run settings and secrets`]

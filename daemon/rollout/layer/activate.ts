@@ -5,11 +5,14 @@ import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import { restartPlanOf } from './mark.ts'
+import { endedTrial, hadPeers } from './system.ts'
 
 /** Time limit for collecting evidence while the host is out of service. */
 const EVIDENCE_TIMEOUT_MS = 2_000
 /** Time limit for collecting evidence of a slot that was marked after staging. The host is still in service then. */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
+/** After this long, the drain of all apps is reported as busy. Before a reboot that leaves a bad system, it is cut short. */
+const HOST_DRAIN_WAIT_MS = 60_000
 
 /** The steps that take a layer out of service. */
 export interface Activation {
@@ -21,6 +24,7 @@ export interface Activation {
   remove(reason: string): Promise<ReplacementInput>
   /** Asks peers whether they see this host, or its successor, healthy. */
   confirm(): Promise<ReplacementInput>
+  commit(): Promise<ReplacementInput>
   /** Moves the replicas of a host that is about to hand over to its successor, once for each permit. */
   evacuate(token: number | null): Promise<void>
   /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
@@ -39,6 +43,10 @@ export function createActivation(
   /** The permit under which the services were last withdrawn. */
   let quiescedUnder: number | null | undefined
   let evacuatedUnder: number | null | undefined
+  /** Set if the flip reboots the host, which takes every app out of service. */
+  const downtime = driver.system?.trial && init.host.downtime
+  const drainHost = (): Promise<readonly string[] | undefined> =>
+    unlessAborted(init.host.downtime.drain(), timeLimit(HOST_DRAIN_WAIT_MS, signal))
   return {
     async evacuate(token) {
       if (token !== evacuatedUnder) await unlessAborted(init.host.beforeLeave(), signal)
@@ -47,6 +55,11 @@ export function createActivation(
     async drain(image, token) {
       if (token !== quiescedUnder) await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
       log.info({ layer, token, event: 'disrupt-begin' }, `layer ${layer}: going out of service`)
+      if (downtime !== undefined) {
+        const failures = await drainHost()
+        if (failures === undefined) return { type: 'drained', answer: 'busy', reason: downtime.waitingFor() }
+        return { type: 'drained', answer: failures.length === 0 ? 'ok' : 'failed', reason: failures.join('; ') }
+      }
       if (token !== quiescedUnder && (driver.surge !== undefined || driver.current().digest !== undefined))
         await init.host.quiesce(signal)
       // A busy hook is retried under the same permit, and the services stay withdrawn meanwhile.
@@ -59,7 +72,10 @@ export function createActivation(
         const { intent } = shared
         if (intent?.act === 'replace' && intent.reconfigures === true && intent.failure !== null)
           await driver.restoreSettings()
+        const ended = endedTrial(init, intent)
+        if (ended !== undefined) await init.evidence.collect('failed', ended.reason, signal, ended.image)
         await driver.undrain(signal)
+        if (downtime !== undefined) await unlessAborted(downtime.resume(), signal)
         return { type: 'undrained' }
       } catch (error) {
         return { type: 'undrain-failed', reason: toFleetError(error).message }
@@ -75,8 +91,10 @@ export function createActivation(
       try {
         const { digest: from = null, marks, slot } = driver.current()
         // This is the last chance to record how the failed program ended: its slot is about to be dropped.
-        if (shared.intent?.act === 'replace' && shared.intent.failure !== null)
+        if (shared.intent?.act === 'replace' && shared.intent.failure !== null) {
           await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
+          if (driver.system?.trial?.isRunning() === true) await drainHost()
+        }
         const unpack = (directory: string): Promise<void> => init.images.unpack(image, directory, signal)
         await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
         audit.flipped(image, from)
@@ -104,8 +122,13 @@ export function createActivation(
     async confirm() {
       const seen = driver.surge === undefined ? node : driver.surge.successor()?.node
       if (seen === undefined) return { type: 'confirmed', enough: false, reason: 'the new host is gone' }
-      return { type: 'confirmed', ...(await init.members.confirm(seen, signal)) }
+      return { type: 'confirmed', ...(await init.members.confirm(seen, signal, hadPeers(shared.intent))) }
     },
+    commit: () =>
+      driver.system!.trial!.commit().then(
+        () => ({ type: 'committed' }),
+        error => ({ type: 'commit-failed', reason: toFleetError(error).message }),
+      ),
     async retire() {
       try {
         await init.evidence.collect(
@@ -132,6 +155,8 @@ function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: stri
   const own = planOf(intent.plan)
   const isForward = intent.kind === 'replace' && intent.failure === null
   return {
+    token: intent.token,
+    isRollback: intent.failure !== null,
     within: intent.deadline,
     keepSettings: !isForward || own?.body.purpose === 'rollback',
     restartFor: isForward ? restartPlanOf(own, layer) : undefined,

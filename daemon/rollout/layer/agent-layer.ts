@@ -24,7 +24,8 @@ export function builtInAgent(
   launcher: string | undefined,
   apps: readonly string[],
 ): BuiltInAgent {
-  const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent')
+  // The image of a `machine` layer brings its own fleetd.
+  const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent' || driver === 'machine')
   if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
   if (AGENT_LAYER in layers || apps.includes(AGENT_LAYER))

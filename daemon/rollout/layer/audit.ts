@@ -1,4 +1,4 @@
-import type { AuditKind, Digest } from '../../../protocol/index.ts'
+import { type AuditKind, type Digest, INSTALLED_SYSTEM, shortNameOf } from '../../../protocol/index.ts'
 import type { Permit, ReplacementEffect, SlotMark } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 
@@ -23,7 +23,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
   let notedStaging: Digest | undefined
 
   const name = (image: Digest | null): string =>
-    image === null ? 'nothing' : (init.images.labelOf(image) ?? image.slice(0, 12))
+    image === null ? 'nothing' : (init.images.labelOf(image) ?? shortNameOf(image))
   const activatedText = (image: Digest, from: Digest | null): string =>
     from === null ? `started ${name(image)}` : `replaced ${name(from)} with ${name(image)}`
   /** Adds the permit and the plan, which link the entries of one replacement. */
@@ -80,11 +80,22 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
     },
     activatedBeforeRestart() {
       const { intent } = shared
-      if (intent?.act !== 'replace' || intent.failure !== null) return
+      const runs = driver.current().digest ?? (driver.system && INSTALLED_SYSTEM)
+      const left = driver.system?.fellBackFrom()
+      if (left !== undefined) {
+        const text = `the host fell back from ${name(left)} to ${name(runs!)}`
+        log.warn({ layer, event: 'fell-back' }, `layer ${layer}: ${text}`)
+        note('rolled-back', text, { image: driver.current().digest ?? '', from: left })
+      }
+      if (intent?.act !== 'replace' || intent.from === intent.to) return
       const { from, to } = intent
-      if (to !== driver.current().digest || from === to) return
-      const text = `${activatedText(to, from)} (found at daemon startup)`
-      note('activated', text, { image: to, from: from ?? '' })
+      const report = driver.system?.report()
+      const failure = intent.failure ?? (report?.state === 'failed' ? report.reason : null)
+      if (failure === null && to === runs)
+        note('activated', `${activatedText(to, from)} (found at daemon startup)`, { image: to, from: from ?? '' })
+      // No flip of this daemon will record it.
+      if (failure !== null && from === runs && driver.system !== undefined)
+        note('rolled-back', `rolled back from ${name(to)} to ${name(from)}: ${failure}`, { image: from, from: to })
     },
   }
 }

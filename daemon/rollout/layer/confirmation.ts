@@ -33,6 +33,8 @@ function subjectOf(body: Uint8Array): NodeId {
 export interface ConfirmationOptions {
   /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
   readonly alone: boolean
+  /** The host had peers before it went down. Neither `alone` nor a quorum of its own vote replaces them. */
+  readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
   readonly layer?: { readonly name: string; readonly isKnownTo: (peer: NodeId) => boolean } | undefined
@@ -47,7 +49,7 @@ export async function askForConfirmation(
   node: NodeId,
   neighbours: readonly NodeId[],
   signal: AbortSignal,
-  { alone, hasQuorum, layer }: ConfirmationOptions,
+  { alone, needsPeer, hasQuorum, layer }: ConfirmationOptions,
 ): Promise<{ enough: boolean; reason: string }> {
   const question = node === network.self ? new Uint8Array() : encode(node)
   const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
@@ -60,6 +62,8 @@ export async function askForConfirmation(
     )
   }
   const answers = await Promise.allSettled(asked.map(ask))
+  if (needsPeer === true && !answers.some(({ status }) => status === 'fulfilled'))
+    return { enough: false, reason: 'this host had peers before, and reaches none now' }
   const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers
   const needed = Math.min(CONFIRMATIONS, counted.length)
   const confirmed = answers.filter(answer => answer.status === 'fulfilled' && answer.value).length

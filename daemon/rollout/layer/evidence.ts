@@ -1,3 +1,4 @@
+import type { Digest } from '../../../protocol/index.ts'
 import type { DriftMonitor } from '../../host/drift/index.ts'
 import type { EvidenceStore } from '../../host/evidence/index.ts'
 import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
@@ -7,8 +8,8 @@ const REPLICATION_TIMEOUT_MS = 20_000
 
 /** Saves evidence of a layer's slot before it is overwritten. */
 export interface LayerEvidence {
-  /** Never rejects, and returns when the signal aborts. */
-  collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal): Promise<void>
+  /** Never rejects, and returns when the signal aborts. `image` is for one that the layer has already left. */
+  collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal, image?: Digest): Promise<void>
   /** Resolves when peers have copies of all evidence, or after a timeout. */
   replicated(): Promise<void>
 }
@@ -19,10 +20,14 @@ export interface EvidenceSources {
   readonly secrets: Pick<Secrets, 'redact'>
 }
 
-export function createLayerEvidence({ drift, evidence, secrets }: EvidenceSources, layer: string): LayerEvidence {
+export function createLayerEvidence(
+  { drift, evidence, secrets }: EvidenceSources,
+  layer: string,
+  labelOf: (image: Digest) => string | null,
+): LayerEvidence {
   return {
-    async collect(cause, reason, signal) {
-      const found = await drift.evidence(layer, cause, reason, signal)
+    async collect(cause, reason, signal, image) {
+      const found = await drift.evidence(layer, cause, reason, signal, image && { image, version: labelOf(image) })
       if (found !== undefined) await evidence.keep(withoutSecrets(found, secrets.redact))
     },
     replicated: () => evidence.copied(REPLICATION_TIMEOUT_MS),

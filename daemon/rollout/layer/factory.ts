@@ -1,7 +1,7 @@
 import type { LaunchToken } from '../../../protocol/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { MonitoredLayer } from '../../host/drift/index.ts'
-import { createDriver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
+import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -58,8 +58,8 @@ export interface LayerFactoryInit {
   requestStop(request: StopRequest): void
 }
 
-function lockModeOf(config: LayerConfig): LayerInit['lockMode'] {
-  if (config.driver === 'exec') return config.wholeHost === false ? undefined : 'system'
+function lockModeOf(config: LayerConfig, { system }: Driver): LayerInit['lockMode'] {
+  if (system !== undefined) return 'system'
   return config.driver === 'agent' || config.driver === 'instance' ? 'exclusive' : undefined
 }
 
@@ -87,24 +87,25 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       node: network.self,
       random,
       log: log.child({ layer: name }),
+      imageFiles: init.images.files,
       restart: () => requestStop({ leave: false, restart: true }),
       succession: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
     })
     const driver = init.downtime.add(name, bare)
-    const intents = await openIntentStore(node, name, driver, consents)
+    const intents = await openIntentStore(node, name, directories.pathOf(name), driver, consents)
     await driver.start()
     const layer: Layer = createLayer({
       layer: name,
       removable: layerConfig === undefined,
       hasFallback: layerConfig?.driver === 'agent',
-      lockMode: layerConfig && lockModeOf(layerConfig),
+      lockMode: layerConfig && lockModeOf(layerConfig, driver),
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,
       ledger: ledger.host.of(name),
       images,
       members: createLayerMembers(node, ledger, position, name),
-      evidence: createLayerEvidence(shared, name),
+      evidence: createLayerEvidence(shared, name, images.labelOf),
       consents,
       intents,
       hostLock,
@@ -112,6 +113,9 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
         name: config.name,
         zone: config.zone,
         siblings: () => layers.siblingsOf(name),
+        siblingsHealth: () => layers.healthBeside(name),
+        downtime: init.downtime,
+        onHealth: () => layers.healthChanged(name),
         apps: () => appsOn(layers.all.filter(each => (each.status().digest ?? each.wanted()) !== null)),
         quiesce: signal => shared.services.quiesce(driver.surge === undefined ? name : null, signal),
         onChange: init.onChange,

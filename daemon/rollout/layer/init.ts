@@ -1,10 +1,11 @@
 import type { Logger } from 'pino'
-import type { Digest, LayerState, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
+import type { Digest, Health, LayerState, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type { AppState, HostLabels, Intent, LedgerValue } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock, LockMode } from '../host-lock.ts'
+import type { Downtime } from '../maintenance/downtime.ts'
 import type { Consents } from './consents.ts'
 import type { LayerEvidence } from './evidence.ts'
 import type { LayerImages } from './images.ts'
@@ -47,12 +48,18 @@ export interface LayerHost {
   readonly zone: string
   /** The image that each other layer runs. */
   siblings(): Readonly<Record<string, Digest | null>>
+  /** The health of each other layer. Null if it runs nothing. */
+  siblingsHealth(): Readonly<Record<string, { health: Health; reason: string } | null>>
+  /** Drains every app for a reboot, and undoes that. */
+  readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'waitingFor'>
   /** The apps that go down with the host. */
   apps(): readonly string[]
   /** Resolves when no client is directed to the layer's services any more. */
   quiesce(signal: AbortSignal): Promise<void>
   /** The layer's status or health has changed. */
   onChange(): void
+  /** The layer's health has changed, on which that of a new system depends. */
+  onHealth(): void
   /** The layer runs another image now, which other layers may have been waiting for. */
   onFlip(): void
   /** Resolves when the host's replicas run elsewhere, or could not be moved. */

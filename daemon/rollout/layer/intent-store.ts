@@ -1,13 +1,24 @@
-import { decode, encode, LIMITS } from '../../../protocol/index.ts'
-import { type Intent, markOf } from '../../../rollout/index.ts'
+import { join } from 'node:path'
+import * as z from 'zod'
+import { decode, encode, fields, LIMITS } from '../../../protocol/index.ts'
+import { type Attempts, type Intent, markOf } from '../../../rollout/index.ts'
+import { readRecord } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { Consents } from './consents.ts'
+
+const attemptsSchema = z.object({
+  plan: fields.digest,
+  image: fields.digest,
+  times: z.number(),
+  failure: z.string().nullable(),
+})
 
 /** Stores what a layer is doing under its permit, so that a restarted daemon can continue. */
 export interface IntentStore {
   /** What was on disk at startup. */
   readonly initial: Intent | null
+  readonly attempts: Attempts | null
   /** Also spends the operators' consent, if the intent needs it. Durable when it resolves. */
   save(intent: Intent | null): Promise<void>
 }
@@ -15,10 +26,12 @@ export interface IntentStore {
 export async function openIntentStore(
   { dataDir, latest }: NodeContext,
   layer: string,
+  directory: string,
   driver: Driver,
   consents: Consents,
 ): Promise<IntentStore> {
   const bytes = await dataDir.intent.load(layer)
+  const attemptsFile = join(directory, 'attempts.json')
 
   /** A reinstall that no operator ordered needs consent, like a replacement. */
   const isUnorderedReinstall = (): boolean => {
@@ -28,6 +41,7 @@ export async function openIntentStore(
 
   return {
     initial: bytes === undefined ? null : (decode(bytes, LIMITS.record) as Intent),
+    attempts: (await readRecord(dataDir.spared, attemptsFile, attemptsSchema)) ?? null,
     async save(intent) {
       // Bind the consent before the intent is stored, so that one consent never takes the host down for two plans.
       if (intent?.act === 'replace' && (intent.kind === 'replace' || isUnorderedReinstall()))
@@ -35,6 +49,8 @@ export async function openIntentStore(
       // A consent covers one replacement, including its retries.
       if (intent?.act === 'release' && (intent.outcome === 'ok' || intent.outcome === 'rolledback'))
         await consents.end()
+      if (intent?.act === 'release' && intent.attempts !== undefined)
+        await dataDir.spared.write(attemptsFile, JSON.stringify(intent.attempts))
       await dataDir.intent.save(layer, intent === null ? null : encode(intent))
     },
   }

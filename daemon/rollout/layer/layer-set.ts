@@ -2,7 +2,7 @@ import type { Digest } from '../../../protocol/index.ts'
 import { createListeners } from '../../base/listeners.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { RetentionReason } from '../../images/index.ts'
-import type { ObservedLedgers } from './init.ts'
+import type { LayerHost, ObservedLedgers } from './init.ts'
 import type { Layer } from './layer.ts'
 
 /** The layers of this host with their drivers. It grows when a release creates a layer. */
@@ -21,6 +21,8 @@ export interface LayerSet {
   consentChanged(): void
   /** The image that each layer other than this one runs. */
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
+  healthBeside(layer: string): ReturnType<LayerHost['siblingsHealth']>
+  healthChanged(layer: string): void
   /** Tells the other layers that this one runs another image. */
   flipped(layer: string): void
   /** Not counting a permit that the layer gives up for a newer plan. */
@@ -78,6 +80,16 @@ export function createLayerSet(): LayerSet {
       for (const layer of all) layer.consentChanged()
     },
     siblingsOf: name => Object.fromEntries(others(name).map(layer => [layer.name, layer.status().digest])),
+    healthBeside: name =>
+      Object.fromEntries(
+        others(name).map(layer => [
+          layer.name,
+          layer.isGone() || layer.status().digest === null ? null : layer.health(),
+        ]),
+      ),
+    healthChanged(name) {
+      for (const layer of others(name)) layer.siblingsHealthChanged()
+    },
     flipped(name) {
       // An idle layer looks at its siblings once it has staged an image.
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()

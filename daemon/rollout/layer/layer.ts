@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, type Health } from '../../../protocol/index.ts'
 import {
   appState,
   type Consent,
@@ -16,6 +16,7 @@ import { createContactWatch } from './contact.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
 import { markOfLayer, restartPlanOf } from './mark.ts'
 import { createLayerSteps } from './steps.ts'
+import { judgedHealth, systemOf } from './system.ts'
 import { createLayerView, type LayerView } from './view.ts'
 
 /** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
@@ -37,6 +38,7 @@ export interface Layer extends LayerView {
   consentChanged(): void
   /** Call when another layer of the host runs another image. */
   siblingsChanged(): void
+  siblingsHealthChanged(): void
   /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
   releaseOrphaned(permit: Permit): void
   /** Stops the release that the layer runs, before any ledger is observed. Leaves a configured layer as it is. */
@@ -55,6 +57,7 @@ export function createLayer(init: LayerInit): Layer {
     surges: driver.surge !== undefined,
     removable: init.removable === true,
     hasFallback: init.hasFallback === true,
+    system: systemOf(init),
     current: driver.current().digest ?? null,
     intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),
@@ -116,7 +119,15 @@ export function createLayer(init: LayerInit): Layer {
     checkMarks()
     host.onFlip()
   }
-  const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped }, signal)
+  let isStarted = false
+  const judge = (): Health => {
+    const { health, reason } = judgedHealth(init, shared.intent)
+    input({ type: 'health', health, reason })
+    return health
+  }
+  /** The health of a system depends on the other layers, and on those that its intent names. */
+  const judgeSystem = (): void => void (isStarted && driver.system !== undefined && judge())
+  const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
   const { audit, progress, staging, activation } = steps
 
   /** The slot that the driver was last told to keep. */
@@ -142,19 +153,19 @@ export function createLayer(init: LayerInit): Layer {
   return {
     ...createLayerView(init, shared, { machine, staging, progress }),
     start() {
+      isStarted = true
       let outdated: string | undefined
       driver.onHealth(() => {
         if (outdated !== driver.settings().outdated) {
           outdated = driver.settings().outdated
           checkMarks()
         }
-        // During a surge, the successor's health is what is being verified.
-        const seen = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
-        input({ type: 'health', health: seen.health, reason: seen.reason })
+        const health = judge()
+        host.onHealth()
         host.onChange()
         // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.
         const { slot } = driver.current()
-        if (seen.health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
+        if (health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
         spawn(async () => {
           await driver.settle()
           settled = slot
@@ -188,6 +199,7 @@ export function createLayer(init: LayerInit): Layer {
     marksChanged: checkMarks,
     consentChanged,
     siblingsChanged,
+    siblingsHealthChanged: judgeSystem,
     releaseOrphaned(permit) {
       if (hostLock.take(layer, permit.app === undefined ? 'exclusive' : 'shared') === undefined)
         input({ type: 'forgotten', permit })

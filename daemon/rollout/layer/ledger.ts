@@ -5,6 +5,7 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
+import { conditionOf } from './system.ts'
 
 type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
 
@@ -12,7 +13,7 @@ export type PermitRequest = Effect<'ask-permit'>
 type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
-/** A new fleetd waits only this long for the voters, so that its deadline comes before the launcher's. */
+/** A new fleetd or system waits only this long for the voters, so that its deadline comes before that of its timer. */
 const RESUME_TIMEOUT_MS = 10_000
 
 /** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
@@ -60,14 +61,15 @@ export function createLayerLedger(
       // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)
-        return { type: 'granted', permit, apps: grant.apps }
+        return { type: 'granted', permit, apps: grant.apps, before: driver.system && conditionOf(init) }
       }
       const refusal =
         answer.type === 'refused' ? answer.refusal : { refused: 'budget' as const, reason: 'no permit was granted' }
       return { type: 'not-granted', refusal, reason: refusal.reason }
     },
     async reread(token, asked, isResuming) {
-      const limit = isResuming && init.hasFallback === true ? timeLimit(RESUME_TIMEOUT_MS, signal) : signal
+      const isTimed = init.hasFallback === true || driver.system !== undefined
+      const limit = isResuming && isTimed ? timeLimit(RESUME_TIMEOUT_MS, signal) : signal
       return { type: 'reread', asked, value: await ledger.read(token, limit) }
     },
     async release(release) {

@@ -15,12 +15,13 @@ const RECHECK_MS = 250
 export interface LayerMembers {
   /** The members that count against the budget when this layer is replaced. */
   unavailable(driver: Pick<Driver, 'surge' | 'settings'>, byApp: boolean): readonly UnavailableMember[]
-  /** Asks peers whether they see this node, or its successor, alive and healthy. */
-  confirm(node: NodeId, signal: AbortSignal): Promise<{ enough: boolean; reason: string }>
+  /** Asks peers whether they see this node, or its successor, alive and healthy. With `needsPeer`, one must answer. */
+  confirm(node: NodeId, signal: AbortSignal, needsPeer?: boolean): Promise<{ enough: boolean; reason: string }>
+  hasPeers(): boolean
   /** Whether this host has lost most of its group's voters, or all of its neighbours. Not while it is connecting. */
   isCutOff(signal: AbortSignal): Promise<boolean>
-  /** Like `isCutOff`, but waits for a daemon that has just started to connect. */
-  staysCutOff(signal: AbortSignal): Promise<boolean>
+  /** Like `isCutOff`, but waits for a daemon that has just started to connect, and for at least `waitMs`. */
+  staysCutOff(signal: AbortSignal, options: { needsPeer: boolean; waitMs?: number | undefined }): Promise<boolean>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
   /** Hands off this node's votes and leaves the fleet, after `successor` has taken over. */
@@ -36,11 +37,11 @@ export function createLayerMembers(
   const isKnownTo = (peer: NodeId): boolean => directory.find(peer)?.features.includes('releases') === true
   // A device that follows a local plan often starts without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
-  const isInContact = async (signal: AbortSignal): Promise<boolean> => {
+  const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
     if (all.filter(voter => directory.find(voter)?.status === 'alive').length < majorityOf(all.length)) return false
     const neighbours = directory.alivePeers()
-    return neighbours.length === 0 || (await reachesAny(network, neighbours, signal))
+    return neighbours.length === 0 ? !needsPeer : reachesAny(network, neighbours, signal)
   }
   return {
     unavailable(driver, byApp) {
@@ -49,8 +50,10 @@ export function createLayerMembers(
       if (byApp) return directory.notServingByApp(labels().group, network.self)
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)
     },
-    confirm: (node, signal) =>
+    hasPeers: () => directory.alivePeers().length > 0,
+    confirm: (node, signal, needsPeer = false) =>
       askForConfirmation(network, node, directory.alivePeers(), signal, {
+        needsPeer,
         alone: host.localKeyOf(layer) !== undefined,
         layer: node === network.self ? { name: layer, isKnownTo } : undefined,
         hasQuorum: async () =>
@@ -60,9 +63,10 @@ export function createLayerMembers(
             .catch(() => null)) !== null,
       }),
     isCutOff: async signal => !isConnecting() && !(await isInContact(signal)),
-    async staysCutOff(signal) {
-      while (!(await isInContact(signal))) {
-        if (!isConnecting() || signal.aborted) return true
+    async staysCutOff(signal, { needsPeer, waitMs = 0 }) {
+      const until = performance.now() + waitMs
+      while (!(await isInContact(signal, needsPeer))) {
+        if ((!isConnecting() && performance.now() >= until) || signal.aborted) return true
         await pause(RECHECK_MS, signal)
       }
       return false

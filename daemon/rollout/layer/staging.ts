@@ -1,4 +1,12 @@
-import { type Digest, type MissingImage, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  INSTALLED_SYSTEM,
+  type MissingImage,
+  type Plan,
+  type Statement,
+  shortNameOf,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import type { ReplacementInput } from '../../../rollout/index.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit } from './init.ts'
@@ -27,6 +35,7 @@ export function createStaging(
 ): LayerStaging {
   const { driver } = init
   const { audit, keepMarked } = parts
+  const isMachine = driver.system?.trial !== undefined
   let progress = 1
   let staging: Attempt | undefined
   return {
@@ -39,7 +48,7 @@ export function createStaging(
       const mine: Attempt = { image, abort }
       staging = mine
       const either = AbortSignal.any([signal, abort.signal])
-      let step = 'fetch'
+      let step = image === INSTALLED_SYSTEM ? 'return to' : 'fetch'
       try {
         progress = 0
         // Fetch first, so that the spare slot is overwritten only once the whole image is here.
@@ -47,11 +56,13 @@ export function createStaging(
           progress = fraction
           init.host.onChange()
         }
-        await init.images.fetch(image, either, onProgress, missing => {
-          mine.missing = missing
-        })
-        step = 'unpack'
-        init.images.authorize(image, plan)
+        if (image !== INSTALLED_SYSTEM) {
+          await init.images.fetch(image, either, onProgress, missing => {
+            mine.missing = missing
+          })
+          step = isMachine ? 'install' : 'unpack'
+          init.images.authorize(image, plan)
+        }
         parts.progress.unpacking()
         await keepMarked(either)
         await init.evidence.replicated()
@@ -62,9 +73,10 @@ export function createStaging(
         return { type: 'staged', image, ...(conditions === undefined ? {} : { conditions }) }
       } catch (error) {
         if (either.aborted) return undefined
-        const reason = `cannot ${step} ${init.images.labelOf(image) ?? image.slice(0, 12)}: ${toFleetError(error).message}`
+        const { code, message } = toFleetError(error)
+        const reason = `cannot ${step} ${init.images.labelOf(image) ?? shortNameOf(image)}: ${message}`
         parts.progress.blocked(reason)
-        return { type: 'stage-failed', image, reason }
+        return { type: 'stage-failed', image, reason, isFinal: isMachine && code === 'refused' }
       } finally {
         if (staging === mine) {
           staging = undefined

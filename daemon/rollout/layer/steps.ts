@@ -13,6 +13,7 @@ import { createLayerLedger } from './ledger.ts'
 import { createMarkedSlot } from './mark.ts'
 import { createLayerProgress, type LayerProgress } from './progress.ts'
 import { createStaging, type LayerStaging } from './staging.ts'
+import { hadPeers } from './system.ts'
 
 type Step = Exclude<ReplacementEffect, { type: 'wakeAt' | 'state' }>
 
@@ -29,7 +30,7 @@ export interface LayerSteps {
 export function createLayerSteps(
   init: LayerInit,
   shared: SharedLayerState,
-  { onStaged, onFlipped }: { onStaged(): void; onFlipped(): void },
+  { onStaged, onFlipped, onIntent }: { onStaged(): void; onFlipped(): void; onIntent(): void },
   signal: AbortSignal,
 ): LayerSteps {
   const { layer, driver, intents, now, log } = init
@@ -47,6 +48,7 @@ export function createLayerSteps(
       if (failure !== null) await progress.failed(failure)
       await intents.save(intent)
       shared.intent = intent
+      onIntent()
       return intent === null ? undefined : { type: 'intent-persisted' }
     } catch (error) {
       log.error({ layer, err: error }, "failed to store the layer's replacement intent")
@@ -83,8 +85,12 @@ export function createLayerSteps(
         return activation.remove(step.reason)
       case 'confirm':
         return activation.confirm()
-      case 'check-contact':
-        return { type: 'contact-checked', isCutOff: await init.members.staysCutOff(signal) }
+      case 'commit':
+        return activation.commit()
+      case 'check-contact': {
+        const options = { needsPeer: hadPeers(shared.intent), waitMs: step.waitMs }
+        return { type: 'contact-checked', isCutOff: await init.members.staysCutOff(signal, options) }
+      }
       case 'release':
         return ledger.release(step)
       case 'already':

@@ -1,4 +1,12 @@
-import type { Digest, Health, HostProgress, LayerStatus, MissingImage } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  type Health,
+  type HostProgress,
+  INSTALLED_SYSTEM,
+  type LayerStatus,
+  type MissingImage,
+  shortNameOf,
+} from '../../../protocol/index.ts'
 import type { Replacement } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import type { LayerProgress } from './progress.ts'
@@ -48,6 +56,7 @@ export function createLayerView(
         version: digest === null ? null : images.labelOf(digest),
         ...(driver.surge === undefined ? {} : { surges: true }),
         ...(init.lockMode === 'system' ? { wholeHost: true } : {}),
+        ...(driver.system?.isRestorable === true ? { restorable: true } : {}),
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
       }
     },
@@ -69,8 +78,17 @@ export function createLayerView(
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     awaitsContact: () => machine.view().awaitsContact,
-    explain: () => progress.report(missingImage()).problem ?? machine.view().waitingFor,
+    explain() {
+      const now = progress.report(missingImage()).problem ?? machine.view().waitingFor
+      const left = driver.system?.fellBackFrom()
+      return left === undefined || left === driver.current().digest
+        ? now
+        : `it fell back from ${images.labelOf(left) ?? shortNameOf(left)} at its last boot; ${now}`
+    },
     missingImage,
-    wanted: () => machine.view().wanted,
+    wanted() {
+      const { wanted } = machine.view()
+      return wanted === INSTALLED_SYSTEM ? null : wanted
+    },
   }
 }

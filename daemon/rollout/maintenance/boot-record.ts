@@ -1,14 +1,12 @@
-import { readFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { decode, encode, LIMITS } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { DataDir } from '../../base/state/index.ts'
+import { bootId, type DataDir } from '../../base/state/index.ts'
 
 const FILE = 'boot'
 /** Without one of these, nobody knows whether the drain hooks have run. */
 const OUT_OF_SERVICE_FILES = ['state/boot', 'state/reboot', 'state/intent/']
-const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 
 /** `drained`: the drain hooks may have run. `halted`: the programs were stopped too. */
 const stageSchema = z.enum(['serving', 'drained', 'halted'])
@@ -29,7 +27,7 @@ export async function openBootRecord(
   store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>,
   log: Logger,
 ): Promise<BootRecord> {
-  const boot = (await readFile(BOOT_ID, 'utf8').catch(() => '')).trim()
+  const boot = await bootId()
   const bytes = await store.readFile(FILE)
   const isLost = OUT_OF_SERVICE_FILES.some(file => store.damage?.hasLost(file))
   const before = isLost ? { boot, stage: 'halted' } : bytes && parse(bytes, boot)

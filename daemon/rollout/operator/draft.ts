@@ -4,6 +4,7 @@ import {
   type Coordination,
   type Digest,
   diagnoseHost,
+  INSTALLED_SYSTEM,
   isReachable,
   type LayerStatus,
   type NodeId,
@@ -55,6 +56,8 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
   /** How many members have the layer but do not match the selector. */
   readonly unselected: number
+  /** The layer is the hosts' system, so one that is not selected never installs the image. */
+  readonly wholeHost?: true
   /** Members of the group that are down, and so count against the budget of any plan. */
   readonly down: readonly { node: NodeId; name: string }[]
 }
@@ -72,7 +75,7 @@ export interface DraftScope {
   readonly release?: { selects(tags: Member['tags']): boolean } | undefined
 }
 
-const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest: null, version: null }
+const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges' | 'restorable'> = { digest: null, version: null }
 
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export function draftOf(
@@ -87,6 +90,8 @@ export function draftOf(
   const active = rolloutBefore(ledger, layer, perApp, plans)
   const hasLayer = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer)
+  const isSystem = (member: Member): boolean =>
+    member.group === group && member.layers.some(each => each.layer === layer && each.wholeHost)
   const { group } = value
   const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
   // A device that is away runs a local plan when it gets it. If all are away, the first to return tries a release.
@@ -98,6 +103,8 @@ export function draftOf(
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
+  // The ledger of 0.1 and 0.2 knows no way back from a first image.
+  let isRestorable = perApp
   for (const member of members) {
     if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) continue
     const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
@@ -122,7 +129,8 @@ export function draftOf(
     const isBack = isFenced(value, member.id) && isReachable(member)
     if (reason !== undefined)
       excluded.push({ node: member.id, name: member.name, reason, ...(isBack ? { writtenOff: true } : {}) })
-    else
+    else {
+      isRestorable &&= running!.restorable === true
       roster.push({
         node: member.id,
         name: member.name,
@@ -135,6 +143,7 @@ export function draftOf(
         surges: running!.surges === true,
         layers: Object.fromEntries(member.layers.map(status => [status.layer, status.digest])),
       })
+    }
   }
   const stopping = members
     .filter(member => member.status !== 'left' && hasLayer(member) && !placed.hosts.has(member.id))
@@ -146,7 +155,7 @@ export function draftOf(
     group,
     layer,
     generation: ledger.generation + 1,
-    previous: value.target?.image ?? null,
+    previous: value.target?.image ?? (isRestorable && roster.length > 0 ? INSTALLED_SYSTEM : null),
     phase: (active ?? value).phase,
     ...(active === undefined
       ? {}
@@ -158,6 +167,7 @@ export function draftOf(
     roster,
     excluded,
     unselected,
+    ...(members.some(isSystem) && { wholeHost: true }),
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
       .filter(member => !isFenced(value, member.id) && usesBudget(member))

@@ -28,7 +28,7 @@ export interface ConvergenceInput {
     readonly features: readonly string[]
   }
   /** Undefined if a release is for this member, which has not created the layer yet. */
-  readonly status: Pick<LayerStatus, 'digest' | 'state'> | undefined
+  readonly status: Pick<LayerStatus, 'digest' | 'state' | 'wholeHost'> | undefined
   /** The member's own account, if it was asked and answered. */
   readonly report?: { readonly explanation: string; readonly progress: HostProgress } | undefined
   /** The hosts that use up the budget for which it waits. */
@@ -89,8 +89,9 @@ function catchesUp(input: ConvergenceInput): boolean {
 /** Undefined unless the member stays on its image until an operator acts. */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, plans, member, status } = input
-  if (status?.digest === null || catchesUp(input)) return undefined
-  const { command } = remedyForHeld(value, plans, status?.digest, target)
+  // An empty layer installs the target whatever holds the others, unless it is a system.
+  if ((status?.digest === null && status.wholeHost !== true) || catchesUp(input)) return undefined
+  const { command } = remedyForHeld(value, plans, status?.digest ?? undefined, target)
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })
   const desired = desiredOf(input)
   if (desired.type === 'stay') return held(desired.reason)

@@ -4,6 +4,8 @@
 export type { ImageChange, ImageDifference } from './difference.job.ts'
 export type { Donor } from './donor.ts'
 export type { Difference, Drift } from './drift.job.ts'
+export type { Copy, TopFile } from './extract.job.ts'
+export { type ImageFiles, imageFilesOf } from './image-files.ts'
 export { differenceOf, driftOf, unpackImage } from './operations.ts'
 export { O_PATH, openBeneath, PathHandle, walkExclusive } from './path-handle.ts'
 export { erase, handOverPrivateFiles, isEditedSince, makeWritable, seal, unseal, unshare } from './seal.ts'

@@ -171,7 +171,7 @@ export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unw
   if (hasBit(app.failed, index)) return RECORDED
   if (app.permits.some(permit => permit.node === action.node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
-  return fail(app, plan, action, { reason: action.reason })
+  return fail(app, plan, action, action)
 }
 
 export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf<'already'>): AppState | Refusal {

@@ -1,4 +1,4 @@
-import { encode, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { encode, INSTALLED_SYSTEM, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { emptyBits } from '../bits.ts'
 import { budgetAfter } from '../budget.ts'
 import { isDenied, isFenced } from '../exclusions.ts'
@@ -59,7 +59,7 @@ function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): 
     return refuse('expired', `the plan expired on ${new Date(notAfter).toISOString()}; draft it again`)
   if (isDenied(ledger, image) && !plan.force)
     return refuse('denied', `image ${version} (${image.slice(0, 12)}) failed in this group before; --force overrides`)
-  if ((app.target?.image ?? null) !== plan.previous)
+  if ((app.target?.image ?? INSTALLED_SYSTEM) !== (plan.previous ?? INSTALLED_SYSTEM))
     return refuse('conflict', `the plan was drafted when layer ${layer} ran another image; draft it again`)
   if (plan.roster.every(node => isFenced(ledger, node)))
     return refuse('fenced', 'every node in the plan has been written off')

@@ -13,7 +13,7 @@ const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
  * commit next: one of another type means that `action` must follow.
  */
 export function withoutDenial(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
-  const isInconclusive = action.type === 'write-off' || (action.type === 'release' && action.inconclusive)
+  const isInconclusive = action.type === 'write-off' || ('inconclusive' in action && action.inconclusive)
   if (!isInconclusive || isPerApp(value) || value.plan === null) return action
   // A write-off replaces the stored reason, which says why the rollout has ended.
   if (action.type === 'write-off' && value.reason.includes(WRITTEN_OFF))

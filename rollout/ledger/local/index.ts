@@ -4,7 +4,6 @@ export {
   isLocalLedger,
   isLocalToken,
   isPostponed,
-  type LocalAction,
   type LocalLedger,
   localGenesis,
 } from './ledger.ts'

@@ -29,11 +29,8 @@ export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
   plan: null,
 })
 
-/** An `inconclusive` release or failure says nothing about the image, because the host was cut off (I12). */
-export type LocalAction = LedgerAction & { readonly inconclusive?: true | undefined }
-
 /** Applies an action to the local ledger. Pure: the caller must persist the result before acting on it. */
-export function applyLocally(ledger: LocalLedger, action: LocalAction, node: NodeId): LocalLedger | Refusal {
+export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
   if (action.type === 'release' && action.inconclusive) return releaseWithoutVerdict(ledger, action, node)
@@ -62,11 +59,14 @@ export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase ==
 /** Ends the attempt without a failure: by an undo, or by a pause if the plan cannot be undone. */
 function releaseWithoutVerdict(
   ledger: LocalLedger,
-  { inconclusive: _, ...release }: Extract<LocalAction, { type: 'release' }>,
+  { inconclusive: _, ...release }: Extract<LedgerAction, { type: 'release' }>,
   node: NodeId,
 ): LocalLedger | Refusal {
   const { generation, permits } = ledger.value
   const freed = applyLocally(ledger, release, node)
+  // The turn has failed, so it is not tried again, but the image is not denied.
+  if (!isRefusal(freed) && release.outcome === 'rolledback')
+    return { ...freed, value: { ...freed.value, denied: ledger.value.denied } }
   const isCurrent = permits.some(permit => permit.token === release.token && permit.generation === generation)
   if (isRefusal(freed) || !isCurrent || !isForward(activePhase(freed.value))) return freed
   const { reason, now } = release

@@ -1,6 +1,6 @@
 import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import { hasBit } from '../bits.ts'
-import { isFenced } from '../exclusions.ts'
+import { isDenied, isFenced } from '../exclusions.ts'
 import { appState } from '../read.ts'
 import { WRITTEN_OFF } from '../readmit.ts'
 import { describeReason } from '../reasons.ts'
@@ -141,9 +141,10 @@ function report(node: NodeId, { value }: LocalLedger, group: AppState, plan: Pla
       ? already(plan.previous)
       : undefined
   if (phase !== 'rolling' && phase !== 'soaking') return undefined
+  const proof = isDenied(value, plan.image) ? {} : ({ inconclusive: true } as const)
   if (hasBit(value.failed, 0))
     return hasBit(group.failed, index)
       ? undefined
-      : { type: 'report', action: { type: 'unwell', node, generation, reason: value.reason.slice(0, 512) } }
+      : { type: 'report', action: { type: 'unwell', node, generation, reason: value.reason.slice(0, 512), ...proof } }
   return value.phase === 'done' && !hasBit(group.ok, index) ? already(plan.image) : undefined
 }

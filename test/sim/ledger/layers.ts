@@ -222,6 +222,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       return findsItselfCutOff(world, host) ? later(0, () => ({ type: 'cut-off' })) : report(world, host, layer, effect)
     case 'already':
       return report(world, host, layer, effect)
+    case 'commit':
     case 'retire':
       throw new Error('no layer here is the host itself')
     default:

@@ -1,6 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import * as z from 'zod'
-import { isAlive, PLAIN_FILES, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
+import { bootId, isAlive, PLAIN_FILES, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { findByEnvironment } from './process-group.ts'
 import { RUN_VARIABLE } from './run-markers.ts'
 
@@ -77,7 +76,3 @@ async function read(path: string, files: SparedFiles): Promise<Entry | undefined
     return undefined
   }
 }
-
-/** The kernel's random id for this boot (random(4)). Empty if the system has none. */
-const bootId = async (): Promise<string> =>
-  (await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '')).trim()

@@ -1,10 +1,10 @@
 import { lstat, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
-import { type Digest, FleetError, LIMITS, parseDigest } from '../../../../protocol/index.ts'
+import { type Digest, LIMITS, parseDigest } from '../../../../protocol/index.ts'
 import { slotMarkSchema } from '../../../../rollout/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
-import type { SparedFiles } from '../../../base/state/index.ts'
+import { readRecord, type SparedFiles } from '../../../base/state/index.ts'
 
 export const MAX_MARKS = 16
 
@@ -132,18 +132,9 @@ export function without(state: SlotState, slot: string): SlotState {
 }
 
 async function readState(file: string, root: string, files: SparedFiles): Promise<SlotState> {
-  const empty = { slots: {}, current: null, previous: null }
-  const text = (await files.read(file))?.toString()
-  if (text === undefined) return empty
-  try {
-    const state = stateSchema.parse(JSON.parse(text))
-    if ([state.current, state.previous].every(slot => slot === null || state.slots[slot] !== undefined)) return state
-  } catch {
-    // Reported below.
-  }
-  if (await files.discard(file)) return empty
-  throw new FleetError(
-    'corrupt',
-    `${file} is damaged; check in ${root} what was running, then remove the file to start with empty slots`,
+  const whole = stateSchema.refine(state =>
+    [state.current, state.previous].every(slot => slot === null || slot in state.slots),
   )
+  const stored = await readRecord(files, file, whole, `check in ${root} what was running`)
+  return stored ?? { slots: {}, current: null, previous: null }
 }

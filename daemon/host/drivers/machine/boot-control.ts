@@ -1,0 +1,77 @@
+import { join } from 'node:path'
+import { FleetError, millis } from '../../../../protocol/index.ts'
+import { afterStart, type BootState, type BootStep, bootStateSchema, type SlotName } from '../../../../rollout/index.ts'
+import { bootId, PLAIN_FILES, readRecord } from '../../../base/state/index.ts'
+import type { DriverInit } from '../base-driver.ts'
+import type { MachineConfig } from '../config.ts'
+import { runInstallCommand } from '../install-command.ts'
+import type { BootLoader } from './boot-loader.ts'
+import { BootSlots } from './boot-slots.ts'
+import { createCommandLoader } from './command-loader.ts'
+import { stopTimer } from './kernel-options.ts'
+import { deviceOf } from './partitions.ts'
+import { SystemdBoot } from './systemd-boot.ts'
+
+/** Runs the steps that rollout/host/boot decides on, and keeps their state in `machine.json`. */
+export interface BootControl {
+  readonly loader: BootLoader
+  readonly slots: BootSlots
+  /** The kernel's id of this boot. */
+  readonly boot: string
+  /** What the last daemon stored. */
+  readonly before: BootState | undefined
+  state(): BootState
+  /** The caller must serialize calls. `trialSeconds` is for the step `try`, and `signal` for `write`. */
+  run(steps: readonly BootStep[], options?: { trialSeconds?: number; signal?: AbortSignal }): Promise<void>
+}
+
+/** Finds out what has booted. Throws `bad-input` if the configuration does not match this machine. */
+export async function openBootControl(
+  config: MachineConfig,
+  { directory, log, files = PLAIN_FILES, imageFiles }: DriverInit,
+  environment: (slot: SlotName | undefined, state: BootState | undefined) => Record<string, string>,
+): Promise<BootControl> {
+  const [a, b] = config.slots
+  const partitions = { a: { name: a, device: await deviceOf(a) }, b: { name: b, device: await deviceOf(b) } }
+  if (partitions.a.device === partitions.b.device)
+    throw new FleetError('bad-input', `slots ${a} and ${b} are the same partition`)
+  const file = join(directory, 'machine.json')
+  const before = await readRecord(files, file, bootStateSchema)
+  let state = before
+  const loader =
+    config.boot === 'systemd-boot'
+      ? new SystemdBoot(partitions, config.bootPartition)
+      : createCommandLoader(config.boot, { partitions, directory, log, environment: slot => environment(slot, state) })
+  const slots = new BootSlots(partitions, loader, imageFiles!)
+
+  const run: BootControl['run'] = async (steps, { trialSeconds = 0, signal = new AbortController().signal } = {}) => {
+    for (const step of steps) {
+      if (step.type === 'save') {
+        if (JSON.stringify(step.state) !== JSON.stringify(state)) await files.write(file, JSON.stringify(step.state))
+        state = step.state
+      } else if (step.type === 'write') await slots.write(step.slot, step.image, signal)
+      else if (step.type === 'stop-timer') await stopTimer()
+      else if (step.type === 'reboot')
+        await runInstallCommand(config.reboot, {
+          name: 'reboot',
+          cwd: directory,
+          log,
+          env: environment(undefined, state),
+        })
+      else await loader[step.type](step.slot, trialSeconds)
+    }
+  }
+
+  const boot = await bootId()
+  const steps = afterStart(before, await loader.booted(), boot, millis(Date.now()))
+  // A full disk or a failing boot loader must not keep the daemon from starting, or from knowing what has booted.
+  for (const step of steps)
+    try {
+      await run([step])
+    } catch (error) {
+      log.error({ err: error, step: step.type }, 'cannot record what this machine has booted')
+      if (step.type !== 'save') break
+      state = step.state
+    }
+  return { loader, slots, boot, before, state: () => state!, run }
+}

@@ -1,0 +1,71 @@
+import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { type Copy, type ImageFiles, mib, type SlotName } from '../../../../rollout/index.ts'
+import { syncDirectory } from '../../../base/state/index.ts'
+import { type BootLoader, INITRD, KERNEL, type Partitions } from './boot-loader.ts'
+import { isMountedAsRoot, sizeOf } from './partitions.ts'
+import { type SystemImage, systemImageOf } from './system-image.ts'
+
+/** Room on the boot partition for entries, and for rounding to clusters. */
+const SPARE_BYTES = 256 * 1024
+
+/** Puts images into slots: the root file system into the partition, and the kernel where the boot loader finds it. */
+export class BootSlots {
+  constructor(
+    private readonly partitions: Partitions,
+    private readonly loader: BootLoader,
+    private readonly files: ImageFiles,
+  ) {}
+
+  /** Throws `refused` if the image can never run in the slot, and `no-space` if the boot partition is full. */
+  async assertFits(slot: SlotName, image: Digest, signal: AbortSignal): Promise<void> {
+    const { root, kernel, initrd } = await this.partsOf(image, signal)
+    const { name, device } = this.partitions[slot]
+    const room = await sizeOf(device)
+    if (root.size > room)
+      throw new FleetError('refused', `${root.path} has ${mib(root.size)}, and ${name} has room for ${mib(room)}`)
+    if (await isMountedAsRoot(device))
+      throw new FleetError('unavailable', `${name} is the running system, but the boot loader names the other slot`)
+    const directory = this.loader.directoryOf(slot)
+    await mkdir(directory, { recursive: true })
+    const { bavail, bsize } = await statfs(directory)
+    const replaced = await Promise.all((await readdir(directory)).map(file => stat(join(directory, file))))
+    const free = replaced.reduce((sum, { size }) => sum + size, bavail * bsize)
+    const needed = kernel.size + (initrd?.size ?? 0) + SPARE_BYTES
+    if (needed > free)
+      throw new FleetError('no-space', `its kernel needs ${mib(needed)} in ${directory}, and ${mib(free)} are free`)
+  }
+
+  /** False if the slot was changed, as a root file system is by being mounted for writing. */
+  async isIntact(slot: SlotName, image: Digest, signal: AbortSignal): Promise<boolean> {
+    return this.files.compare(image, this.copiesOf(slot, await this.partsOf(image, signal)), signal)
+  }
+
+  async write(slot: SlotName, image: Digest, signal: AbortSignal): Promise<void> {
+    const parts = await this.partsOf(image, signal)
+    const directory = this.loader.directoryOf(slot)
+    for (const file of [KERNEL, INITRD]) await rm(join(directory, file), { force: true })
+    if (!(await this.files.write(image, this.copiesOf(slot, parts), signal)))
+      throw new FleetError(
+        'corrupt',
+        `${this.partitions[slot].name} does not read back what was written; check the disk`,
+      )
+    await syncDirectory(directory)
+    await this.loader.written(slot, parts.initrd !== undefined)
+  }
+
+  private async partsOf(image: Digest, signal: AbortSignal): Promise<SystemImage> {
+    const host = { architecture: process.arch, needsEfi: this.loader.needsEfi }
+    return systemImageOf(await this.files.list(image, signal), host)
+  }
+
+  private copiesOf(slot: SlotName, { root, kernel, initrd }: SystemImage): Copy[] {
+    const directory = this.loader.directoryOf(slot)
+    return [
+      { entry: kernel, target: join(directory, KERNEL) },
+      ...(initrd === undefined ? [] : [{ entry: initrd, target: join(directory, INITRD) }]),
+      { entry: root, target: this.partitions[slot].device },
+    ]
+  }
+}

@@ -1,0 +1,50 @@
+import { readFile, writeFile } from 'node:fs/promises'
+
+// The kernel's command line (kernel-parameters in its admin guide), and the timer that a trial puts on it.
+
+/** The timer does nothing once this exists. /run is empty after every boot. */
+const COMMITTED = '/run/fleetd-committed'
+/** How long a clean reboot may take before the timer resets the machine. */
+const SHUTDOWN_SECONDS = 180
+/** systemd would mark a boot as good as soon as it is up. */
+const NO_BLESSING = 'systemd.mask=systemd-bless-boot.service'
+
+export const wordsOf = (line: string): string[] => line.match(/(?:[^\s"]|"[^"]*")+/g) ?? []
+
+export const optionOf = (words: readonly string[], key: string): string | undefined =>
+  words
+    .findLast(word => word.startsWith(`${key}=`))
+    ?.slice(key.length + 1)
+    .replaceAll('"', '')
+
+export const without = (words: readonly string[], ...keys: readonly string[]): string[] =>
+  words.filter(word => !keys.some(key => word.startsWith(`${key}=`)))
+
+export const bootedOptions = async (): Promise<string[]> => wordsOf(await readFile('/proc/cmdline', 'utf8'))
+
+/**
+ * A script for /bin/sh as the first process. It starts the timer before the init system, so that the timer needs
+ * nothing of the new system but a shell, and also ends a boot that hangs. It has no quotes, which boot loaders mangle.
+ * A background job needs /dev/null.
+ */
+export const timerScript = (seconds: number, init = '/sbin/init'): string =>
+  `test -c /dev/null || mount -t devtmpfs dev /dev; (sleep ${seconds}; test -e ${COMMITTED} && exit; ` +
+  `reboot & sleep ${SHUTDOWN_SECONDS}; echo b >/proc/sysrq-trigger) & exec ${init}`
+
+/** The options for one try, which ends in a reset unless it is committed within `seconds`. */
+export function trialOptions(words: readonly string[], seconds: number): string[] {
+  // The kernel passes to init only what follows `init=`.
+  const end = words.includes('--') ? words.indexOf('--') : words.length
+  const init = [optionOf(words, 'init') ?? '/sbin/init', ...words.slice(end + 1)].join(' ')
+  const timer = ['init=/bin/sh', '--', '-c', `"${timerScript(seconds, init)}"`]
+  return [...without(words.slice(0, end), 'init', 'panic'), 'panic=1', NO_BLESSING, ...timer]
+}
+
+const hasTimer = async (): Promise<boolean> => (await bootedOptions()).some(word => word.includes(COMMITTED))
+
+export async function stopTimer(): Promise<void> {
+  if (await hasTimer()) await writeFile(COMMITTED, '')
+}
+
+export const isTimerRunning = async (): Promise<boolean> =>
+  (await hasTimer()) && (await readFile(COMMITTED).catch(() => undefined)) === undefined

@@ -1,0 +1,196 @@
+import { mkdir } from 'node:fs/promises'
+import { type Digest, FleetError, INSTALLED_SYSTEM, millis, shortNameOf } from '../../../../protocol/index.ts'
+import {
+  abandon,
+  arm,
+  type BootState,
+  type BootStep,
+  commit,
+  disarm,
+  forgetTrial,
+  holds,
+  isOnTrial,
+  otherSlot,
+  reportOf,
+  type SlotName,
+  write,
+} from '../../../../rollout/index.ts'
+import { pause } from '../../../base/time-limit.ts'
+import type { DriverInit } from '../base-driver.ts'
+import { createChecks } from '../checks/checks.ts'
+import type { MachineConfig } from '../config.ts'
+import { type Driver, type FlipOptions, fixedSettings, type HookAnswer, notRemovable } from '../driver.ts'
+import { runLayerHook } from '../hooks.ts'
+import { MAX_MARKS } from '../slots/slot-state.ts'
+import { createStepQueues } from '../step-queues.ts'
+import { type BootControl, openBootControl } from './boot-control.ts'
+import { SLOTS } from './boot-loader.ts'
+import { journalOfThisBoot, journalOfTrial } from './journal.ts'
+import { isTimerRunning } from './kernel-options.ts'
+
+/** How long the daemon may go on running after the reboot command, before the flip counts as failed. */
+const REBOOT_TIMEOUT_MS = 10 * 60_000
+
+/** The installed system is no image. */
+function imageIn(state: BootState | undefined, slot: SlotName | undefined): Digest | undefined {
+  const image = slot && state?.slots[slot]?.image
+  return image === INSTALLED_SYSTEM ? undefined : image
+}
+
+/** Staging writes the idle partition, and a flip reboots into it once. The next daemon goes on from what has booted. */
+export function createMachineDriver(config: MachineConfig, init: DriverInit): Driver {
+  const { directory, layer, log } = init
+  // Staging shares the queue of the other steps: nothing may be armed while a partition is written.
+  const { inTurn, stop, stopping } = createStepQueues(layer)
+  let control: BootControl
+  let listener: () => void = () => undefined
+  const checks = createChecks(config.checks, () => listener())
+
+  const environment = (slot: SlotName | undefined, state: BootState | undefined): Record<string, string> => ({
+    ...config.env,
+    FLEET_NODE: init.node,
+    FLEET_LAYER: layer,
+    FLEET_IMAGE: imageIn(state, slot) ?? '',
+    FLEET_IMAGE_CURRENT: imageIn(state, state?.booted) ?? '',
+    FLEET_SLOT: slot ?? '',
+  })
+  const shell = () => ({ cwd: directory, env: environment(control.state().booted, control.state()) })
+  const hook = (name: 'ready' | 'drain' | 'undrain', signal: AbortSignal, image?: Digest): Promise<HookAnswer> => {
+    const { cwd, env } = shell()
+    const about = image === undefined ? {} : { FLEET_IMAGE: image === INSTALLED_SYSTEM ? '' : image }
+    return runLayerHook(name, config.hooks, { cwd, env: { ...env, ...about }, signal }, log)
+  }
+  const undrainHook = async (signal: AbortSignal): Promise<void> => {
+    const { answer, reason } = await hook('undrain', signal)
+    if (answer !== 'ok') throw new FleetError('unavailable', reason)
+  }
+  /** Without a trial there is nothing to do, and no reason to wait for a partition to be written. */
+  const forTrial = async (steps: (state: BootState) => BootStep[]): Promise<void> => {
+    if (control.state().trial !== null) await inTurn(undefined, () => control.run(steps(control.state())))
+  }
+
+  return {
+    async start() {
+      await mkdir(directory, { recursive: true, mode: 0o755 })
+      control = await openBootControl(config, init, environment)
+      checks.reset(shell())
+    },
+    stop: () => stop(async () => checks.stop()),
+    stage: ({ digest }, _unpack, signal) =>
+      inTurn(signal, () => stage(control, digest, AbortSignal.any([signal, stopping]))),
+    ready: (image, signal) => hook('ready', signal, image),
+    drain: (image, signal) => hook('drain', signal, image),
+    drainHost: signal => hook('drain', signal),
+    async undrain(signal) {
+      await forTrial(disarm)
+      await undrainHook(signal)
+    },
+    undrainHost: (_options, signal) => undrainHook(signal),
+    flip: (image, signal, options = {}) => inTurn(signal, () => flip(control, config, image, options, signal)),
+    settle: () => forTrial(forgetTrial),
+    system: {
+      isRestorable: true,
+      report: () => reportOf(control.state()),
+      fellBackFrom: () => fellBackFrom(control),
+      trial: {
+        isRunning: () => isOnTrial(control.state()),
+        commit: () => forTrial(state => commit(state, millis(Date.now()))),
+      },
+    },
+    ...slotsOf(() => control, inTurn),
+    halt: async () => undefined,
+    remove: () => Promise.reject(notRemovable(layer)),
+    restoreSettings: async () => undefined,
+    settings: () => fixedSettings(config),
+    restartedFor: () => undefined,
+    state: () => ({ state: 'running', reason: `slot ${control.state().booted} has booted`, pid: undefined }),
+    health: () => (config.checks.length === 0 ? { health: 'passing', reason: 'the system is up' } : checks.health()),
+    onHealth(next) {
+      listener = next
+      next()
+    },
+    async output(bytes) {
+      const { trial, booted } = control.state()
+      if (trial === null || trial.armedIn === control.boot) return ''
+      return (await (booted === trial.slot ? journalOfThisBoot() : journalOfTrial(trial.armedIn))).slice(-bytes)
+    },
+  }
+}
+
+async function stage(control: BootControl, image: Digest, signal: AbortSignal): Promise<void> {
+  const state = control.state()
+  const idle = otherSlot(state.booted)
+  if (holds(state, state.booted, image)) return
+  // The timer also tells of a trial whose record was lost.
+  if (isOnTrial(state) || (await isTimerRunning()))
+    throw new FleetError('unavailable', 'the running system is on trial, so the other slot is the only good one')
+  await control.loader.assertReady(state.good)
+  if (image === INSTALLED_SYSTEM) {
+    if (state.slots[idle]?.image === image) return
+    throw new FleetError('refused', 'a later image has overwritten it')
+  }
+  if (holds(state, idle, image) && (await control.slots.isIntact(idle, image, signal))) return
+  await control.slots.assertFits(idle, image, signal)
+  await control.run(write(state, image), { signal })
+}
+
+async function flip(
+  control: BootControl,
+  { patience }: MachineConfig,
+  image: Digest,
+  { token = 0, within = 0, isRollback = false }: FlipOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  const state = control.state()
+  if (isOnTrial(state)) await control.run(abandon(state, control.boot))
+  else if (isRollback ? state.slots[state.booted]?.image === image : holds(state, state.booted, image)) return
+  else if (isRollback) throw new FleetError('refused', 'its boot loader does not boot the old system')
+  else if (state.slots[otherSlot(state.booted)]?.image !== image)
+    throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
+  else {
+    await control.loader.assertReady(state.good)
+    await control.run(arm(state, token, control.boot), { trialSeconds: Math.ceil((within + patience) / 1000) })
+  }
+  await pause(REBOOT_TIMEOUT_MS, signal)
+  throw new FleetError('unavailable', 'the machine has not rebooted')
+}
+
+/** The committed image that the machine has left without being told to. */
+function fellBackFrom({ before, state }: BootControl): Digest | undefined {
+  const isPlanned = before?.trial != null && before.trial.stage !== 'committed'
+  return isPlanned || before?.good === state().booted ? undefined : imageIn(before, before?.good)
+}
+
+function slotsOf(
+  control: () => BootControl,
+  inTurn: (signal: undefined, step: () => Promise<void>) => Promise<void>,
+): Pick<Driver, 'current' | 'slots' | 'holds' | 'mark' | 'open'> {
+  /** The idle slot is a way back only if it was once committed. */
+  const previousSlot = (state: BootState): SlotName | undefined =>
+    [otherSlot(state.booted)].find(slot => state.slots[slot]?.since !== undefined)
+  return {
+    current() {
+      const state = control().state()
+      const { since, marks = [] } = state.slots[state.booted] ?? {}
+      const [digest, previous] = [imageIn(state, state.booted), imageIn(state, previousSlot(state))]
+      return { digest, slot: state.booted, previous, directory: undefined, since, marks }
+    },
+    slots: () =>
+      SLOTS.map(name => {
+        const state = control().state()
+        const digest = imageIn(state, name)
+        const role = name === state.booted ? 'current' : name === previousSlot(state) ? 'previous' : 'kept'
+        return { name, digest, role: digest === undefined ? 'empty' : role }
+      }),
+    holds: () => SLOTS.flatMap(slot => imageIn(control().state(), slot) ?? []),
+    mark: change =>
+      inTurn(undefined, () => {
+        const state = control().state()
+        const content = state.slots[state.booted]!
+        const marked = { ...content, marks: change(content.marks).slice(0, MAX_MARKS) }
+        return control().run([{ type: 'save', state: { ...state, slots: { ...state.slots, [state.booted]: marked } } }])
+      }),
+    // The operator remounts the root file system, if it is read-only.
+    open: async () => undefined,
+  }
+}

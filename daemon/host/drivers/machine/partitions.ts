@@ -1,0 +1,42 @@
+import { readdir, readFile, realpath, stat } from 'node:fs/promises'
+import { basename } from 'node:path'
+import { FleetError } from '../../../../protocol/index.ts'
+
+const BLOCK_DEVICES = '/sys/class/block'
+const SECTOR_BYTES = 512
+const BY_UDEV: Readonly<Record<string, string>> = { PARTUUID: 'by-partuuid', UUID: 'by-uuid', LABEL: 'by-label' }
+
+/** The device or file that a name such as the kernel's `root=` stands for. Throws `bad-input` if there is not one. */
+export async function deviceOf(name: string): Promise<string> {
+  const [, key = '', value = ''] = /^([A-Z]+)=(.*)$/.exec(name) ?? []
+  const paths =
+    key === 'PARTLABEL'
+      ? await withLabel(value)
+      : [key in BY_UDEV ? `/dev/disk/${BY_UDEV[key]}/${key === 'PARTUUID' ? value.toLowerCase() : value}` : name]
+  if (paths.length > 1)
+    throw new FleetError('bad-input', `${name} names ${paths.join(' and ')}; use PARTUUID= to tell them apart`)
+  return realpath(paths[0] ?? '/dev/null/none').catch(() => {
+    throw new FleetError('bad-input', `this host has no partition ${name}`)
+  })
+}
+
+/** Asks the kernel, since udev's links show only one of several partitions with a label. */
+async function withLabel(label: string): Promise<string[]> {
+  const found: string[] = []
+  for (const name of await readdir(BLOCK_DEVICES).catch(() => [])) {
+    const properties = await readFile(`${BLOCK_DEVICES}/${name}/uevent`, 'utf8').catch(() => '')
+    if (properties.split('\n').includes(`PARTNAME=${label}`)) found.push(`/dev/${name}`)
+  }
+  return found
+}
+
+export async function sizeOf(device: string): Promise<number> {
+  const info = await stat(device)
+  if (!info.isBlockDevice()) return info.size
+  return Number(await readFile(`${BLOCK_DEVICES}/${basename(device)}/size`, 'utf8')) * SECTOR_BYTES
+}
+
+export async function isMountedAsRoot(device: string): Promise<boolean> {
+  const [info, root] = await Promise.all([stat(device), stat('/')])
+  return info.isBlockDevice() && info.rdev === root.dev
+}

@@ -1,0 +1,93 @@
+import { FleetError } from '../../../../protocol/index.ts'
+import type { TopFile } from '../../../../rollout/index.ts'
+
+/** The parts of an image for the `machine` driver. */
+export interface SystemImage {
+  readonly root: TopFile
+  readonly kernel: TopFile
+  readonly initrd: TopFile | undefined
+}
+
+/** The names that common builders use. */
+const PARTS = {
+  initrd: { pattern: /^(initrd|initramfs)|\.initrd$/, name: 'initrd', example: 'initrd.img' },
+  kernel: { pattern: /^(vmlinuz|bzImage|zImage|Image$|kernel)|\.vmlinuz$/, name: 'kernel', example: 'vmlinuz' },
+  root: { pattern: /^root(fs)?\.img$|\.(raw|ext[234]|squashfs|erofs)$/, name: 'root file system', example: 'root.img' },
+} as const
+
+/** The machine types of the PE format, as Node's `process.arch`. */
+const PE_MACHINES: Readonly<Record<number, string>> = {
+  332: 'ia32',
+  450: 'arm',
+  20580: 'riscv64',
+  25188: 'loong64',
+  34404: 'x64',
+  43620: 'arm64',
+}
+
+/** What a root file system is often mistaken for: an offset, the bytes there in hex, and their meaning. */
+const NOT_A_FILE_SYSTEM: readonly (readonly [number, string, string])[] = [
+  [0, '1f8b08', 'is compressed with gzip'],
+  [0, 'fd377a585a00', 'is compressed with xz'],
+  [0, '28b52ffd', 'is compressed with zstd'],
+  [0, '514649fb', 'is a qcow2 disk'],
+  [257, '7573746172', 'is a tar archive'],
+  [512, '4546492050415254', 'is a whole disk with a partition table'],
+]
+
+const refuse = (why: string): FleetError => new FleetError('refused', why)
+
+const hasAt = ({ head }: TopFile, offset: number, hex: string): boolean =>
+  Buffer.from(head.subarray(offset, offset + hex.length / 2)).toString('hex') === hex
+
+/** Finds the parts among an image's files. Throws `refused` if this machine could not boot them. */
+export function systemImageOf(
+  files: readonly TopFile[],
+  host: { readonly architecture: string; readonly needsEfi: boolean },
+): SystemImage {
+  const find = (part: keyof typeof PARTS): TopFile | undefined => {
+    const { pattern, name } = PARTS[part]
+    const found = files.filter(({ path, size }) => size > 0 && pattern.test(path))
+    if (found.length > 1) throw refuse(`it has more than one ${name}: ${found.map(({ path }) => path).join(', ')}`)
+    return found[0]
+  }
+  const need = (part: 'kernel' | 'root'): TopFile => {
+    const file = find(part)
+    if (file === undefined) throw refuse(`it has no ${PARTS[part].name}; add one named ${PARTS[part].example}`)
+    return file
+  }
+  const image = { root: need('root'), kernel: need('kernel'), initrd: find('initrd') }
+  const mistake = NOT_A_FILE_SYSTEM.find(([offset, hex]) => hasAt(image.root, offset, hex))
+  if (mistake !== undefined) throw refuse(`${image.root.path} ${mistake[2]}, and must be a plain file system`)
+  assertBootable(image.kernel, host)
+  return image
+}
+
+function assertBootable(kernel: TopFile, { architecture, needsEfi }: Parameters<typeof systemImageOf>[1]): void {
+  const efi = efiHeaderOf(kernel)
+  // The firmware would stop at its own prompt, where nothing resets the machine.
+  if (needsEfi && efi === undefined) throw refuse(`${kernel.path} is not a kernel that UEFI can start`)
+  if (efi !== undefined && efi.bytes > kernel.size) throw refuse(`${kernel.path} is cut short`)
+  const builtFor = efi?.architecture ?? bareArchitectureOf(kernel) ?? architecture
+  if (builtFor !== architecture) throw refuse(`its kernel is for ${builtFor}, and this host is ${architecture}`)
+}
+
+/** Reads a PE header. `bytes` is where its last section ends. */
+function efiHeaderOf(kernel: TopFile): { architecture: string; bytes: number } | undefined {
+  const head = Buffer.from(kernel.head)
+  const at = hasAt(kernel, 0, '4d5a') && head.byteLength >= 64 ? head.readUInt32LE(60) : -1
+  if (at < 0 || at + 24 > head.byteLength || !hasAt(kernel, at, '50450000')) return undefined
+  const machine = head.readUInt16LE(at + 4)
+  const first = at + 24 + head.readUInt16LE(at + 20)
+  const end = Math.min(head.byteLength, first + 40 * head.readUInt16LE(at + 6))
+  let bytes = 0
+  for (let section = first; section + 40 <= end; section += 40)
+    bytes = Math.max(bytes, head.readUInt32LE(section + 20) + head.readUInt32LE(section + 16))
+  return { architecture: PE_MACHINES[machine] ?? `machine type 0x${machine.toString(16)}`, bytes }
+}
+
+/** The magic numbers of Linux's boot protocols: "ARM\x64" and "HdrS". */
+function bareArchitectureOf(kernel: TopFile): string | undefined {
+  if (hasAt(kernel, 0x38, '41524d64')) return 'arm64'
+  return hasAt(kernel, 0x202, '48647253') ? 'x64' : undefined
+}

@@ -1,0 +1,162 @@
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { FleetError } from '../../../../protocol/index.ts'
+import { otherSlot, type SlotName } from '../../../../rollout/index.ts'
+import { syncDirectory, writeDurably } from '../../../base/state/index.ts'
+import {
+  type BootEntry,
+  formatLines,
+  type Lines,
+  optionsOf,
+  parseLines,
+  readEntries,
+  slotOfRoot,
+  valuesOf,
+} from './boot-entries.ts'
+import { type BootLoader, INITRD, KERNEL, type Partitions, SLOTS } from './boot-loader.ts'
+import { bootedOptions, trialOptions, without } from './kernel-options.ts'
+import { isMountedAsRoot } from './partitions.ts'
+
+const USUAL_MOUNTS = ['/efi', '/boot/efi', '/boot']
+/** Entries are sorted by this key, and then by falling version. */
+const SORT_KEY = '0-fleetd'
+/** `bootctl set-default` and `set-oneshot` write these, with the vendor id of the Boot Loader Interface. */
+const OVERRIDES = { Default: 'set-default', OneShot: 'set-oneshot' }
+const variablePath = (name: string): string =>
+  `/sys/firmware/efi/efivars/LoaderEntry${name}-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f`
+
+/**
+ * systemd-boot, through files alone. A trial is an entry with the highest version and one try in its name. The boot
+ * loader counts that down, and then sorts the entry last. A committed entry has no count, so no reset can use it up.
+ * `fleetd/SLOT.entry` says how to boot a slot, also while it has no entry.
+ */
+export class SystemdBoot implements BootLoader {
+  readonly needsEfi = true
+  private readonly root: string
+  private readonly entries: string
+
+  constructor(
+    private readonly partitions: Partitions,
+    mount: string | undefined,
+  ) {
+    const candidates = mount === undefined ? USUAL_MOUNTS : [mount]
+    this.root = candidates.find(path => existsSync(join(path, 'loader/entries'))) ?? candidates[0]!
+    this.entries = join(this.root, 'loader/entries')
+  }
+
+  async booted(): Promise<SlotName> {
+    for (const slot of SLOTS) if (await isMountedAsRoot(this.partitions[slot].device)) return slot
+    const slot = await slotOfRoot(await bootedOptions(), this.partitions)
+    if (slot !== undefined) return slot
+    const { a, b } = this.partitions
+    throw new FleetError('bad-input', `this host was booted from neither ${a.name} nor ${b.name}`)
+  }
+
+  directoryOf(slot: SlotName): string {
+    return join(this.root, 'fleetd', slot)
+  }
+
+  async assertReady(good: SlotName): Promise<void> {
+    const notReady = (why: string): FleetError => new FleetError('unavailable', why)
+    if (!existsSync(this.entries))
+      throw notReady(`${this.entries} does not exist; mount the boot partition, or set bootPartition`)
+    // systemd-boot obeys these even if the entry has no tries left.
+    const settings = join(this.root, 'loader/loader.conf')
+    if (valuesOf(parseLines(await readFile(settings, 'utf8').catch(() => '')), 'default').length > 0)
+      throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose`)
+    for (const [name, verb] of Object.entries(OVERRIDES))
+      if (existsSync(variablePath(name)))
+        throw notReady(`a boot entry was chosen by hand; to let fleetd choose, run: bootctl ${verb} ""`)
+    const first = (await this.list()).find(({ lines }) => valuesOf(lines, 'sort-key').some(key => key < SORT_KEY))
+    if (first !== undefined) throw notReady(`boot entry ${first.file} comes before fleetd's; change its sort-key`)
+    await this.linesFor(good)
+  }
+
+  async written(slot: SlotName, hasInitrd: boolean): Promise<void> {
+    // Under a read-only root, systemd would make up another machine id at each boot.
+    const id = (await readFile('/etc/machine-id', 'utf8').catch(() => '')).trim()
+    const inherited = without(optionsOf(await this.linesFor(otherSlot(slot))), 'root', 'initrd')
+    const keepsId = /^[0-9a-f]{32}$/.test(id) && !inherited.some(word => word.startsWith('systemd.machine_id='))
+    const options = [
+      `root=${this.partitions[slot].name}`,
+      ...(keepsId ? [`systemd.machine_id=${id}`] : []),
+      ...inherited,
+    ]
+    await this.remember(slot, [
+      ['linux', `/fleetd/${slot}/${KERNEL}`],
+      ...(hasInitrd ? [['initrd', `/fleetd/${slot}/${INITRD}`] as const] : []),
+      ['options', options.join(' ')],
+    ])
+  }
+
+  async try(slot: SlotName, seconds: number): Promise<void> {
+    const lines = await this.linesFor(slot)
+    const options = ['options', trialOptions(optionsOf(lines), seconds).join(' ')] as const
+    await this.putFirst(slot, `fleetd-${slot}+1.conf`, [...lines.filter(([key]) => key !== 'options'), options])
+  }
+
+  async commit(slot: SlotName): Promise<void> {
+    const file = `fleetd-${slot}.conf`
+    await this.putFirst(slot, file, await this.linesFor(slot))
+    await this.remove(entry => entry.slot === slot && isOwn(entry) && entry.file !== file)
+  }
+
+  async back(slot: SlotName): Promise<void> {
+    if (!existsSync(join(this.entries, `fleetd-${slot}.conf`))) await this.commit(slot)
+    await this.remove(entry => entry.slot === otherSlot(slot))
+  }
+
+  private list(): Promise<BootEntry[]> {
+    return readEntries(this.entries, this.partitions)
+  }
+
+  private templateOf(slot: SlotName): string {
+    return join(this.root, 'fleetd', `${slot}.entry`)
+  }
+
+  private async remember(slot: SlotName, lines: Lines): Promise<void> {
+    await mkdir(join(this.root, 'fleetd'), { recursive: true })
+    await writeDurably(this.templateOf(slot), formatLines(lines))
+  }
+
+  /** The installed system has no template at first, and gets one from its own entry. */
+  private async linesFor(slot: SlotName): Promise<Lines> {
+    const stored = parseLines(await readFile(this.templateOf(slot), 'utf8').catch(() => ''))
+    if (stored.length > 0) return stored
+    const booted = await bootedOptions()
+    const theirs = (await this.list()).filter(entry => entry.slot === slot && !isTrial(entry))
+    // A rescue entry has more options, and one for an older kernel another initrd.
+    const isBooted = ({ lines }: BootEntry): boolean =>
+      optionsOf(lines).every(word => booted.includes(word)) &&
+      valuesOf(lines, 'initrd').every(path => booted.includes(`initrd=${path.replaceAll('/', '\\')}`))
+    const entry = theirs.findLast(isBooted) ?? theirs.at(-1)
+    if (entry === undefined)
+      throw new FleetError('unavailable', `no entry in ${this.entries} has root=${this.partitions[slot].name}`)
+    const lines = entry.lines.filter(([key]) => !['title', 'version', 'sort-key', 'machine-id'].includes(key))
+    await this.remember(slot, lines)
+    return lines
+  }
+
+  private async putFirst(slot: SlotName, file: string, lines: Lines): Promise<void> {
+    const versions = (await this.list()).filter(isOwn).map(entry => Number(valuesOf(entry.lines, 'version')[0]) || 0)
+    const head: Lines = [
+      ['title', `fleetd slot ${slot}`],
+      ['sort-key', SORT_KEY],
+      ['version', `${Math.max(0, ...versions) + 1}`],
+    ]
+    await writeDurably(join(this.entries, file), formatLines([...head, ...lines]))
+  }
+
+  /** Entries that somebody else wrote are kept under another name. */
+  private async remove(isUnwanted: (entry: BootEntry) => boolean): Promise<void> {
+    for (const entry of (await this.list()).filter(isUnwanted)) {
+      const path = join(this.entries, entry.file)
+      await (isOwn(entry) ? rm(path) : rename(path, `${path}.disabled`))
+    }
+    await syncDirectory(this.entries)
+  }
+}
+
+const isOwn = ({ file }: BootEntry): boolean => /^fleetd-[ab](\+.*)?\.conf$/.test(file)
+const isTrial = (entry: BootEntry): boolean => isOwn(entry) && entry.file.includes('+')

@@ -1,0 +1,45 @@
+import { type Digest, type Health, INSTALLED_SYSTEM } from '../../../protocol/index.ts'
+import { type HostCondition, type Intent, type SystemInit, systemHealth } from '../../../rollout/index.ts'
+import type { LayerInit } from './init.ts'
+
+// What the replacement machine needs to know about a layer whose flip may reboot the host.
+
+type Seen = { health: Health; reason: string }
+
+export const systemOf = ({ driver: { system }, intents }: LayerInit): SystemInit | undefined =>
+  system && {
+    isRestorable: system.isRestorable,
+    hasTrial: system.trial !== undefined,
+    isOnTrial: system.trial?.isRunning() === true,
+    report: system.report(),
+    attempts: intents.attempts,
+  }
+
+export function conditionOf({ host, members }: LayerInit): HostCondition {
+  const healthy = Object.entries(host.siblingsHealth()).filter(([, seen]) => seen?.health === 'passing')
+  return { healthy: healthy.map(([name]) => name), hadPeers: members.hasPeers() }
+}
+
+/** The health by which a rollout judges the layer. During a surge, that is the successor's. */
+export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null): Seen {
+  const own = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
+  if (driver.system === undefined) return own
+  // The checks of an `exec` layer run in its slot, so the installed system has none.
+  const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
+  const system: Seen = isUnchecked ? { health: 'passing', reason: 'the installed system is up' } : own
+  return systemHealth(system, host.siblingsHealth(), intent)
+}
+
+export const hadPeers = (intent: Intent | null): boolean =>
+  intent?.act === 'replace' && intent.before?.hadPeers === true
+
+/** The image whose trial the boot loader has ended, if this intent is about one. */
+export function endedTrial(
+  { driver }: LayerInit,
+  intent: Intent | null,
+): { image: Digest; reason: string } | undefined {
+  const report = driver.system?.report()
+  return report?.state === 'failed' && intent?.act === 'replace' && intent.to !== INSTALLED_SYSTEM
+    ? { image: intent.to, reason: report.reason }
+    : undefined
+}

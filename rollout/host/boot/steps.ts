@@ -1,0 +1,130 @@
+import { type Digest, INSTALLED_SYSTEM, type Millis } from '../../../protocol/index.ts'
+import { type BootState, isOnTrial, otherSlot, type SlotName, type Trial } from './state.ts'
+
+export type BootStep =
+  | { readonly type: 'save'; readonly state: BootState }
+  /** Writes the partition and its kernel, and reads them back. */
+  | { readonly type: 'write'; readonly slot: SlotName; readonly image: Digest }
+  /** Tells the boot loader to boot the slot once, to boot it from now on, or to boot it and never the other one. */
+  | { readonly type: 'try' | 'commit' | 'back'; readonly slot: SlotName }
+  /** Stops the timer that ends a trial without fleetd. */
+  | { readonly type: 'stop-timer' }
+  | { readonly type: 'reboot' }
+
+const save = (state: BootState): BootStep => ({ type: 'save', state })
+const backTo = (slot: SlotName): BootStep => ({ type: 'back', slot })
+const STOP_TIMER: BootStep = { type: 'stop-timer' }
+
+const withSlot = (state: BootState, slot: SlotName, content: BootState['slots'][SlotName]): BootState => ({
+  ...state,
+  slots: { ...state.slots, [slot]: content },
+})
+const withTrial = (state: BootState, change: Partial<Trial>): BootState => ({
+  ...state,
+  trial: { ...state.trial!, ...change },
+})
+
+/** What has booted outside a trial is the good system, whether the boot loader or a person chose it. */
+const accept = (state: BootState): BootState => ({
+  ...withSlot(state, state.booted, state.slots[state.booted] ?? { image: INSTALLED_SYSTEM, marks: [] }),
+  good: state.booted,
+})
+
+const fail = (state: BootState, reason: string, isUnproven: boolean): BootStep[] => [
+  save(withTrial(state, { stage: 'failed', failure: { reason, isUnproven } })),
+  backTo(state.good),
+]
+
+/** Compares what has booted with what was stored. `boot` is the kernel's id of this boot. */
+export function afterStart(stored: BootState | undefined, booted: SlotName, boot: string, now: Millis): BootStep[] {
+  const state: BootState = { slots: { a: null, b: null }, good: booted, trial: null, ...stored, booted }
+  const { trial } = state
+  if (trial === null) return [save(accept(state))]
+  if (trial.stage === 'committed')
+    return booted === trial.slot ? [save(state), STOP_TIMER] : [save(accept({ ...state, trial: null }))]
+  return booted === trial.slot ? onNewSystem(state, trial, boot, now) : onOldSystem(state, trial, boot)
+}
+
+function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string, now: Millis): BootStep[] {
+  if (stage === 'arming' || stage === 'armed') return [save(withTrial(state, { stage: 'started', reachedIn: boot }))]
+  if (stage === 'committing') return commit(state, now)
+  if (reachedIn === boot) return [save(state)]
+  // Another reboot would end here again.
+  if (stage === 'abandoned') return [save(accept(state)), STOP_TIMER]
+  return fail(state, 'the machine was reset during the trial, and its boot loader did not fall back', true)
+}
+
+function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string): BootStep[] {
+  switch (stage) {
+    case 'arming':
+      return disarm(state)
+    case 'armed':
+      return armedIn === boot
+        ? fail(state, 'the machine is still on the old system: fleetd restarted, but the kernel did not', true)
+        : fail(state, 'the boot loader fell back to the old system: the new one did not boot as far as fleetd', false)
+    case 'started':
+    case 'committing':
+      return fail(state, 'the boot loader fell back to the old system: the machine was reset during the trial', true)
+    default:
+      return [save(state), backTo(state.good)]
+  }
+}
+
+/** Fills the idle slot. Call only outside a trial, when that is not the good one. */
+export function write(state: BootState, image: Digest): BootStep[] {
+  const slot = otherSlot(state.good)
+  const emptied = withSlot({ ...state, trial: null }, slot, null)
+  return [
+    backTo(state.good),
+    save(emptied),
+    { type: 'write', slot, image },
+    save(withSlot(emptied, slot, { image, marks: [] })),
+  ]
+}
+
+/** Boots the idle slot once. */
+export function arm(state: BootState, token: number, boot: string): BootStep[] {
+  const slot = otherSlot(state.good)
+  const arming: BootState = { ...state, trial: { slot, token, stage: 'arming', armedIn: boot, reachedIn: boot } }
+  return [
+    save(arming),
+    // After a fallback the boot loader may still prefer the idle slot, and would not stop at one try.
+    backTo(state.good),
+    { type: 'try', slot },
+    save(withTrial(arming, { stage: 'armed' })),
+    { type: 'reboot' },
+  ]
+}
+
+/** Calls off a trial that has not begun. */
+export const disarm = (state: BootState): BootStep[] =>
+  state.trial?.stage === 'arming' || state.trial?.stage === 'armed'
+    ? [backTo(state.good), save({ ...state, trial: null })]
+    : []
+
+/** Makes the system on trial the good one. */
+export function commit(state: BootState, now: Millis): BootStep[] {
+  const slot = state.booted
+  if (!isOnTrial(state)) return [STOP_TIMER]
+  const committed = withSlot({ ...state, good: slot }, slot, { ...state.slots[slot]!, since: now })
+  return [
+    save(withTrial(state, { stage: 'committing' })),
+    { type: 'commit', slot },
+    save(withTrial(committed, { stage: 'committed' })),
+    STOP_TIMER,
+  ]
+}
+
+/** Leaves the system on trial for the good one. */
+export const abandon = (state: BootState, boot: string): BootStep[] => [
+  backTo(state.good),
+  save(withTrial(state, { stage: 'abandoned', reachedIn: boot })),
+  { type: 'reboot' },
+]
+
+/** Drops the record of a trial that is over, so that it cannot count against the next one. */
+export function forgetTrial(state: BootState): BootStep[] {
+  if (state.trial === null || isOnTrial(state)) return []
+  const called = disarm(state)
+  return called.length > 0 ? called : [save({ ...state, trial: null })]
+}

@@ -1,0 +1,72 @@
+import { closeSync, constants, fsyncSync, openSync, statSync, writeSync } from 'node:fs'
+import { FleetError } from '../../../protocol/errors.ts'
+import { entriesOf, type FileEntry, hasContent, type ImageLayout, readContent } from './entries.ts'
+import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
+
+/** Enough for the headers of a kernel or a file system. */
+const HEAD_BYTES = 4096
+const MAX_FILES = 256
+
+/** A file at the top of an image. */
+export interface TopFile extends FileEntry {
+  readonly head: Uint8Array
+}
+
+/** `target` is a partition or a file. What lies beyond the entry's size is left as it is. */
+export interface Copy {
+  readonly entry: FileEntry
+  readonly target: string
+}
+
+type Request = { readonly image: ImageLayout } & (
+  | { readonly type: 'list' }
+  | { readonly type: 'compare' | 'write'; readonly copies: readonly Copy[] }
+)
+
+/** Reads single files of an image, without unpacking it. `compare` and `write` return whether all targets match. */
+export async function run(request: Request, store: ChunkCalls, signal: AbortSignal): Promise<TopFile[] | boolean> {
+  const reader = new ImageReader(request.image.digest, request.image.size, store, signal)
+  if (request.type === 'list') return list(reader, request.image)
+  for (const copy of request.copies) {
+    if (request.type === 'write') await write(reader, copy)
+    if (!(await matches(reader, copy))) return false
+  }
+  return true
+}
+
+async function list(reader: ContentReader, { entries }: ImageLayout): Promise<TopFile[]> {
+  const files: TopFile[] = []
+  for await (const entry of entriesOf(reader, entries)) {
+    if (entry.type !== 'file' || entry.path.includes('/')) continue
+    if (files.length === MAX_FILES) throw new FleetError('refused', `the image has more than ${MAX_FILES} files`)
+    const head = new Uint8Array(Math.min(HEAD_BYTES, entry.size))
+    await readContent(reader, { ...entry, size: head.byteLength }, (piece, at) => head.set(piece, at))
+    files.push({ ...entry, head })
+  }
+  return files
+}
+
+/** Closing a device drops its cached pages, so the comparison that follows reads from the disk. */
+async function write(reader: ContentReader, { entry, target }: Copy): Promise<void> {
+  // With O_EXCL, Linux refuses a partition that is mounted.
+  const isDevice = statSync(target, { throwIfNoEntry: false })?.isBlockDevice() === true
+  const file = openSync(target, constants.O_WRONLY | (isDevice ? constants.O_EXCL : constants.O_CREAT), 0o644)
+  try {
+    await readContent(reader, entry, (piece, position) => {
+      for (let at = 0; at < piece.byteLength; ) at += writeSync(file, piece, at, piece.byteLength - at, position + at)
+    })
+    fsyncSync(file)
+  } finally {
+    closeSync(file)
+  }
+}
+
+async function matches(reader: ContentReader, { entry, target }: Copy): Promise<boolean> {
+  if (statSync(target, { throwIfNoEntry: false }) === undefined) return false
+  const file = openSync(target, 'r')
+  try {
+    return await hasContent(file, reader, entry)
+  } finally {
+    closeSync(file)
+  }
+}

@@ -1,0 +1,52 @@
+import { type Millis, millis } from '../../protocol/index.ts'
+import { reread } from './drain-and-flip.ts'
+import { release } from './release-permit.ts'
+import { backoff, POLL_MS, type ReplacementState, type Stage, setStatus } from './state.ts'
+import type { FlipFailure } from './types.ts'
+import { revert } from './verify-health.ts'
+
+/** The layer reverts after this many failed flips. */
+const FLIP_ATTEMPTS = 5
+
+interface Failure {
+  readonly why: FlipFailure
+  readonly reason: string
+}
+
+/** Retries a flip that has failed, or gives it up. */
+export function onFlipFailed(m: ReplacementState, now: Millis, { why, reason }: Failure): void {
+  if (m.stage.at === 'flipping') return onForwardFailed(m, now, m.stage, { why, reason })
+  if (m.stage.at === 'reverting') {
+    const { intent } = m.stage
+    if (why === 'refused' && m.system !== null)
+      return release(m, intent, 'rolledback', `${intent.failure}; the host cannot go back: ${reason}`)
+    m.stage = { ...m.stage, again: backoff(m, now) }
+    setStatus(m, 'reverting', reason)
+  } else if (m.stage.at === 'installing') {
+    m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
+    setStatus(m, 'starting', reason)
+  }
+}
+
+function onForwardFailed(
+  m: ReplacementState,
+  now: Millis,
+  stage: Extract<Stage, { at: 'flipping' }>,
+  { why, reason }: Failure,
+): void {
+  const { intent, resumedAt } = stage
+  // The flip never started, so the old image is still running with its previous health.
+  if (why !== 'failed') m.health = stage.before
+  if (why === 'late') return reread(m, now, intent)
+  if (why === 'failed') m.flipFailures += 1
+  const isOverdue = resumedAt !== undefined && now - resumedAt >= intent.deadline
+  if (why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS || isOverdue) {
+    // A boot loader that cannot be armed says nothing about the image, and a command may be waiting for the network.
+    const isUnproven = m.system?.hasTrial === true || isOverdue
+    return revert(m, isUnproven ? { ...intent, unproven: true } : intent, reason)
+  }
+  // A command that failed halfway may have cut the host off, so its retries must not wait for a quorum.
+  const begun = why === 'failed' && m.system?.hasTrial === false ? { resumedAt: resumedAt ?? now } : {}
+  m.stage = { ...stage, ...begun, again: why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
+  setStatus(m, 'starting', reason)
+}

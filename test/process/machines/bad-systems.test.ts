@@ -1,0 +1,88 @@
+import { describe, test, vi } from 'vitest'
+import { lacks, MOUNTS } from '../../support/needs.ts'
+import { kernelOf, OTHER_ARCHITECTURE, rootOf, SLOT_BYTES } from '../../support/pretend-disk.ts'
+import { POLL } from '../apps/support.ts'
+import { expectExit } from '../deploy/fleet.ts'
+import { type Kind, type MachineFleet, machineFleet } from './pretend.ts'
+
+vi.setConfig({ testTimeout: 400_000 })
+
+async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<void>): Promise<void> {
+  const fleet = await machineFleet(kind, 1)
+  try {
+    await run(fleet)
+  } finally {
+    await fleet.close()
+  }
+}
+
+// These tests mostly wait for deadlines, so they run side by side.
+describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
+  test.for(['systemd-boot', 'exec'] as const)('returns from each bad system after one boot (%s)', (kind, { expect }) =>
+    withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
+      const fails = async (...[name, fault, reason]: [string, Parameters<typeof rollOut>[1], string]) => {
+        const [good] = machine.boots.splice(0).slice(-1)
+        const result = await rollOut(name, fault)
+        expectExit(result, 3)
+        expect(result.stdout + result.stderr).toContain(reason)
+        expect(await status()).toMatchObject({ phase: 'rolled-back', permits: [] })
+        expect(machine.boots).toEqual([name, good])
+      }
+      await fails('first', 'unhealthy', 'check system')
+      expect(machine.boots.at(-1)).toBe('installed')
+      await fails('panic', 'panic', 'the boot loader fell back')
+      expectExit(await rollOut('good'), 0)
+      await fails('offline', 'no-network', 'the host reconnected once it was back on the old system')
+      await fails('breaking', 'breaks-app', 'shop was healthy before, and is not now')
+      await expect
+        .poll(async () => (await ops.ctl('evidence', 'list')).stdout, POLL)
+        .toMatch(/(?=.*os:panic)(?=.*os:breaking)/s)
+    }),
+  )
+
+  test.for(['systemd-boot', 'commands', 'exec'] as const)(
+    'shows and repairs a later fallback (%s)',
+    (kind, { expect }) =>
+      withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
+        expectExit(await rollOut('good'), 0)
+        // A drain keeps the permit from the repair, so that the fallback can be seen.
+        expectExit(await ops.ctl('node', 'drain', 'm0', '--reason', 'test'), 0)
+        await machine.reset('a')
+        await expect.poll(async () => (await ops.ctl('doctor')).stdout, POLL).toMatch(/m0.*os:good|os:good.*m0/s)
+        expect(machine.daemon.log()).toContain('the host fell back from os:good to the installed system')
+        expect(machine.boots).toEqual(['installed', 'good', 'installed'])
+        await ops.ctl('node', 'undrain', 'm0')
+        await expect.poll(() => machine.boots.length === 4 && machine.daemon.log(), POLL).toContain('"permit-returned"')
+        expect(machine.boots.at(-1)).toBe('good')
+
+        expectExit(await ops.ctl('rollout', 'undo', '--group', 'web', '--app', 'os'), 0)
+        await until({ phase: 'rolled-back', permits: [] })
+        await machine.reset()
+        expect(machine.boots.slice(4)).toEqual(['installed', 'installed'])
+      }),
+  )
+
+  test('stops booting a system that panics, even if its script cannot tell what has booted', ({ expect }) =>
+    withMachine('script', async ({ machines: [machine], rollOut, status }) => {
+      expectExit(await rollOut('panic', 'panic'), 3)
+      expect((await status()).reason).toContain('its boot loader probably fell back')
+      expect(machine.boots).toEqual(['installed', 'panic', 'installed', 'panic', 'installed'])
+      expectExit(await rollOut('good'), 0)
+    }))
+
+  test('refuses an image that it could not boot, without a drain', ({ expect }) =>
+    withMachine('systemd-boot', async ({ machines: [machine], build, start, status }) => {
+      const images = {
+        'has room for': { 'root.img': rootOf({ name: 'large' }, 2 * SLOT_BYTES) },
+        [`its kernel is for ${OTHER_ARCHITECTURE}`]: { vmlinuz: kernelOf('foreign', OTHER_ARCHITECTURE) },
+        'it has no kernel': { vmlinuz: null },
+      }
+      for (const [index, [reason, parts]] of Object.entries(images).entries()) {
+        await build(`v${index}`, undefined, parts)
+        expectExit(await start(`v${index}`), 3)
+        expect((await status()).reason).toContain(reason)
+      }
+      expect(machine.boots).toEqual(['installed'])
+      expect(machine.daemon.log()).not.toContain('layer os: going out of service')
+    }))
+})
