@@ -1,0 +1,49 @@
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { eventually } from '../support/wait.ts'
+import { type MachineWithApp, machineWithApp } from './rollouts.ts'
+import { FAULTS } from './variants.ts'
+
+interface BadImage {
+  readonly fault: keyof typeof FAULTS
+  /** Part of the rollout's reason. */
+  readonly reason: string
+  /** Part of the journal in the evidence. */
+  readonly journal: string
+}
+
+/** The bad images are in two files, so that each ends within 30 minutes. */
+export function testBadImages(images: readonly BadImage[]): void {
+  let machine: MachineWithApp
+  beforeAll(async () => {
+    machine = await machineWithApp()
+  })
+  afterAll(() => machine?.lab.close())
+
+  test.for(images)('$fault is booted once, and the machine returns by itself', async ({ fault, reason, journal }) => {
+    const { lab, vm, start, publish, ends, runs, identity } = machine
+    const [before, boots] = [await identity(), vm.boots()]
+    const image = await publish(fault.toLowerCase(), FAULTS[fault])
+    await start(image, '--deadline', '60s')
+    const status = await ends('rolled-back')
+    console.log(status.reason)
+    expect(status.reason).toContain(reason)
+    expect(vm.boots()).toEqual([...boots, 'root-b', 'root-a'])
+    await runs(null)
+    expect(await identity()).toEqual(before)
+
+    const list = () => lab.ops.json<{ evidence: { id: string; version: string }[] }>('evidence', 'list')
+    const { id } = await eventually(
+      'the evidence',
+      async () => (await list()).evidence.find(({ version }) => version === image),
+      { seconds: 120, everyMs: 2_000 },
+    )
+    expect((await lab.ops.ctl('evidence', 'show', id)).stdout).toContain(journal)
+  })
+
+  test('a good image works afterwards', async () => {
+    const { start, publish, ends, runs } = machine
+    await start(await publish('good'))
+    await ends('done')
+    await runs('good')
+  })
+}

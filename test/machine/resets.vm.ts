@@ -1,0 +1,61 @@
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { eventually } from '../support/wait.ts'
+import { type MachineWithApp, machineWithApp } from './rollouts.ts'
+
+let machine: MachineWithApp
+let image: string
+
+beforeAll(async () => {
+  machine = await machineWithApp()
+  image = await machine.publish('1')
+})
+afterAll(() => machine?.lab.close())
+
+/** Resets the machine when it prints the text, and waits for the next fleetd. */
+async function resetAt(text: string): Promise<void> {
+  const { vm } = machine
+  await vm.prints(text, { after: vm.console().length, seconds: 900 })
+  await reset()
+}
+
+async function reset(): Promise<void> {
+  const { vm } = machine
+  await vm.reset()
+  await vm.prints(/Command line:.*fleetd ready/s, { after: vm.console().length })
+}
+
+test('a reset during the write boots the old system, which writes again', async () => {
+  const { vm, start, runs } = machine
+  await start(image, '--min-healthy', '2m')
+  const sectorsWritten = async () => Number((await vm.run('cat /sys/class/block/nvme0n1p3/stat')).split(/\s+/)[6])
+  await eventually('the write to begin', async () => (await sectorsWritten()) > 0, { seconds: 900, everyMs: 200 })
+  expect(vm.console()).not.toContain('running the ready hook')
+  await reset()
+  expect(vm.boots()).toEqual(['root-a', 'root-a'])
+  await runs(null)
+})
+
+test('a reset after arming boots the new system', async () => {
+  await resetAt('command reboot')
+  expect(machine.vm.boots().slice(2)).toEqual(['root-b'])
+  await machine.runs('1')
+})
+
+test('a reset during the trial boots the old system, and fails the rollout', async () => {
+  const { vm, ends, runs } = machine
+  await reset()
+  expect((await ends('rolled-back')).reason).toContain('the machine was reset during the trial')
+  expect(vm.boots().slice(3)).toEqual(['root-a'])
+  await runs(null)
+})
+
+test('a reset after the commit never goes back', async () => {
+  const { vm, start, ends, runs } = machine
+  // The image was not denied.
+  await start(image)
+  await resetAt('releasing permit')
+  await ends('done')
+  await reset()
+  expect(vm.boots().slice(4)).toEqual(['root-b', 'root-b', 'root-b'])
+  await runs('1')
+})
