@@ -31,13 +31,13 @@ export function testBadImages(images: readonly BadImage[]): void {
     await runs(null)
     expect(await identity()).toEqual(before)
 
-    const list = () => lab.ops.json<{ evidence: { id: string; version: string }[] }>('evidence', 'list')
-    const { id } = await eventually(
+    const list = () => lab.ops.json<{ evidence: { digest: string; version: string }[] }>('evidence', 'list')
+    const { digest } = await eventually(
       'the evidence',
       async () => (await list()).evidence.find(({ version }) => version === image),
       { seconds: 120, everyMs: 2_000 },
     )
-    expect((await lab.ops.ctl('evidence', 'show', id)).stdout).toContain(journal)
+    expect((await lab.ops.ctl('evidence', 'show', digest)).stdout).toContain(journal)
   })
 
   test('a good image works afterwards', async () => {

@@ -2,4 +2,4 @@
 // Each returns steps to run in order. A reset between any two of them must leave a machine that boots (B1).
 
 export { type BootState, bootStateSchema, holds, isOnTrial, otherSlot, reportOf, type SlotName } from './state.ts'
-export { abandon, afterStart, arm, type BootStep, commit, disarm, forgetTrial, write } from './steps.ts'
+export { afterStart, type BootStep, commit, disarm, flipTo, forgetTrial, write } from './steps.ts'

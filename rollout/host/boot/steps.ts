@@ -1,5 +1,5 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis } from '../../../protocol/index.ts'
-import { type BootState, isOnTrial, otherSlot, type SlotName, type Trial } from './state.ts'
+import { type BootState, holds, isOnTrial, otherSlot, type SlotName, type Trial } from './state.ts'
 
 export type BootStep =
   | { readonly type: 'save'; readonly state: BootState }
@@ -82,8 +82,20 @@ export function write(state: BootState, image: Digest): BootStep[] {
   ]
 }
 
+/** The steps that lead to the image, which end in a reboot. None if it runs already. */
+export function flipTo(
+  state: BootState,
+  { image, token, isRollback }: { readonly image: Digest; readonly token: number; readonly isRollback: boolean },
+  boot: string,
+): BootStep[] | 'no-way-back' | 'not-staged' {
+  if (isOnTrial(state)) return abandon(state, boot)
+  if (isRollback) return state.slots[state.booted]?.image === image ? [] : 'no-way-back'
+  if (holds(state, state.booted, image)) return []
+  return state.slots[otherSlot(state.booted)]?.image === image ? arm(state, token, boot) : 'not-staged'
+}
+
 /** Boots the idle slot once. */
-export function arm(state: BootState, token: number, boot: string): BootStep[] {
+function arm(state: BootState, token: number, boot: string): BootStep[] {
   const slot = otherSlot(state.good)
   const arming: BootState = { ...state, trial: { slot, token, stage: 'arming', armedIn: boot, reachedIn: boot } }
   return [
@@ -116,7 +128,7 @@ export function commit(state: BootState, now: Millis): BootStep[] {
 }
 
 /** Leaves the system on trial for the good one. */
-export const abandon = (state: BootState, boot: string): BootStep[] => [
+const abandon = (state: BootState, boot: string): BootStep[] => [
   backTo(state.good),
   save(withTrial(state, { stage: 'abandoned', reachedIn: boot })),
   { type: 'reboot' },

@@ -21,6 +21,9 @@ import { happens, isOffline, pauseFor } from './world.ts'
 
 type Report = Extract<ReplacementEffect, { type: 'already' | 'unwell' }>
 
+/** An `exec` layer whose switch needs no reboot. ../machine simulates those that do. */
+const EXEC_SYSTEM = { isRestorable: false, hasTrial: false, isOnTrial: false, report: null }
+
 const isHealthy = (world: World, host: Host, { current, faulty, repaired }: Layer): boolean =>
   current === null || (!faulty && (repaired || world.schedule.isHealthy(current, world.all.indexOf(host))))
 
@@ -63,7 +66,16 @@ export function bootLayer(world: World, host: Host, layer: Layer): void {
   layer.position = {}
   layer.clockLeadMs = host.clock() - world.now
   const removable = layer.isRelease && world.broken !== 'never-stopped'
-  layer.machine = createReplacement({ node: host.node, layer: name, removable, current, intent, random: world.random })
+  const system = layer.isSystem ? { ...EXEC_SYSTEM, attempts: layer.attempts ?? null } : undefined
+  layer.machine = createReplacement({
+    node: host.node,
+    layer: name,
+    removable,
+    system,
+    current,
+    intent,
+    random: world.random,
+  })
   reportHealth(world, host, layer)
   input(world, host, layer, { type: 'wake' })
 }
@@ -132,6 +144,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
           tally['intent-refused'] += 1
           return { type: 'intent-not-persisted', reason: 'the disk is full' }
         }
+        if (effect.intent.act === 'release') layer.attempts = effect.intent.attempts ?? layer.attempts
         if (broken !== 'release-unbound' || effect.intent.act !== 'release') layer.intent = effect.intent
         return { type: 'intent-persisted' }
       })

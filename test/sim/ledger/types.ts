@@ -2,6 +2,7 @@ import type { MemberDirectory } from '../../../daemon/cluster/members/directory.
 import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Digest, Millis, NodeId, Order, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type {
+  Attempts,
   Drain,
   DrainIntent,
   Electorate,
@@ -32,6 +33,7 @@ export interface Layer {
   /** What the slot and the intent file hold. Both survive a restart. */
   current: Digest | null
   intent: Intent | null
+  attempts?: Attempts | undefined
   /** A permit request is in flight. */
   asking: boolean
   reporting: boolean

@@ -1,12 +1,11 @@
 import { mkdir } from 'node:fs/promises'
 import { type Digest, FleetError, INSTALLED_SYSTEM, millis, shortNameOf } from '../../../../protocol/index.ts'
 import {
-  abandon,
-  arm,
   type BootState,
   type BootStep,
   commit,
   disarm,
+  flipTo,
   forgetTrial,
   holds,
   isOnTrial,
@@ -142,15 +141,12 @@ async function flip(
   signal: AbortSignal,
 ): Promise<void> {
   const state = control.state()
-  if (isOnTrial(state)) await control.run(abandon(state, control.boot))
-  else if (isRollback ? state.slots[state.booted]?.image === image : holds(state, state.booted, image)) return
-  else if (isRollback) throw new FleetError('refused', 'its boot loader does not boot the old system')
-  else if (state.slots[otherSlot(state.booted)]?.image !== image)
-    throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
-  else {
-    await control.loader.assertReady(state.good)
-    await control.run(arm(state, token, control.boot), { trialSeconds: Math.ceil((within + patience) / 1000) })
-  }
+  const steps = flipTo(state, { image, token, isRollback }, control.boot)
+  if (steps === 'no-way-back') throw new FleetError('refused', 'its boot loader does not boot the old system')
+  if (steps === 'not-staged') throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
+  if (steps.length === 0) return
+  if (!isOnTrial(state)) await control.loader.assertReady(state.good)
+  await control.run(steps, { trialSeconds: Math.ceil((within + patience) / 1000) })
   await pause(REBOOT_TIMEOUT_MS, signal)
   throw new FleetError('unavailable', 'the machine has not rebooted')
 }

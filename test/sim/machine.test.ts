@@ -1,0 +1,77 @@
+import { expect, test, vi } from 'vitest'
+import { seededRandom } from '../../protocol/index.ts'
+import { BEHAVIOURS, PLANTED, type Schedule, simulate } from './machine/index.ts'
+
+vi.setConfig({ testTimeout: 600_000 })
+
+const SEQUELS = [undefined, 'undo', 'fallback'] as const
+
+/** One schedule for each step of the first machine, with a reset or a kill in its place. */
+function* atEveryStep(planted?: Schedule['planted']): Generator<Schedule> {
+  for (const behaviour of BEHAVIOURS.toReversed())
+    for (const sequel of behaviour === 'good' ? SEQUELS : [undefined]) {
+      const calm: Schedule = { seed: 1, behaviour, sequel, hosts: 2, faults: [] }
+      for (let step = simulate(calm).steps; step > 0; step--)
+        for (const fault of ['reset', 'kill'] as const) yield { ...calm, planted, faults: [[0, step, fault]] }
+    }
+}
+
+test.each(BEHAVIOURS.filter(name => name !== 'good'))(
+  'a system that is bad (%s) is booted once in a group',
+  behaviour => {
+    expect(simulate({ seed: 1, behaviour, hosts: 3, faults: [] })).toMatchObject({
+      violations: [],
+      phase: 'rolled-back',
+      bootsOfImage: 1,
+      afterSequel: ['installed', 'installed', 'installed'],
+    })
+  },
+)
+
+test.each([
+  ['undo', 'installed'],
+  ['fallback', 'good'],
+] as const)('a good system and then %s leave every machine on the %s one', (sequel, system) => {
+  expect(simulate({ seed: 1, behaviour: 'good', sequel, hosts: 3, faults: [] })).toMatchObject({
+    violations: [],
+    phase: 'done',
+    afterSequel: [system, system, system],
+  })
+})
+
+test('B1 holds whichever step a reset or a kill replaces', () => {
+  const schedules = [...atEveryStep()]
+  expect(schedules.length).toBeGreaterThan(400)
+  for (const schedule of schedules) {
+    const { violations, bootsOfImage } = simulate(schedule)
+    expect(violations, JSON.stringify(schedule)).toEqual([])
+    // A reset between the boot loader's try and its record costs one more boot.
+    if (schedule.behaviour !== 'good') expect(bootsOfImage, JSON.stringify(schedule)).toBeLessThanOrEqual(2)
+  }
+})
+
+test('B1 holds with many resets on several machines', () => {
+  for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? 100); seed++) {
+    const random = seededRandom(seed)
+    const faults = Array.from(
+      { length: 1 + random.int(12) },
+      () => [random.int(3), 1 + random.int(70), random.int(4) === 0 ? 'kill' : 'reset'] as const,
+    )
+    const behaviour = BEHAVIOURS[Math.max(0, random.int(8) - 3)]!
+    const schedule = { seed, behaviour, sequel: SEQUELS[random.int(3)], hosts: 3, faults }
+    expect(simulate(schedule).violations, JSON.stringify(schedule)).toEqual([])
+  }
+})
+
+test.each([
+  ['blessed-at-boot', /boot loop|cannot be managed/],
+  ['no-timer', /cannot be managed/],
+  ['endless-tries', /boot loop/],
+  ['writes-good-slot', /half written/],
+  ['trusts-record', /it booted installed, and reports/],
+  ['forgets-commit', /went back after the commit|rebooted/],
+] satisfies [keyof typeof PLANTED, RegExp][])('the checks catch the planted fault %s', (planted, violation) => {
+  for (const schedule of atEveryStep(planted))
+    if (simulate(schedule).violations.some(text => violation.test(text))) return
+  expect.fail(`nothing reports that ${PLANTED[planted]}`)
+})

@@ -1,0 +1,133 @@
+import { type Digest, INSTALLED_SYSTEM, type NodeId } from '../../../protocol/index.ts'
+import type { Attempts, BootState, BootStep, Intent, SlotName } from '../../../rollout/index.ts'
+import { otherSlot } from '../../../rollout/index.ts'
+import { startDaemon } from './daemon.ts'
+import { behaviourOf, nameOf, type World } from './world.ts'
+
+const BOOT_MS = 5_000
+export const TIMER_MS = 120_000
+
+/** A machine's disk, boot loader and power. It checks what B1 says about each boot. */
+export class Hardware {
+  readonly partitions: Record<SlotName, Digest | null> = { a: INSTALLED_SYSTEM, b: null }
+  readonly loader: { default: SlotName; once: SlotName | null } = { default: 'a', once: null }
+  readonly disk: { boot?: BootState; intent: Intent | null; attempts: Attempts | null } = {
+    intent: null,
+    attempts: null,
+  }
+  /** The image of every boot. */
+  readonly boots: Digest[] = []
+  booted: SlotName = 'a'
+  isManaged = false
+  /** The steps taken so far, and after which of them the machine is reset or its daemon killed. */
+  steps = 0
+  readonly faults = new Map<number, 'reset' | 'kill'>()
+  /** A reset came between the boot loader's try and fleetd's first write, where it looks like a panic. */
+  wasResetUnseen = false
+  private life = 0
+  private hasTimer = false
+  /** From a commit until the next trial is armed, every boot must use this slot. */
+  private committed: SlotName | null = null
+
+  constructor(
+    readonly world: World,
+    readonly node: NodeId,
+  ) {}
+
+  image(): Digest {
+    return this.partitions[this.booted]!
+  }
+
+  /** Runs one step of this daemon later, unless it has ended by then. */
+  step(delayMs: number, run: () => void): void {
+    const { life } = this
+    this.world.after(delayMs, () => {
+      if (life !== this.life) return
+      const fault = this.faults.get(++this.steps)
+      if (fault === undefined) run()
+      else if (fault === 'reset') this.reset()
+      else this.start()
+    })
+  }
+
+  isAlive(): () => boolean {
+    const { life } = this
+    return () => life === this.life
+  }
+
+  reset(): void {
+    this.wasResetUnseen ||= this.disk.boot?.trial?.stage === 'armed' && this.loader.once === null
+    this.boot()
+  }
+
+  boot(byHand?: SlotName): void {
+    const { world, loader } = this
+    const isTry = byHand === undefined && loader.once !== null
+    this.booted = byHand ?? loader.once ?? loader.default
+    if (world.planted !== 'endless-tries') loader.once = null
+    if (world.planted === 'blessed-at-boot') loader.default = this.booted
+    const image = this.partitions[this.booted]
+    if (image === null) return void world.violations.push('B1: it booted a partition that is half written')
+    if (byHand === undefined && this.committed !== null && this.committed !== this.booted)
+      world.violations.push('B1: it went back after the commit')
+    if (this.boots.push(image) > 60) world.violations.push(`B1: it is in a boot loop with ${nameOf(image)}`)
+    this.life += 1
+    this.isManaged = false
+    this.hasTimer = isTry && world.planted !== 'no-timer'
+    const boot = this.boots.length
+    world.after(TIMER_MS, () => boot === this.boots.length && this.hasTimer && this.boot())
+    if (behaviourOf(image) === 'panic') this.step(BOOT_MS, () => this.boot())
+    else if (behaviourOf(image) !== 'no-fleetd') this.step(BOOT_MS, () => this.start())
+  }
+
+  /** Runs the steps one at a time, so that a fault can come between any two. */
+  run([step, ...rest]: readonly BootStep[], done: () => void): void {
+    if (step === undefined) return done()
+    const isSkipped =
+      this.world.planted === 'forgets-commit' && step.type === 'save' && step.state.trial?.stage === 'committing'
+    this.step(10, () => {
+      if (step.type === 'reboot') return this.reboot()
+      if (step.type !== 'write') {
+        if (!isSkipped) this.apply(step)
+        return this.run(rest, done)
+      }
+      const slot = this.world.planted === 'writes-good-slot' ? otherSlot(step.slot) : step.slot
+      this.partitions[slot] = null
+      this.step(3_000, () => {
+        this.partitions[slot] = step.image
+        this.run(rest, done)
+      })
+    })
+  }
+
+  private start(): void {
+    const image = this.partitions[this.booted]
+    this.life += 1
+    if (image !== null && !['panic', 'no-fleetd'].includes(behaviourOf(image))) startDaemon(this)
+    else if (image !== null && behaviourOf(image) === 'panic') this.boot()
+  }
+
+  private reboot(): void {
+    if (!this.world.ledger.value.permits.some(({ node }) => node === this.node))
+      this.world.violations.push('I1: it rebooted without a permit')
+    this.boot()
+  }
+
+  private apply(step: Exclude<BootStep, { type: 'write' | 'reboot' }>): void {
+    if (step.type === 'save') this.disk.boot = step.state
+    else if (step.type === 'stop-timer') this.hasTimer = false
+    else if (step.type === 'try') {
+      this.loader.once = step.slot
+      this.committed = null
+    } else {
+      Object.assign(this.loader, { default: step.slot, once: null })
+      if (step.type === 'commit') this.committed = step.slot
+    }
+  }
+
+  /** Somebody chooses the other system in the boot menu. */
+  fallBack(): void {
+    this.committed = null
+    this.boot(otherSlot(this.booted))
+  }
+}

@@ -1,0 +1,64 @@
+import { type Digest, INSTALLED_SYSTEM, type Random, seededRandom } from '../../../protocol/index.ts'
+import { image, later } from '../../rollout/ledger/fixtures.ts'
+import { type Group, group } from '../../rollout/ledger/group.ts'
+
+/** Faults that the checks must catch. The simulator injects them: none is in the product. */
+export const PLANTED = {
+  'blessed-at-boot': 'a system is marked good as soon as its kernel has started',
+  'no-timer': 'only fleetd ends a trial',
+  'endless-tries': 'the boot loader does not count the try',
+  'writes-good-slot': 'the image is written to the slot that has booted',
+  'trusts-record': 'fleetd takes the slot that it armed for the one that booted',
+  'forgets-commit': 'the commit is not stored before the boot loader is told',
+} as const
+export type Planted = keyof typeof PLANTED
+
+export const BEHAVIOURS = ['good', 'panic', 'no-fleetd', 'no-network', 'breaks-app'] as const
+export type Behaviour = (typeof BEHAVIOURS)[number]
+
+/** Images are named after what they do. */
+export const behaviourOf = (digest: Digest): Behaviour => BEHAVIOURS.find(name => image(name) === digest) ?? 'good'
+export const nameOf = (digest: Digest | null): string =>
+  digest === INSTALLED_SYSTEM
+    ? 'installed'
+    : ([...BEHAVIOURS, 'next'].find(name => image(name) === digest) ?? `${digest}`)
+
+/** One group's ledger as a single register, a clock, and the events that are due. */
+export class World {
+  readonly ledger: Group = group('per-app')
+  readonly random: Random
+  readonly violations: string[] = []
+  readonly listeners: (() => void)[] = []
+  private ms = 0
+  private readonly queue: { at: number; run(): void }[] = []
+
+  constructor(
+    seed: number,
+    readonly planted?: Planted,
+  ) {
+    this.random = seededRandom(seed)
+  }
+
+  now() {
+    return later(this.ms)
+  }
+
+  after(delayMs: number, run: () => void): void {
+    const at = this.ms + Math.max(0, delayMs)
+    this.queue.splice(this.queue.findLastIndex(event => event.at <= at) + 1, 0, { at, run })
+  }
+
+  publish(): void {
+    for (const listener of this.listeners) listener()
+  }
+
+  runFor(ms: number): void {
+    const end = this.ms + ms
+    while (this.queue.length > 0 && this.queue[0]!.at <= end && this.violations.length === 0) {
+      const event = this.queue.shift()!
+      this.ms = event.at
+      event.run()
+    }
+    this.ms = end
+  }
+}
