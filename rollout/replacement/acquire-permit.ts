@@ -3,7 +3,6 @@ import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { strikesAgainst } from './cut-off.ts'
 import { FAR } from './gates.ts'
-import { release } from './release-permit.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
 import { isEmpty, reasonToGiveUp } from './system.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
@@ -272,16 +271,14 @@ export function askReady(m: ReplacementState, wanted: ReplacementTarget): void {
   setStatus(m, 'staged', 'running the ready hook')
 }
 
-export function onPermitGranted(
+export function intentFor(
   m: ReplacementState,
   permit: Permit,
   wanted: ReplacementTarget,
   before: HostCondition | undefined,
-): void {
-  m.failures = 0
-  m.flipFailures = 0
+): ReplaceIntent {
   const kind = wanted.converges ? wanted.kind : permit.kind
-  const intent: ReplaceIntent = {
+  return {
     act: 'replace',
     plan: wanted.plan,
     token: permit.token,
@@ -300,8 +297,13 @@ export function onPermitGranted(
     ...(wanted.passing ? { passing: true } : {}),
     ...(m.conditions.reversible || kind !== 'replace' ? {} : { oneWay: true }),
   }
-  if (m.refusal !== null) return release(m, { ...intent, unproven: true }, 'rolledback', m.refusal)
+}
+
+/** Stores the intent, before anything goes out of service. */
+export function bind(m: ReplacementState, intent: ReplaceIntent): void {
+  m.failures = 0
+  m.flipFailures = 0
   m.stage = { at: 'binding', intent }
   save(m, intent)
-  setStatus(m, 'waiting', `holds permit ${permit.token}`)
+  setStatus(m, 'waiting', `holds permit ${intent.token}`)
 }

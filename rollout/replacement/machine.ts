@@ -4,8 +4,9 @@ import type { Permit } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
 import {
   askReady,
+  bind,
   install,
-  onPermitGranted,
+  intentFor,
   onPermitRefused,
   reconcile,
   schedulePermitRequest,
@@ -217,7 +218,9 @@ function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
     return release(m, permit, 'skipped', `the permit was granted for generation ${permit.generation}`)
   if (!coversApps(permit, apps)) return release(m, permit, 'skipped', 'the host got another app after the grant')
-  onPermitGranted(m, permit, m.stage.wanted, before)
+  const intent = intentFor(m, permit, m.stage.wanted, before)
+  if (m.refusal === null) bind(m, intent)
+  else release(m, { ...intent, unproven: true }, 'rolledback', m.refusal)
 }
 
 function onStageFailed(m: ReplacementState, now: Millis, { image, reason, isFinal }: Input<'stage-failed'>): void {

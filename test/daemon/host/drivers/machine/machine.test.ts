@@ -1,0 +1,251 @@
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createDriver, type Driver } from '../../../../../daemon/host/drivers/index.ts'
+import { INSTALLED_SYSTEM, seededRandom } from '../../../../../protocol/index.ts'
+import type { ImageFiles } from '../../../../../rollout/index.ts'
+import { kernelOf, PretendDisk, rootOf } from '../../../../support/pretend-disk.ts'
+import { eventually } from '../../../../support/wait.ts'
+import { hostIn, image, type Lab, lab, never, node, parse, quiet } from '../support.ts'
+
+// The driver with systemd-boot's entries on a pretended disk. Most cases are faults that other updaters have had.
+
+const kernel = vi.hoisted(() => ({ cmdline: '', boot: 0, hasCommitted: false }))
+vi.mock('node:fs/promises', async original => {
+  const real = await original<typeof import('node:fs/promises')>()
+  const pretended: Record<string, () => string | Promise<never>> = {
+    '/proc/cmdline': () => kernel.cmdline,
+    '/proc/sys/kernel/random/boot_id': () => `boot-${kernel.boot}`,
+    '/etc/machine-id': () => `${kernel.boot}`.padStart(32, 'f'),
+    '/run/fleetd-committed': () => (kernel.hasCommitted ? '' : Promise.reject(new Error('no such file'))),
+  }
+  return {
+    ...real,
+    statfs: vi.fn(real.statfs),
+    readFile: async (path, options) => pretended[path]?.() ?? real.readFile(path, options),
+    async writeFile(path, ...rest) {
+      if (path === '/run/fleetd-committed') kernel.hasCommitted = true
+      else await real.writeFile(path, ...rest)
+    },
+  }
+})
+
+const NAMES = ['v1', 'v2', 'v3']
+const partsOf = (digest: string): Record<string, Buffer> => {
+  const name = NAMES.find(each => image(each) === digest)!
+  return { 'root.img': rootOf({ name }), vmlinuz: kernelOf(name) }
+}
+const imageFiles: ImageFiles = {
+  list: async digest =>
+    Object.entries(partsOf(digest)).map(([path, head]) => ({ type: 'file', path, head, size: head.byteLength })),
+  compare: async (digest, copies) =>
+    copies.every(({ entry, target }) => readFileSync(target).equals(partsOf(digest)[entry.path]!)),
+  async write(digest, copies) {
+    for (const { entry, target } of copies) writeFileSync(target, partsOf(digest)[entry.path]!)
+    return true
+  },
+}
+
+let place: Lab
+let disk: PretendDisk
+let driver: Driver
+let token = 0
+
+/** Boots, and starts the driver unless the system panics. Returns the name of the system. */
+async function boot({ panics = false, chosen = undefined as string | undefined } = {}): Promise<string> {
+  const { slot, options } = disk.bootByEntries(chosen)
+  Object.assign(kernel, { cmdline: options, boot: kernel.boot + 1, hasCommitted: false })
+  if (!panics) await restart()
+  return disk.systemIn(slot).name
+}
+
+async function restart(): Promise<void> {
+  await driver?.stop({ leaveRunning: true })
+  const slots = [disk.path('a'), disk.path('b')]
+  const config = parse({ driver: 'machine', slots, bootPartition: disk.esp, reboot: `touch ${disk.path('reboot')}` })
+  const directory = join(place.directory, 'layer')
+  const init = { layer: 'os', directory, node, random: seededRandom(1), log: quiet, host: hostIn(directory) }
+  driver = createDriver(config, { ...init, imageFiles })
+  await driver.start()
+}
+
+const digestOf = (name: string) => (name === 'installed' ? INSTALLED_SYSTEM : image(name))
+const stage = (name: string) => driver.stage({ digest: digestOf(name) }, async () => undefined, never)
+
+async function flip(name: string, isRollback = false): Promise<void> {
+  const shutdown = new AbortController()
+  const options = { token: isRollback ? token : ++token, within: 60_000, isRollback }
+  const flipping = driver.flip(digestOf(name), shutdown.signal, options)
+  await Promise.race([flipping, eventually('the reboot', () => existsSync(disk.path('reboot')))])
+  rmSync(disk.path('reboot'))
+  shutdown.abort()
+  await flipping.catch(() => undefined)
+}
+
+async function tryOut(name: string): Promise<void> {
+  await stage(name)
+  await flip(name)
+  expect(await boot()).toBe(name)
+}
+
+async function install(name: string): Promise<void> {
+  await tryOut(name)
+  await driver.system!.trial!.commit()
+  await driver.settle()
+}
+
+async function panicWith(name: string): Promise<void> {
+  await stage(name)
+  await flip(name)
+  expect(await boot({ panics: true })).toBe(name)
+  await boot()
+}
+
+beforeEach(async () => {
+  place = lab()
+  disk = new PretendDisk(join(place.directory, 'disk'))
+  await boot()
+})
+afterEach(async () => {
+  await driver.stop({ leaveRunning: true })
+  await place.close()
+})
+
+test('a trial has a timer, a reboot on panic and no blessing, and the commit removes them', async () => {
+  await tryOut('v1')
+  expect(kernel.cmdline).toMatch(
+    /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
+  )
+  expect(kernel.hasCommitted).toBe(false)
+  await driver.system!.trial!.commit()
+  expect(kernel.hasCommitted).toBe(true)
+  await boot()
+  expect(kernel.cmdline).toMatch(/ ro quiet$/)
+})
+
+test('a fallback is reported as a failure, with the system that has booted', async () => {
+  await install('v1')
+  await panicWith('v2')
+  expect(driver.current().digest).toBe(image('v1'))
+  expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
+})
+
+test('a failed trial does not count against the next image, even if nothing has cleared it', async () => {
+  await panicWith('v1')
+  await tryOut('v2')
+  expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
+})
+
+test('a reboot after the commit starts no rollback', async () => {
+  await tryOut('v1')
+  await driver.system!.trial!.commit()
+  expect(await boot()).toBe('v1')
+  expect(driver.system!.report()).toEqual({ token, state: 'committed' })
+})
+
+test('power cuts never use up the tries of the good system', async () => {
+  await install('v1')
+  await stage('v2')
+  await flip('v2')
+  const boots: string[] = []
+  for (let cut = 0; cut < 5; cut++) boots.push(await boot({ panics: true }))
+  expect(boots).toEqual(['v2', 'v1', 'v1', 'v1', 'v1'])
+})
+
+test('an update from the fallback overwrites the system that was left, and not the one that works', async () => {
+  await install('v1')
+  await install('v2')
+  expect(await boot({ chosen: 'fleetd-b' })).toBe('v1')
+  expect(driver.system!.fellBackFrom()).toBe(image('v2'))
+  await panicWith('v3')
+  expect(driver.current().digest).toBe(image('v1'))
+})
+
+test('nothing is written during a trial, even if its record is lost', async () => {
+  await tryOut('v1')
+  await expect(stage('v2')).rejects.toThrow('the other slot is the only good one')
+  rmSync(join(place.directory, 'layer/machine.json'))
+  await restart()
+  await expect(stage('v2')).rejects.toThrow('the other slot is the only good one')
+  expect(disk.systemIn('a').name).toBe('installed')
+})
+
+test('a system that was chosen by hand stays until the choice is withdrawn', async () => {
+  await install('v1')
+  writeFileSync(join(disk.esp, 'loader/loader.conf'), 'timeout 0\r\ndefault  fleetd-a.conf\r\n')
+  await boot({ chosen: 'fleetd-a' })
+  await expect(stage('v1')).rejects.toThrow('loader.conf chooses a default entry')
+  writeFileSync(join(disk.esp, 'loader/loader.conf'), '#default fleetd-a.conf\n')
+  await install('v1')
+})
+
+test('a default entry that is set after staging keeps the trial from being armed', async () => {
+  await stage('v1')
+  writeFileSync(join(disk.esp, 'loader/loader.conf'), 'default fleetd-*\n')
+  await expect(flip('v1')).rejects.toThrow('chooses a default entry')
+  expect(readdirSync(disk.entries).filter(file => file.includes('+'))).toEqual([])
+})
+
+test('a full boot partition is found before anything is written', async () => {
+  vi.mocked(statfs).mockResolvedValueOnce({ ...statfsSync(disk.esp), bavail: 1 })
+  await expect(stage('v1')).rejects.toMatchObject({ code: 'no-space' })
+  expect(driver.holds()).toEqual([])
+  expect(await boot()).toBe('installed')
+})
+
+test('every later system keeps the machine id of the first', async () => {
+  const id = `systemd.machine_id=${`${kernel.boot}`.padStart(32, 'f')}`
+  for (const name of NAMES) {
+    await install(name)
+    expect(kernel.cmdline.match(/systemd.machine_id=\w+/g)).toEqual([id])
+  }
+})
+
+test('the installed system can be restored until it is overwritten, and its own entry never boots another', async () => {
+  await install('v1')
+  await install('installed')
+  expect(driver.current()).toMatchObject({ digest: undefined, previous: image('v1') })
+  await install('v1')
+  await stage('v2')
+  expect(readdirSync(disk.entries).sort()).toEqual(['fleetd-b.conf', 'installed.conf.disabled'])
+  await expect(stage('installed')).rejects.toMatchObject({ code: 'refused' })
+})
+
+test('a slot that has changed since it was written is written again', async () => {
+  await install('v1')
+  await install('v2')
+  writeFileSync(disk.path('b'), rootOf({ name: 'edited' }))
+  await install('v1')
+})
+
+test('a tainted system is reinstalled in the other slot, and a failed reinstall returns to it', async () => {
+  await install('v1')
+  await driver.mark(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
+  await tryOut('v1')
+  expect(driver.current()).toMatchObject({ slot: 'a', marks: [] })
+  await flip('v1', true)
+  await boot()
+  expect(driver.current()).toMatchObject({ slot: 'b', marks: [{ why: 'manual' }] })
+})
+
+test('a machine does not reboot again if its boot loader does not go back', async () => {
+  await tryOut('v1')
+  await flip('installed', true)
+  writeFileSync(join(disk.entries, 'stuck.conf'), `linux /fleetd/b/vmlinuz\noptions root=${disk.path('b')}\n`)
+  expect(await boot({ chosen: 'stuck' })).toBe('v1')
+  await expect(flip('installed', true)).rejects.toMatchObject({ code: 'refused' })
+})
+
+test('a flip that is called off leaves nothing armed', async () => {
+  await stage('v1')
+  await flip('v1')
+  await driver.undrain(never)
+  expect(await boot()).toBe('installed')
+})
+
+test('a machine that has booted from neither slot does not start', async () => {
+  mkdirSync(disk.path('other'))
+  kernel.cmdline = `root=${disk.path('other')}`
+  await expect(restart()).rejects.toThrow('was booted from neither')
+})
