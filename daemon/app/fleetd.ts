@@ -33,6 +33,8 @@ export interface RunningDaemon {
   reload(next: Config): void
   /** Runs each handler once for the user events from before this node joined. */
   replayEvents(): void
+  /** Whether a layer is switching to another system, which may reboot the host. */
+  isRebooting(): boolean
   /** Drains the host and stops its programs. Only `stop` may follow. */
   readonly shutDown: NodeDeps['shutDown']
   /** With `leave`, it leaves the fleet first and stops the programs. */
@@ -100,6 +102,7 @@ export async function startFleetd(
     node,
     servers,
     replayEvents: handlers.replay,
+    isRebooting: () => layers.all.some(layer => layer.isRebooting()),
     shutDown: host.shutDown,
     reload(next) {
       live.reload(next)

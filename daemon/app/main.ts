@@ -107,9 +107,11 @@ async function main(): Promise<void> {
     // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
     if (signalledAt !== undefined) process.exit(1)
     signalledAt = performance.now()
-    if (stopping === 'leave' || (stopping === undefined && latest.leavesOn[signal]))
+    // Leaving would give up the permit that a new system's reboot runs under.
+    const leave = latest.leavesOn[signal] && !(signal === 'SIGTERM' && fleetd?.isRebooting() === true)
+    if (stopping === 'leave' || (stopping === undefined && leave))
       notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
-    stop({ leave: latest.leavesOn[signal] })
+    stop({ leave })
   }
   process.on('SIGINT', onSignal)
   process.on('SIGTERM', onSignal)

@@ -56,6 +56,10 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   // Once the first image has started, a change of target needs a permit.
   if (m.ledger === null || (m.stage.at === 'installing' && m.stage.flips === true)) return
   if (m.stage.at === 'removing' && m.stage.stops) return
+  if (m.isOnTrial) {
+    becomeIdle(m)
+    return setStatus(m, 'verifying', 'its system is on trial without a permit; the timer will return it to the old one')
+  }
   const move = moveOf(m, now, m.ledger)
   switch (move.type) {
     case 'nothing':

@@ -118,7 +118,8 @@ function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | u
 /** Of the plan that selects this host, the undone plan whose image it runs, and the hold, the newest decides. */
 function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
   const { plans, host, current } = input
-  const scope = scopes.findLast(({ select }) => selects(host, select))
+  // A plan of 0.1 has no selector, and hosts that joined later have always installed its image.
+  const scope = scopes.findLast(({ select }) => selects(host, select ?? (current === INSTALLED_SYSTEM ? [] : null)))
   const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
   const newest = back ?? scope
   // An undo that was aborted has the generation of the plan that it undid.
@@ -178,5 +179,6 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
 export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current
   const origin = value.history.findLast(past => past.image === current)
-  return (origin && plans(origin.plan)?.body.previous) ?? current
+  const before = origin && plans(origin.plan)?.body.previous
+  return before === INSTALLED_SYSTEM ? current : (before ?? current)
 }

@@ -2,7 +2,7 @@ import { type Millis, millis } from '../../protocol/index.ts'
 import { reread } from './drain-and-flip.ts'
 import { release } from './release-permit.ts'
 import { backoff, POLL_MS, type ReplacementState, type Stage, setStatus } from './state.ts'
-import type { FlipFailure } from './types.ts'
+import type { FlipFailure, ReplaceIntent } from './types.ts'
 import { revert } from './verify-health.ts'
 
 /** The layer reverts after this many failed flips. */
@@ -17,15 +17,32 @@ interface Failure {
 export function onFlipFailed(m: ReplacementState, now: Millis, { why, reason }: Failure): void {
   if (m.stage.at === 'flipping') return onForwardFailed(m, now, m.stage, { why, reason })
   if (m.stage.at === 'reverting') {
-    const { intent } = m.stage
-    if (why === 'refused' && m.system !== null)
-      return release(m, intent, 'rolledback', `${intent.failure}; the host cannot go back: ${reason}`)
+    if (why === 'refused' && m.system !== null) return stayAsItIs(m, m.stage.intent, reason)
     m.stage = { ...m.stage, again: backoff(m, now) }
     setStatus(m, 'reverting', reason)
   } else if (m.stage.at === 'installing') {
     m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
     setStatus(m, 'starting', reason)
   }
+}
+
+export function onUndrainFailed(m: ReplacementState, now: Millis, reason: string, isFinal: boolean): void {
+  if (m.stage.at !== 'undraining' && m.stage.at !== 'reverting') return
+  if (isFinal && m.system !== null) return stayAsItIs(m, m.stage.intent, reason)
+  m.stage = { ...m.stage, again: backoff(m, now) }
+  setStatus(
+    m,
+    m.stage.at === 'reverting' || m.surges ? 'reverting' : 'draining',
+    m.surges ? `cannot terminate the new host yet: ${reason}` : `cannot return to service: ${reason}`,
+  )
+}
+
+/** A system that cannot go back gives up its permit, which the plan that repairs it will need. */
+function stayAsItIs(m: ReplacementState, intent: ReplaceIntent, why: string): void {
+  const { inconclusiveAt, ...rest } = intent
+  const isUnproven = intent.failure === null || inconclusiveAt !== undefined
+  const reason = [intent.failure, `the host cannot go back: ${why}`].filter(Boolean).join('; ')
+  release(m, isUnproven ? { ...rest, unproven: true } : rest, 'rolledback', reason)
 }
 
 function onForwardFailed(

@@ -13,7 +13,7 @@ import {
 } from './acquire-permit.ts'
 import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
-import { onFlipFailed } from './flip-failure.ts'
+import { onFlipFailed, onUndrainFailed } from './flip-failure.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
 import { onRemovalRead, onRemoved, onRemoveFailed } from './remove.ts'
@@ -31,7 +31,7 @@ import {
   setStatus,
 } from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
-import type { SystemInit } from './system.ts'
+import { isRebooting, type SystemInit } from './system.ts'
 import { nextWake, runDue } from './timing.ts'
 import type { Conditions, Intent, Mark, ReplacementEffect, ReplacementInput } from './types.ts'
 import {
@@ -85,6 +85,7 @@ export interface Replacement {
     readonly token: number | null
     readonly needsNoPermit: boolean
     readonly isInDoubt: boolean
+    readonly isRebooting: boolean
     readonly awaitsContact: boolean
     readonly waitingFor: string
   }
@@ -115,6 +116,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     removable: init.removable === true,
     hasFallback: init.hasFallback === true,
     system: init.system ?? null,
+    isOnTrial: init.system?.isOnTrial === true,
     attempts: init.system?.attempts ?? null,
     seat: init.node,
     random: init.random,
@@ -172,6 +174,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
         token: 'intent' in stage ? stage.intent.token : null,
         needsNoPermit: needsNoPermit(m),
         isInDoubt: isInDoubt(m),
+        isRebooting: isRebooting(m),
         awaitsContact: stage.at === 'verifying' && stage.awaitsContact === true,
         waitingFor,
       }
@@ -194,6 +197,7 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   const wasPaused = m.ledger?.phase === 'paused'
   if (setLedger(m, value).phase === 'paused' && !wasPaused && m.setback !== null)
     m.setback = now < m.setback.until ? { ...m.setback, until: now } : null
+  if (wasPaused && m.ledger?.phase === 'reversing') m.attempts = null
   if (m.stage.at === 'resuming' && m.stage.again === null) {
     m.stage = { ...m.stage, again: now }
     return runDue(m, now)
@@ -323,14 +327,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       m.stage = { ...m.stage, at: 'recovering', since: now, outcome: 'skipped' }
       return recover(m, now)
     case 'undrain-failed':
-      if (m.stage.at !== 'undraining' && m.stage.at !== 'reverting') return
-      m.stage = { ...m.stage, again: backoff(m, now) }
-      setStatus(
-        m,
-        m.stage.at === 'reverting' || m.surges ? 'reverting' : 'draining',
-        m.surges ? `cannot terminate the new host yet: ${input.reason}` : `cannot return to service: ${input.reason}`,
-      )
-      return
+      return onUndrainFailed(m, now, input.reason, input.isFinal === true)
     case 'reread':
       if (m.stage.at === 'resuming') return onResumeRead(m, now, m.stage.intent, input.value)
       if (m.stage.at === 'handing-over') return readBeforeDrain(m, now, input.asked, input.value)
@@ -365,6 +362,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       setStatus(m, 'verifying', input.reason)
       return checkVerification(m, now)
     case 'committed':
+      m.isOnTrial = false
       if (m.stage.at === 'committing') succeed(m, m.stage.intent)
       return
     case 'commit-failed':

@@ -131,6 +131,7 @@ export interface ReplacementState {
   readonly removable: boolean
   readonly hasFallback: boolean
   readonly system: SystemInit | null
+  isOnTrial: boolean
   attempts: Attempts | null
   readonly random: Random
   readonly dateOf: (now: Millis) => Millis

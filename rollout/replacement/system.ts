@@ -39,6 +39,9 @@ export function systemHealth(own: Seen, apps: Readonly<Record<string, Seen | nul
 
 export const isEmpty = ({ current }: ReplacementState): boolean => current === null || current === INSTALLED_SYSTEM
 
+export const isRebooting = ({ system, stage }: ReplacementState): boolean =>
+  system !== null && (stage.at === 'flipping' || stage.at === 'reverting') && stage.again === null
+
 /** The driver's report, if it is about this intent's flip. */
 export const reportOn = ({ system }: ReplacementState, intent: Intent): SwitchReport | undefined =>
   intent.act === 'replace' && system?.report?.token === intent.token ? system.report : undefined
@@ -50,13 +53,15 @@ export const timesTried = ({ attempts }: ReplacementState, plan: Digest, image: 
 /** The record to store when a permit is released, if it changes. */
 export function attemptsAfter(
   m: ReplacementState,
-  { plan, to: image, kind, converges, inconclusiveAt }: ReplaceIntent,
+  { plan, to: image, kind, converges, inconclusiveAt, unproven }: ReplaceIntent,
   outcome: Outcome,
   reason: string,
 ): Attempts | undefined {
   if (m.system === null) return undefined
   const tried = { plan, image, times: timesTried(m, plan, image) + 1 }
-  if (outcome === 'rolledback') return { ...tried, failure: inconclusiveAt === undefined ? reason : null }
+  // An image that has worked elsewhere, or here, is not given up for what may have been a power cut.
+  const isFinal = inconclusiveAt === undefined && (unproven !== true || (kind === 'replace' && converges !== true))
+  if (outcome === 'rolledback') return { ...tried, failure: isFinal ? reason : null }
   return outcome === 'ok' && converges === true && kind !== 'renew' ? { ...tried, failure: null } : undefined
 }
 
@@ -65,9 +70,10 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
   const { plan, image, version, kind, converges } = wanted
   const times = timesTried(m, plan, image)
   const failure = times === 0 ? null : m.attempts!.failure
-  const remedy = 'it is not booted again until it is rolled out again'
+  const isUndo = kind === 'revert' && !converges
+  const remedy = `it is not booted again until ${isUndo ? 'the rollout is resumed' : 'it is rolled out again'}`
   if (failure !== null) return `${version} failed on this host (${failure}); ${remedy}`
-  return converges && kind !== 'renew' && times >= MAX_ATTEMPTS
+  return (converges || kind === 'revert') && times >= MAX_ATTEMPTS
     ? `this host has booted ${version} ${times} times, and has left it each time; ${remedy}`
     : undefined
 }

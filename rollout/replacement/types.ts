@@ -161,7 +161,8 @@ export type ReplacementInput =
   | { readonly type: 'drained'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
   /** The layer is back in service. */
   | { readonly type: 'undrained' }
-  | { readonly type: 'undrain-failed'; readonly reason: string }
+  /** `isFinal`: a retry cannot help. */
+  | { readonly type: 'undrain-failed'; readonly reason: string; readonly isFinal?: boolean }
   /** The result of a quorum read that started no earlier than `asked`. `value` is null without a quorum. */
   | { readonly type: 'reread'; readonly asked: Millis; readonly value: LedgerValue | null }
   | { readonly type: 'flipped'; readonly image: Digest }

@@ -54,7 +54,10 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'another generation has started')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    const mustGoBack = m.system !== null && (m.system.hasTrial || missedDeadline(m, m.stage, now).wasCutOff)
+    // A device is often offline, so there that is no reason to leave the image that it was sent back to.
+    const mayBeCutOffByIt =
+      m.system !== null && !isLocalToken(intent.token) && missedDeadline(m, m.stage, now).wasCutOff
+    const mustGoBack = m.system?.hasTrial === true || mayBeCutOffByIt
     if (intent.kind === 'replace' || isWrittenOff || mustGoBack) return onMissedDeadline(m, now, m.stage)
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
@@ -143,8 +146,8 @@ function canGoBack(m: ReplacementState, intent: ReplaceIntent): boolean {
 }
 
 /** Whether the layer runs what it ran before the flip. A reinstall on trial has the same image in another slot. */
-const isBack = ({ current, system }: ReplacementState, { from }: ReplaceIntent): boolean =>
-  current === from && system?.isOnTrial !== true
+const isBack = ({ current, isOnTrial }: ReplacementState, { from }: ReplaceIntent): boolean =>
+  current === from && !isOnTrial
 
 export function revert(m: ReplacementState, intent: ReplaceIntent, failure: string): void {
   m.failures = 0

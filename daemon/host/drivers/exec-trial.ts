@@ -5,8 +5,8 @@ import type { SwitchReport } from '../../../rollout/index.ts'
 import { bootId, PLAIN_FILES, readRecord } from '../../base/state/index.ts'
 import type { DriverInit } from './base-driver.ts'
 
-/** A command may reboot the host once. After a second reboot, the boot loader is probably falling back. */
-const MAX_REBOOTS = 1
+/** A command may reboot the host once. After another reboot, the boot loader is probably falling back. */
+const MAX_REBOOTS = { forward: 1, rollback: 2 }
 /** Each start of fleetd gives the image a new deadline, so a host that keeps restarting would never reach one. */
 const MAX_STARTS = 5
 
@@ -18,13 +18,14 @@ const trialSchema = z.object({
   reboots: z.number(),
   starts: z.number(),
   isSwitched: z.boolean(),
+  isRollback: z.boolean(),
   failure: z.string().optional(),
 })
 type Trial = z.infer<typeof trialSchema>
 
 /** What a new daemon finds. */
 export interface StartFacts {
-  /** The last command was killed together with the daemon, as when a container restarts. */
+  /** No daemon saw the last command end. That counts as a reboot, since a container keeps its boot id. */
   readonly wasKilled: boolean
   /** What the `booted` command says, if there is one. */
   readonly booted: Digest | undefined
@@ -54,13 +55,21 @@ export class ExecTrial {
   }
 
   /** Call before each command. Throws `refused` if running it again would only reboot the host once more. */
-  async begin(image: Digest, token: number | undefined): Promise<void> {
+  async begin(image: Digest, token: number | undefined, isRollback: boolean): Promise<void> {
     const { trial } = this
     if (trial?.image === image && trial.token === (token ?? trial.token)) {
       if (trial.failure !== undefined && !trial.isSwitched) throw new FleetError('refused', trial.failure)
       return
     }
-    await this.save({ token: token ?? 0, image, boot: await bootId(), reboots: 0, starts: 0, isSwitched: false })
+    await this.save({
+      token: token ?? 0,
+      image,
+      boot: await bootId(),
+      reboots: 0,
+      starts: 0,
+      isSwitched: false,
+      isRollback,
+    })
   }
 
   switched(): Promise<void> {
@@ -88,10 +97,13 @@ export class ExecTrial {
   }
 }
 
-function failureOf({ image, reboots, starts }: Trial, booted: Digest | undefined): string | undefined {
-  if (booted !== undefined && booted !== image)
+function failureOf({ image, reboots, starts, isRollback }: Trial, booted: Digest | undefined): string | undefined {
+  // A rollback has no alternative, so it is repeated after what may have been a power cut.
+  if (booted !== undefined && booted !== image && !isRollback)
     return `the boot loader fell back: the host booted ${shortNameOf(booted)}`
-  if (reboots > MAX_REBOOTS)
+  if (reboots > MAX_REBOOTS[isRollback ? 'rollback' : 'forward'])
     return `the host has rebooted ${reboots} times without completing the switch; its boot loader probably fell back`
-  return starts > MAX_STARTS ? `fleetd has started ${starts} times during the switch and its checks` : undefined
+  return starts > MAX_STARTS && !isRollback
+    ? `fleetd has started ${starts} times during the switch and its checks`
+    : undefined
 }

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import * as z from 'zod'
-import { type Digest, fields, INSTALLED_SYSTEM, shortNameOf } from '../../../protocol/index.ts'
+import { type Digest, FleetError, fields, INSTALLED_SYSTEM, shortNameOf } from '../../../protocol/index.ts'
 import { PLAIN_FILES, readRecord } from '../../base/state/index.ts'
 import { createBaseDriver, type DriverInit, type DriverRunner, type RunnerContext } from './base-driver.ts'
 import type { ExecConfig } from './config.ts'
@@ -10,6 +10,8 @@ import { type DetachedFiles, outputOf, runInstallCommand } from './install-comma
 import { createProgramRecord } from './process/program-record.ts'
 
 const HEALTH = { interval: 1_000, failures: 3, successes: 1 }
+/** An `undo` that was written for 0.1 or 0.2 may not know the installed system. */
+const RESTORE_ATTEMPTS = 5
 /** Maps each command to its opposite. */
 const STEPS = { switch: 'undo', undo: 'switch' } as const
 
@@ -46,6 +48,9 @@ class ExecRunner implements DriverRunner {
   private readonly detached: DetachedFiles
   private pending: PendingCommand | undefined
   private run = 1
+  private failedRestores = 0
+  /** Set if what has booted differs from the record, which cannot be changed. */
+  private unrecorded: string | undefined
   /** A rollback that an earlier daemon started and this one resumes. */
   private unfinished: Promise<void> = Promise.resolve()
   private fellBackFrom: Digest | undefined
@@ -94,9 +99,9 @@ class ExecRunner implements DriverRunner {
     return runInstallCommand(this.config.prepare, { name: 'prepare', signal, ...this.shell(image, cwd) })
   }
 
-  async flip(image: Digest, _signal: AbortSignal, { token }: FlipOptions): Promise<void> {
+  async flip(image: Digest, _signal: AbortSignal, options: FlipOptions): Promise<void> {
     await this.unfinished
-    await this.goTo(image, token)
+    await this.goTo(image, options)
   }
 
   async resume(): Promise<void> {
@@ -111,7 +116,8 @@ class ExecRunner implements DriverRunner {
   }
 
   state(): ReturnType<DriverRunner['state']> {
-    const { pending, run } = this
+    const { pending, run, unrecorded } = this
+    if (unrecorded !== undefined) return { state: 'stopped', reason: unrecorded, pid: undefined, run }
     if (pending === undefined)
       return { state: 'running', reason: 'the switch to the image is complete', pid: undefined, run }
     const what = `${pending.image === INSTALLED_SYSTEM ? '' : 'image '}${shortNameOf(pending.image)}`
@@ -127,7 +133,11 @@ class ExecRunner implements DriverRunner {
   }
 
   private shell(image: Digest, cwd: string): Pick<DriverInit, 'log'> & { cwd: string; env: Record<string, string> } {
-    return { cwd, log: this.init.log, env: { ...this.context.environment(image), FLEET_DIRECTORY: cwd } }
+    return {
+      cwd,
+      log: this.init.log,
+      env: { ...this.context.environment(image), FLEET_DIRECTORY: image === INSTALLED_SYSTEM ? '' : cwd },
+    }
   }
 
   private pathOf(slot: string): string {
@@ -160,8 +170,12 @@ class ExecRunner implements DriverRunner {
   private async follow(booted: Digest): Promise<void> {
     const { slots } = this.context
     if (this.trial?.report(false) == null) this.fellBackFrom = slots.current().digest
-    await slots.correct(null)
-    await slots.correct(slots.find(booted) ?? null)
+    try {
+      await slots.correct(null)
+      await slots.correct(slots.find(booted) ?? null)
+    } catch (error) {
+      this.unrecorded = `the host has booted ${shortNameOf(booted)}, and cannot record that: ${flipFailure(error).reason}`
+    }
   }
 
   private async savePending(next: PendingCommand | undefined): Promise<void> {
@@ -183,21 +197,26 @@ class ExecRunner implements DriverRunner {
     return previous === image ? 'undo' : 'switch'
   }
 
-  private async goTo(image: Digest, token?: number): Promise<void> {
+  private async goTo(image: Digest, { token, isRollback = false }: FlipOptions = { isRollback: true }): Promise<void> {
     const { slots } = this.context
     const [step, slot, before] = [this.commandFor(image), this.slotFor(image), this.pending]
     const cwd = slot === undefined ? this.init.directory : this.pathOf(slot)
-    await this.trial?.begin(image, token)
+    await this.trial?.begin(image, token, isRollback)
     await this.savePending({ step, image, slot })
     try {
       await runInstallCommand(this.config[step], { name: step, detached: this.detached, ...this.shell(image, cwd) })
     } catch (error) {
       // A busy command has changed nothing.
-      if (flipFailure(error).why === 'busy') await this.savePending(before)
+      const { why, reason } = flipFailure(error)
+      if (why === 'busy') await this.savePending(before)
+      else if (image === INSTALLED_SYSTEM && ++this.failedRestores >= RESTORE_ATTEMPTS)
+        throw new FleetError('refused', reason)
       throw error
     }
     await (image === INSTALLED_SYSTEM ? slots.correct(null) : slots.use(image))
     this.run += 1
+    this.failedRestores = 0
+    this.unrecorded = undefined
     await this.savePending(undefined)
     await this.trial?.switched()
   }

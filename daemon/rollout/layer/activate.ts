@@ -78,7 +78,8 @@ export function createActivation(
         if (downtime !== undefined) await unlessAborted(downtime.resume(), signal)
         return { type: 'undrained' }
       } catch (error) {
-        return { type: 'undrain-failed', reason: toFleetError(error).message }
+        const { why, reason } = flipFailure(error)
+        return { type: 'undrain-failed', reason, isFinal: why === 'refused' }
       }
     },
     async flip(image, actBy) {

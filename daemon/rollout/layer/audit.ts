@@ -39,14 +39,17 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
         ...(plan === undefined ? {} : { plan }),
         ...(latest === undefined || latest.id !== plan ? {} : { generation: `${latest.body.generation}` }),
         ...(intent === null ? {} : { token: `${intent.token}` }),
-        ...detail,
+        ...Object.fromEntries(
+          Object.entries(detail).map(([key, value]) => [key, value === INSTALLED_SYSTEM ? '' : value]),
+        ),
       },
     })
   }
 
   return {
     staged(image) {
-      if (notedStaging !== image) note('staged', `${name(image)} is fetched, verified and unpacked`, { image })
+      if (notedStaging !== image && image !== INSTALLED_SYSTEM)
+        note('staged', `${name(image)} is fetched, verified and unpacked`, { image })
       notedStaging = image
     },
     permitTaken({ token, kind }, group) {

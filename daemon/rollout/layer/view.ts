@@ -29,6 +29,8 @@ export interface LayerView {
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
+  /** A flip that may reboot the host is running. */
+  isRebooting(): boolean
   /** It keeps a local permit only because its image cannot be judged offline, and gives it up for a newer plan. */
   awaitsContact(): boolean
   /** The image being staged, which must not be garbage-collected. */
@@ -77,6 +79,7 @@ export function createLayerView(
         : driver.health(),
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
+    isRebooting: () => machine.view().isRebooting,
     awaitsContact: () => machine.view().awaitsContact,
     explain() {
       const now = progress.report(missingImage()).problem ?? machine.view().waitingFor

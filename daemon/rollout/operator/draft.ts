@@ -130,7 +130,7 @@ export function draftOf(
     if (reason !== undefined)
       excluded.push({ node: member.id, name: member.name, reason, ...(isBack ? { writtenOff: true } : {}) })
     else {
-      isRestorable &&= running!.restorable === true
+      isRestorable &&= running!.restorable === true && running!.digest === null
       roster.push({
         node: member.id,
         name: member.name,

@@ -3,6 +3,7 @@ import {
   type Digest,
   diagnoseHost,
   type HostProgress,
+  INSTALLED_SYSTEM,
   type LayerStatus,
   type Millis,
   type NodeId,
@@ -63,7 +64,15 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
 }
 
 const desiredOf = ({ now, value, plans, host, member, status }: ConvergenceInput): Desired =>
-  desiredImage({ now, value, plans, host, node: member.id, current: status?.digest ?? null, failing: false })
+  desiredImage({
+    now,
+    value,
+    plans,
+    host,
+    node: member.id,
+    current: status?.digest ?? (status?.wholeHost ? INSTALLED_SYSTEM : null),
+    failing: false,
+  })
 
 /** The member's position in the roster of the app's rollout, or -1. */
 const rosterIndex = ({ value, plans, member }: ConvergenceInput): number =>

@@ -151,3 +151,50 @@ test('a system needs the apps that were healthy before it, unless they were remo
   expect(healthWith({ shop: FAILING })).toBe('failing')
   expect(healthWith({})).toBe('failing')
 })
+
+test('a host stops booting the old system of an undo after three tries, until the rollout is resumed', () => {
+  const ledger = group('per-app').roll('v1').roll('v2').order('undo')
+  const { step, observe } = hostWith('v2', {
+    attempts: { plan: ledger.plan().id, image: image('v1'), times: 3, failure: null },
+  })
+  const stages = () => [...observe(ledger), ...step(1)].some(({ type }) => type === 'stage')
+  expect(stages()).toBe(false)
+  ledger.order('pause')
+  expect(stages()).toBe(false)
+  ledger.order('resume')
+  expect(stages()).toBe(true)
+})
+
+test('a host that has committed one system is undrained if the next cannot be armed', () => {
+  const ledger = group('per-app').roll('v1').roll('v2')
+  const trial = { hasTrial: true, isOnTrial: true, report: { token: 7, state: 'on-trial' } } as const
+  const { step, observe } = hostWith('v2', trial, intentOf())
+  step(PASSING, 0, NO_QUORUM, 1_000, { type: 'confirmed', enough: true, reason: '' })
+  step({ type: 'committed' }, PERSISTED, { type: 'released' })
+  observe(ledger.start('v3'))
+  step(0, { type: 'staged', image: image('v3') }, { type: 'ready', answer: 'ok', reason: '' }, 1_000)
+  const [permit] = ledger.act(grant(node)).value.permits
+  step({ type: 'granted', permit }, PERSISTED, { type: 'drained', answer: 'ok', reason: '' })
+  step({ type: 'reread', asked: later(2_000), value: ledger.value })
+  step({ type: 'flip-failed', image: image('v3'), why: 'refused', reason: 'read-only' })
+  expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
+})
+
+test('a system that is on trial without a permit is not reported as updated', () => {
+  const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
+  step(PASSING)
+  expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')
+})
+
+test('a host that cannot undo its switch gives up its permit', () => {
+  const { step } = hostWith('v1', {}, intentOf({ failure: 'it fell back' }))
+  step(0, NO_QUORUM, PERSISTED, { type: 'undrain-failed', reason: 'it has rebooted 3 times', isFinal: true })
+  expect(releaseIn(step(PERSISTED)).reason).toBe('it fell back; the host cannot go back: it has rebooted 3 times')
+})
+
+test('a new host follows the system of a plan of 0.1, under a permit', () => {
+  const { step, observe, machine } = hostWith(null)
+  observe(group('per-app').roll('v1', { roster: NODES.slice(1, 3), select: undefined }))
+  step(0)
+  expect(machine.view()).toMatchObject({ stage: 'staging', wanted: image('v1') })
+})

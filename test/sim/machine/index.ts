@@ -53,6 +53,10 @@ export function simulate({ seed, behaviour, hosts: count, faults, sequel, plante
   if (phase === 'done' && sequel === 'fallback') hosts[0]!.fallBack()
   settle()
   const afterSequel = hosts.map(host => nameOf(host.image()))
+  const isExcused = faults.length > 1 || hosts.some(host => host.wasResetUnseen)
+  const wanted = sequel === 'undo' ? 'installed' : behaviour
+  if (phase === 'done' && !isExcused && afterSequel.some(name => name !== wanted))
+    violations.push(`I8: one fault keeps a machine from running the ${wanted} system`)
   if (behaviour === 'good' && isDenied(ledger.value, image('good')) && !hosts.some(host => host.wasResetUnseen))
     violations.push('I12: a good image is denied')
 

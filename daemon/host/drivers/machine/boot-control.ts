@@ -71,7 +71,12 @@ export async function openBootControl(
     } catch (error) {
       log.error({ err: error, step: step.type }, 'cannot record what this machine has booted')
       if (step.type !== 'save') break
-      state = step.state
+      // On a full disk the new system's fleetd may have started, and failed to record that.
+      const { trial } = step.state
+      state = {
+        ...step.state,
+        trial: trial && { ...trial, failure: trial.failure && { ...trial.failure, isUnproven: true } },
+      }
     }
   return { loader, slots, boot, before, state: () => state!, run }
 }

@@ -76,7 +76,8 @@ export class SystemdBoot implements BootLoader {
   async written(slot: SlotName, hasInitrd: boolean): Promise<void> {
     // Under a read-only root, systemd would make up another machine id at each boot.
     const id = (await readFile('/etc/machine-id', 'utf8').catch(() => '')).trim()
-    const inherited = without(optionsOf(await this.linesFor(otherSlot(slot))), 'root', 'initrd')
+    const other = await this.linesFor(otherSlot(slot))
+    const inherited = without(optionsOf(other), 'root', 'initrd')
     const keepsId = /^[0-9a-f]{32}$/.test(id) && !inherited.some(word => word.startsWith('systemd.machine_id='))
     const options = [
       `root=${this.partitions[slot].name}`,
@@ -86,6 +87,7 @@ export class SystemdBoot implements BootLoader {
     await this.remember(slot, [
       ['linux', `/fleetd/${slot}/${KERNEL}`],
       ...(hasInitrd ? [['initrd', `/fleetd/${slot}/${INITRD}`] as const] : []),
+      ...other.filter(([key]) => key.startsWith('devicetree')),
       ['options', options.join(' ')],
     ])
   }
@@ -133,7 +135,10 @@ export class SystemdBoot implements BootLoader {
     const entry = theirs.findLast(isBooted) ?? theirs.at(-1)
     if (entry === undefined)
       throw new FleetError('unavailable', `no entry in ${this.entries} has root=${this.partitions[slot].name}`)
-    const lines = entry.lines.filter(([key]) => !['title', 'version', 'sort-key', 'machine-id'].includes(key))
+    // A file system's UUID or label may be that of the next image too.
+    const options = [`root=${this.partitions[slot].name}`, ...without(optionsOf(entry.lines), 'root')].join(' ')
+    const kept = entry.lines.filter(([key]) => !['title', 'version', 'sort-key', 'machine-id', 'options'].includes(key))
+    const lines: Lines = [...kept, ['options', options]]
     await this.remember(slot, lines)
     return lines
   }

@@ -3,6 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Driver, flipFailure } from '../../../../daemon/host/drivers/index.ts'
+import { INSTALLED_SYSTEM } from '../../../../protocol/index.ts'
 import { unseal } from '../../../../rollout/images/slot/seal.ts'
 import { eventually } from '../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never } from './support.ts'
@@ -192,4 +193,42 @@ test('a command that cannot be started is a failure and no more', async () => {
   await unseal(at('slots'))
   rmSync(at('slots/a'), { recursive: true })
   await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
+})
+
+test('undo leaves a first image with no image to go to, and is given up if it cannot', async () => {
+  await started({ switch: 'true', undo: `test -z "$FLEET_IMAGE$FLEET_DIRECTORY" && test -e version && . ${at('how')}` })
+  await stage('v1')
+  await driver.flip(image('v1'), never)
+  writeFileSync(at('how'), 'exit 1')
+  const results: unknown[] = []
+  for (let attempt = 0; attempt < 5; attempt++)
+    results.push(await driver.flip(INSTALLED_SYSTEM, never).catch(error => flipFailure(error).why))
+  expect(results).toEqual(['failed', 'failed', 'failed', 'failed', 'refused'])
+  writeFileSync(at('how'), 'exit 0')
+  await driver.flip(INSTALLED_SYSTEM, never)
+  expect(driver.current().digest).toBeUndefined()
+})
+
+test('an image fails if fleetd keeps restarting before it is verified', async () => {
+  await started({ switch: 'true' })
+  await stage('v1')
+  await driver.flip(image('v1'), never, { token: 3 })
+  const states: unknown[] = []
+  for (let start = 0; start < 6; start++) {
+    await driver.stop({ leaveRunning: true })
+    await started({ switch: 'true' })
+    states.push(driver.system!.report()?.state)
+  }
+  expect(states).toEqual([...Array(5).fill('on-trial'), 'failed'])
+  await driver.settle()
+  expect(driver.system!.report()).toBeNull()
+})
+
+test('a booted command that fails changes nothing', async () => {
+  await started({ switch: 'true', booted: 'exit 1' })
+  await stage('v1')
+  await driver.flip(image('v1'), never)
+  await driver.stop({ leaveRunning: true })
+  await started({ switch: 'true', booted: 'exit 1' })
+  expect(driver.current().digest).toBe(image('v1'))
 })

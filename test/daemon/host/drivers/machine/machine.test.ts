@@ -1,4 +1,13 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -235,6 +244,18 @@ test('a machine does not reboot again if its boot loader does not go back', asyn
   writeFileSync(join(disk.entries, 'stuck.conf'), `linux /fleetd/b/vmlinuz\noptions root=${disk.path('b')}\n`)
   expect(await boot({ chosen: 'stuck' })).toBe('v1')
   await expect(flip('installed', true)).rejects.toMatchObject({ code: 'refused' })
+})
+
+test('the way back survives a root= that the new image answers to as well', async () => {
+  const link = disk.path('uuid-of-a')
+  symlinkSync(disk.path('a'), link)
+  writeFileSync(join(disk.entries, 'installed.conf'), `linux /vmlinuz\ndevicetree /board.dtb\noptions root=${link}\n`)
+  await stage('v1')
+  rmSync(link)
+  symlinkSync(disk.path('b'), link)
+  await flip('v1')
+  expect(readFileSync(join(disk.entries, 'fleetd-b+1.conf'), 'utf8')).toContain('devicetree /board.dtb')
+  expect([await boot({ panics: true }), await boot()]).toEqual(['v1', 'installed'])
 })
 
 test('a flip that is called off leaves nothing armed', async () => {
