@@ -62,9 +62,9 @@ export const IMAGE: Group = {
     },
     {
       usage: 'diff <image> <newer>',
-      summary: 'List the files that differ between two local images, and the size of the upgrade',
+      summary: 'List the files that differ between two local images, and estimate the download of the upgrade',
       example: `fleetctl image diff shop:v1 shop:v2
-    reads both images in full`,
+    reads both images in full, and computes the patch that a host would receive`,
       load: async () => imageDiff,
     },
     {

@@ -1,6 +1,6 @@
 // The `image` commands that need no key.
 
-import type { FetchProgress, ImagePeers, ImageView } from '../../protocol/api/index.ts'
+import type { FetchProgress, ImageDiff, ImagePeers, ImageView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { bar, progressLine } from '../output/progress.ts'
@@ -80,18 +80,33 @@ const pairs = (record: Readonly<Record<string, string>>): string =>
 
 export async function imageDiff(context: Context, from: string, to: string): Promise<undefined> {
   const diff = await context.client.call('GET /v1/images/:ref/diff', { params: { ref: to }, query: { since: from } })
-  const { changes, total, lacking } = diff
+  const { changes, total } = diff
   context.show(diff, () =>
     [
       `${imageTitle(diff.from)} to ${imageTitle(diff.to)}: ${total === 0 ? 'the same content' : `${plural(total, 'path')} changed`}`,
       ...changes.map(({ path, what }) => `  ${what.padEnd(9)}${plain(path)}`),
       ...(total > changes.length ? [`  and ${total - changes.length} more`] : []),
-      lacking.chunks === 0
-        ? 'A host that has the first image downloads nothing.'
-        : `A host that has the first image downloads ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`,
+      ...upgradeLines(diff),
     ].join('\n'),
   )
   return
+}
+
+function upgradeLines({ lacking, transfer }: ImageDiff): string[] {
+  if (lacking.chunks === 0) return ['A host that has the first image downloads nothing.']
+  const lacks = `A host that has the first image lacks ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`
+  if (transfer == null) {
+    const remedy = transfer === null ? 'repair both images with "fleetctl image verify --repair"' : 'upgrade the daemon'
+    return [lacks, `Patches and compression can make the download much smaller. For an estimate, ${remedy}.`]
+  }
+  const downloads = `With patches and compression, it downloads about ${size(transfer.bytes)}`
+  const [least, most] = [size(transfer.fastLink.minBytes), size(transfer.fastLink.maxBytes)]
+  if (least === most && most === size(transfer.bytes)) return [lacks, `${downloads}.`]
+  return [
+    lacks,
+    `${downloads} from another zone or under a download limit.`,
+    `Within a zone and without limits, where speed comes first, it downloads ${least === most ? `about ${most}` : `${least} to ${most}`}.`,
+  ]
 }
 
 const imageTitle = ({ name, version, digest }: { name: string; version: string; digest: string }): string =>

@@ -2,6 +2,7 @@
 // rollout/swarm decides which chunk to request from which peer, and rollout/images/verify-chunk.ts checks each one
 // before it is stored. This folder knows nothing of membership or rollouts: callers name the providers and the images.
 
+export { estimateTransfer } from './estimate.ts'
 export { createHolders, type Holders } from './holders.ts'
 export { createImages } from './images.ts'
 export { lastOfRepacked } from './legacy/repacked.ts'

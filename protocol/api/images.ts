@@ -162,14 +162,24 @@ export const diffQuerySchema = z.strictObject({
   since: imageRef,
 })
 const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
+/** What a host receives for the chunks that it lacks, after patching and compression and without framing. */
+const transferEstimateSchema = z.object({
+  /** From another zone, or under a download limit. */
+  bytes: counter,
+  /** Within a zone and without limits, where a patch or compression is skipped if it would cost time. */
+  fastLink: z.object({ minBytes: counter, maxBytes: counter }),
+})
+export type TransferEstimate = z.infer<typeof transferEstimateSchema>
 export const imageDiffSchema = z.object({
   from: nameAndDigest,
   to: nameAndDigest,
   /** The first 1,000 changes, sorted by path. `mode` means that the executable bit differs. */
   changes: list(z.object({ path: z.string(), what: z.enum(['added', 'removed', 'content', 'type', 'link', 'mode']) })),
   total: counter,
-  /** What a host that has `from` must fetch to get `to`. */
+  /** The chunks of `to` that `from` does not have, at their full size. */
   lacking: z.object({ chunks: counter, bytes: counter }),
+  /** Null if this host does not have all of both images. Absent from older daemons. */
+  transfer: transferEstimateSchema.nullable().optional(),
 })
 export type ImageDiff = z.infer<typeof imageDiffSchema>
 

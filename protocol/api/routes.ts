@@ -140,7 +140,7 @@ export const ROUTES = {
   },
   'GET /v1/images/:ref': { summary: 'Describe an image', params: image, result: images.imageDetailSchema },
   'GET /v1/images/:ref/diff': {
-    summary: 'Compare the files of two images, and report how much an upgrade has to fetch',
+    summary: 'Compare the files of two images, and report the new chunks and the bytes that an upgrade transfers',
     params: image,
     query: images.diffQuerySchema,
     result: images.imageDiffSchema,

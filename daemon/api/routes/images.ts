@@ -11,6 +11,7 @@ import {
   type SpareCopyProgress,
 } from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
+import { estimateTransfer } from '../../images/index.ts'
 import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { imageFinder, nameOfImage, waitForOffer } from './image-lookup.ts'
@@ -62,7 +63,8 @@ export function imageHandlers(deps: Deps) {
       const { differenceOf } = await import('../../../rollout/index.ts')
       const [from, to] = [images.resolve(query.since), images.resolve(params.ref)]
       const difference = await differenceOf(store, from.digest, to.digest, signal)
-      return { from: nameOfImage(from), to: nameOfImage(to), ...difference }
+      const transfer = await estimateTransfer({ store, base: from, image: to, signal })
+      return { from: nameOfImage(from), to: nameOfImage(to), ...difference, transfer }
     },
     async 'POST /v1/images/build'({ body: build }, progress, signal) {
       const { policy } = trust.demand()

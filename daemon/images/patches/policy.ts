@@ -25,12 +25,16 @@ export function isWorthPatching(changedBytes: number, scarce: boolean): boolean 
 export const bytesNotIn = (index: readonly ChunkRef[], other: readonly ChunkRef[]): number =>
   positionsNotIn(index, other).reduce((sum, at) => sum + index[at]!.length, 0)
 
+/** The sender's side of `isWorthPatching`. It also has to read the chunks that were replaced. */
+export const isWorthComputing = (addedBytes: number, replacedBytes: number, scarce: boolean): boolean =>
+  addedBytes > 0 && isWorthPatching(Math.max(addedBytes, replacedBytes / 4), scarce)
+
 export const isComplete = (store: Pick<ChunkReader, 'has'>, { index }: StoredImage): boolean =>
   index.every(({ digest }) => store.has(digest))
 
 /** The complete images of the same name from which a patch could bring `missingBytes` of an image, best first. */
 export async function basesFor(
-  store: ChunkReader & ImageCatalog,
+  store: Pick<ChunkReader & ImageCatalog, 'has' | 'read' | 'images'>,
   image: StoredImage,
   missingBytes: number,
 ): Promise<StoredImage[]> {
@@ -50,7 +54,11 @@ export async function basesFor(
 }
 
 /** Two versions of compressed or encrypted content have nothing in common beyond their chunks and what hints find. */
-async function replacesPlainContent(store: ChunkReader, image: StoredImage, base: StoredImage): Promise<boolean> {
+async function replacesPlainContent(
+  store: Pick<ChunkReader, 'read'>,
+  image: StoredImage,
+  base: StoredImage,
+): Promise<boolean> {
   const replaced = positionsNotIn(base.index, image.index)
   const step = Math.ceil(replaced.length / SAMPLED_CHUNKS)
   let [sampled, plain] = [0, 0]

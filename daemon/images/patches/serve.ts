@@ -4,7 +4,7 @@ import { encodeWindow, makePatch, type StoredImage, toRuns } from '../../../roll
 import { timeLimit } from '../../base/time-limit.ts'
 import type { CachedPatch, PatchCache } from './cache.ts'
 import { allowance, type PatchContext } from './context.ts'
-import { bytesNotIn, isComplete, isWorthPatching } from './policy.ts'
+import { bytesNotIn, isComplete, isWorthComputing } from './policy.ts'
 import { MAX_RELAYS, openRequest, openResponse, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
 
 /** How long a read waits for its window before it answers `pending`. */
@@ -104,7 +104,7 @@ function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) 
       if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
         return undefined
       const [added, replaced] = [bytesNotIn(image.index, base.index), bytesNotIn(base.index, image.index)]
-      if (added === 0 || !isWorthPatching(Math.max(added, replaced / 4), scarce)) return undefined
+      if (!isWorthComputing(added, replaced, scarce)) return undefined
       period.bytes += Math.max(WORK.min, added + replaced)
       const patch = cache.begin(patchId(image.digest, base.digest), image.digest)
       const job: Promise<void> = oneAtATime(() => compute(image, base, patch)).finally(() => jobs.delete(job))

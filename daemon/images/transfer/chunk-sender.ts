@@ -49,6 +49,18 @@ interface Run {
   readonly memory: Buffer
 }
 
+export const isWorthSending = (patch: Uint8Array | undefined, chunk: Uint8Array): patch is Uint8Array =>
+  patch !== undefined && patch.byteLength <= MAX_PATCH_RATIO * chunk.byteLength
+
+export async function patchMessage(
+  index: number,
+  patch: Uint8Array,
+  mayCompress: boolean,
+): Promise<Extract<SwarmMessage, { type: 'patch' }>> {
+  const packed = mayCompress && looksCompressible(patch) ? await compress(patch) : undefined
+  return { type: 'patch', index, length: packed === undefined ? 0 : patch.byteLength, bytes: packed ?? patch }
+}
+
 export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   const { channel, index, accepts, store, parts, hints } = init
   const waiting = new Set<number>()
@@ -106,15 +118,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   }
   const sendChunk = async (at: number, bytes: Uint8Array): Promise<void> => {
     const patch = hints.patch(at, bytes)
-    if (patch !== undefined && patch.byteLength <= MAX_PATCH_RATIO * bytes.byteLength) {
-      const packed = accepts.includes('br') && looksCompressible(patch) ? await compress(patch) : undefined
-      return send({
-        type: 'patch',
-        index: at,
-        length: packed === undefined ? 0 : patch.byteLength,
-        bytes: packed ?? patch,
-      })
-    }
+    if (isWorthSending(patch, bytes)) return send(await patchMessage(at, patch, accepts.includes('br')))
     const start = performance.now()
     const tries = shouldCompress(bytes)
     const packed = tries ? await compress(bytes) : undefined

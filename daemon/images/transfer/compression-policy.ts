@@ -1,5 +1,5 @@
 /** Rates are measured over this many bytes, so that data still in flight hardly affects them. */
-const SAMPLE_BYTES = 1024 * 1024
+export const SAMPLE_BYTES = 1024 * 1024
 /** How long a measurement of the uncompressed rate stays valid. */
 const RATE_TTL_MS = 30_000
 

@@ -28,7 +28,10 @@ export interface DeltaHints {
   paid(bytes: number): void
 }
 
-export function createDeltaHints(image: StoredImage, store: ChunkReader & ImageCatalog): DeltaHints {
+export function createDeltaHints(
+  image: StoredImage,
+  store: Pick<ChunkReader & ImageCatalog, 'read' | 'images'>,
+): DeltaHints {
   let resemblance: DeltaBases | undefined
   let spent = 0
   let saved = 0

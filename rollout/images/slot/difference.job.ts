@@ -13,7 +13,7 @@ export interface ImageDifference {
   /** The first MAX_CHANGES changes, sorted by path. */
   readonly changes: readonly ImageChange[]
   readonly total: number
-  /** What a host that has the first image must download to get the second. */
+  /** The chunks of the second image that the first does not have, at their full size. A transfer takes less. */
   readonly lacking: { readonly chunks: number; readonly bytes: number }
 }
 

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { createApi } from '../../../daemon/api/http/index.ts'
+import type { ImageDiff } from '../../../protocol/api/index.ts'
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import type { Fake } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
@@ -125,9 +126,28 @@ test('diff tells which files differ, and what has to be fetched on the way', asy
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v2'])
   expect(code).toBe(0)
   expect(stdout).toMatch(
-    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* downloads 2.0 KiB in 1 chunk.\n$/,
+    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* lacks 2.0 KiB in 1 chunk.\n.* downloads about 300 B.\n$/,
   )
   expect(await ctl.json('image', 'diff', 'shop:v1', 'shop:v2')).toMatchObject({ from: { version: 'v1' }, total: 1 })
+})
+
+test.each([
+  ['a daemon that makes no estimate', undefined, /much smaller. For an estimate, upgrade the daemon.\n$/],
+  ['an incomplete image', null, /much smaller. For an estimate, repair both images/],
+  [
+    'a change that a fast link does not patch',
+    { bytes: 300, fastLink: { minBytes: 900, maxBytes: 2048 } },
+    /about 300 B from another zone or under a download limit.\nWithin a zone .* downloads 900 B to 2.0 KiB.\n$/,
+  ],
+])('diff says what its figures measure for %s', async (_, transfer, expected) => {
+  const { digest, name, version } = await ctl.json<ImageDiff['to']>(...build())
+  const image = { digest, name, version }
+  const diff = { from: image, to: image, changes: [], total: 0, lacking: { chunks: 1, bytes: 2048 } }
+  fake.handlers['GET /v1/images/:ref/diff'] = () => (transfer === undefined ? diff : { ...diff, transfer })
+  const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v1'])
+  expect(code).toBe(0)
+  expect(stdout).toContain('lacks 2.0 KiB in 1 chunk')
+  expect(stdout).toMatch(expected)
 })
 
 test('fetch tells its progress in JSON lines, the last of which is whole', async () => {

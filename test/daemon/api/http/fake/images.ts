@@ -79,6 +79,7 @@ export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
         changes,
         total: 1,
         lacking: { chunks: 1, bytes: 2048 },
+        transfer: { bytes: 300, fastLink: { minBytes: 300, maxBytes: 300 } },
       }
     },
     async 'GET /v1/images/:ref/bundle'({ params: { ref }, query: { since, plan } }) {
