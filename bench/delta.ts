@@ -1,6 +1,7 @@
 // The bytes that bring the next version of an image to a host that has the one before.
-// `real` or `synthetic` as an argument measures only those pairs.
-import { mkdtempSync, rmSync, statSync } from 'node:fs'
+// `real` or `synthetic` as an argument measures only those pairs. `system` instead builds two Debian systems and
+// measures the update, and `system BEFORE AFTER` takes two images that examples/machine/build has made.
+import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { unmet } from '../test/support/needs.ts'
@@ -8,6 +9,7 @@ import { NAMESPACES } from '../test/support/netns.ts'
 import { type Contender, casync, fleetd, rsync, zstdBytes, zsync } from './delta/contenders.ts'
 import { type Pair, pairs } from './delta/pairs.ts'
 import { realPairs } from './delta/real-pairs.ts'
+import { systemPair } from './delta/system-pair.ts'
 import { type Figure, report } from './report.ts'
 import { createHosts, passedBytes } from './swarm/hosts.ts'
 
@@ -20,6 +22,7 @@ if (missing !== undefined) {
 const UNRELATED = 1.02
 /** On a real pair, fleetd may take this many times the size of zstd's patch, plus these bytes. */
 const NEAR_ZSTD = { times: 2, plusBytes: 20_000 }
+const MAX_SYSTEM_UPDATE_BYTES = 2_000_000
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
 const hosts = createHosts(1)
@@ -27,9 +30,16 @@ const ours = await fleetd(hosts)
 try {
   for (const { missing } of [casync(hosts), zsync(hosts), rsync(hosts)])
     if (missing !== undefined) process.stdout.write(`not compared: ${missing}\n`)
-  if (!process.argv.includes('synthetic')) report('delta-real', await compareAll(realPairs(dir), compareReal))
-  if (!process.argv.includes('real'))
-    report('delta', await compareAll(pairs(dir, resolve(import.meta.dirname, '../node_modules')), compareSynthetic))
+  const [only, before, after] = process.argv.slice(2)
+  if (only === 'system') {
+    const given = before !== undefined && after !== undefined
+    const pair: Pair = given ? { name: 'the given images', kind: 'tree', before, after } : systemPair(dir)
+    report('delta-system', await compareSystem(pair, dir))
+  } else {
+    if (only !== 'synthetic') report('delta-real', await compareAll(realPairs(dir), compareReal))
+    if (only !== 'real')
+      report('delta', await compareAll(pairs(dir, resolve(import.meta.dirname, '../node_modules')), compareSynthetic))
+  }
 } finally {
   await ours.close()
   hosts.close()
@@ -57,6 +67,20 @@ async function compareReal(pair: Pair, folder: string): Promise<Figure[]> {
     ...figure(pair, 'zstd', zstd),
     ...figure(pair, 'rsync', byRsync),
     ...figure(pair, 'casync', await measure(casync(hosts), pair, folder)),
+  ]
+}
+
+async function compareSystem(pair: Pair, folder: string): Promise<Figure[]> {
+  const bytes = await measure(ours.fetch, pair, folder)
+  const { lacking, transfer } = await ours.lastDiff()
+  const size = readdirSync(pair.after).reduce((sum, file) => sum + statSync(join(pair.after, file)).size, 0)
+  return [
+    ...figure(pair, 'fleetd', bytes, MAX_SYSTEM_UPDATE_BYTES),
+    ...figure(pair, 'zstd', zstdBytes(pair, folder)),
+    ...figure(pair, 'casync', await measure(casync(hosts), pair, folder)),
+    ...figure(pair, 'estimate of image diff', transfer?.fastLink.maxBytes),
+    ...figure(pair, 'new chunks', lacking.bytes),
+    { what: `${pair.name}: whole image`, value: size / 1e6, unit: 'MB' },
   ]
 }
 

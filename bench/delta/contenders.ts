@@ -2,6 +2,7 @@ import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'nod
 import { mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
+import type { ImageDiff } from '../../protocol/api/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
 import type { Hosts, Node } from '../swarm/hosts.ts'
@@ -32,6 +33,8 @@ export interface Fleetd {
   readonly container: Contender
   /** The size of `image export --since`, after the receiver has imported it. */
   bundleBytes(pair: Pair, dir: string): Promise<number>
+  /** What `image diff` says of the pair that was measured last. */
+  lastDiff(): Promise<ImageDiff>
   close(): Promise<void>
 }
 
@@ -88,6 +91,7 @@ export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
       await onReceiver('image', 'import', file)
       return statSync(file).size
     },
+    lastDiff: () => sender.json('image', 'diff', `image${made - 1}:1`, `image${made - 1}:2`),
     close: () => box.close(),
   }
 }

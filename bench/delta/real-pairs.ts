@@ -30,7 +30,7 @@ function fromDebian(dir: string, name: string, version: string): string {
 }
 
 /** Newest first. */
-function debianVersions(name: string): string[] {
+export function debianVersions(name: string): string[] {
   const lines = execFileSync('apt-cache', ['madison', name], { encoding: 'utf8' }).split('\n')
   return [...new Set(lines.filter(line => line.endsWith('Packages')).map(line => line.split('|')[1]!.trim()))]
 }
