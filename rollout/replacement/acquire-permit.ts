@@ -1,4 +1,4 @@
-import { type Digest, type Millis, millis } from '../../protocol/index.ts'
+import { type Digest, INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
 import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { strikesAgainst } from './cut-off.ts'
@@ -162,7 +162,11 @@ function headStartOfOthers(
 export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
   m.stage = { at: 'staging', wanted, again: null }
   m.effects.push({ type: 'stage', image: wanted.image, plan: wanted.plan })
-  setStatus(m, 'fetching', `fetching ${wanted.version} from peers`)
+  setStatus(
+    m,
+    'fetching',
+    wanted.image === INSTALLED_SYSTEM ? `preparing ${wanted.version}` : `fetching ${wanted.version} from peers`,
+  )
 }
 
 /** Fills an empty slot without a permit, once the other layers meet the image's requirements. */

@@ -30,7 +30,15 @@ export async function machineWithApp() {
     /** Nobody watches: fleetctl only submits the plan. */
     async start(image: string, ...flags: string[]) {
       const plan = ['--group', GROUP, '--layer', 'os', '--image', image, '--progress-deadline', '30m', '--no-copy']
-      await lab.ops.json('rollout', 'start', ...plan, '--min-healthy', '5s', '--detach', ...flags)
+      const before = (await status().catch(() => undefined))?.generation
+      // The machine is its group's only voter, and under emulation it may be too busy to answer (exit 7).
+      const submit = async () => {
+        if ((await status().catch(() => undefined))?.generation !== before) return { code: 0, stderr: '' }
+        const result = await lab.ops.ctl('rollout', 'start', ...plan, '--min-healthy', '5s', '--detach', ...flags)
+        return result.code !== 7 && result
+      }
+      const { code, stderr } = await eventually('a quorum', submit, { seconds: BOOT_SECONDS, everyMs: 5_000 })
+      expect(code, stderr).toBe(0)
     },
     async ends(phase: 'done' | 'rolled-back'): Promise<RolloutStatusView> {
       const isOver = ({ phase, permits }: RolloutStatusView) =>

@@ -34,9 +34,8 @@ test('the first image takes one reboot', async () => {
 
 test('an upgrade of libssl sends at most 2 MB, and takes one reboot', async () => {
   const { lab, vm, start, ends, identity } = machine
-  const image = await lab.publish('2', await updatedSystem())
   const [sentBefore, after] = [bytesSent(), vm.console().length]
-  await start(image)
+  await start(await lab.publish('2', await updatedSystem()))
   await vm.prints('running the ready hook', { after, seconds: 900 })
   const sent = bytesSent() - sentBefore
   console.log(`the upgrade sent ${sent} bytes over TCP`)

@@ -85,7 +85,10 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const downtime = createDowntime({
     ...{ record: await openBootRecord(dataDir, log), layers: layers.all, isDrainedByOperator, log },
     quiesce: (signal): Promise<void> => services.quiesce(null, signal),
-    onChange: (): void => onChange(),
+    onChange(): void {
+      onChange()
+      layers.healthChanged()
+    },
   })
   const state = createHostAvailability(
     layers.all,

@@ -51,7 +51,7 @@ export interface LayerHost {
   /** The health of each other layer. Null if it runs nothing. */
   siblingsHealth(): Readonly<Record<string, { health: Health; reason: string } | null>>
   /** Drains every app for a reboot, and undoes that. */
-  readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'waitingFor'>
+  readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'isQuiet' | 'waitingFor'>
   /** The apps that go down with the host. */
   apps(): readonly string[]
   /** Resolves when no client is directed to the layer's services any more. */

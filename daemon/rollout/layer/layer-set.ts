@@ -22,7 +22,8 @@ export interface LayerSet {
   /** The image that each layer other than this one runs. */
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
   healthBeside(layer: string): ReturnType<LayerHost['siblingsHealth']>
-  healthChanged(layer: string): void
+  /** Call when the health of a layer has changed, or whether the host is in service. */
+  healthChanged(layer?: string): void
   /** Tells the other layers that this one runs another image. */
   flipped(layer: string): void
   /** Not counting a permit that the layer gives up for a newer plan. */
@@ -39,7 +40,7 @@ export function createLayerSet(): LayerSet {
   const observations = createListeners<[ObservedLedgers]>()
   let last: ObservedLedgers | undefined
   let isLoaded = false
-  const others = (name: string): Layer[] => all.filter(layer => layer.name !== name)
+  const others = (name: string | undefined): Layer[] => all.filter(layer => layer.name !== name)
 
   function catchUp(layer: Layer): void {
     const ledger = last?.of(layer.name)

@@ -27,7 +27,10 @@ export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null)
   // The checks of an `exec` layer run in its slot, so the installed system has none.
   const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
   const system: Seen = isUnchecked ? { health: 'passing', reason: 'the installed system is up' } : own
-  return systemHealth(system, host.siblingsHealth(), intent)
+  const whole = systemHealth(system, host.siblingsHealth(), intent)
+  return whole.health === 'passing' && intent?.act === 'replace' && host.downtime.isQuiet()
+    ? { health: 'unknown', reason: `the host is not back in service yet: ${host.downtime.waitingFor()}` }
+    : whole
 }
 
 export const hadPeers = (intent: Intent | null): boolean =>

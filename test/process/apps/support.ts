@@ -12,6 +12,7 @@ export interface ReleaseOptions {
   readonly script?: string
   /** A shell script that is its health check. */
   readonly check?: string
+  readonly hooks?: object
   readonly rollout?: object
   readonly placement?: object
   readonly secrets?: readonly string[]
@@ -19,9 +20,9 @@ export interface ReleaseOptions {
 
 /** Writes a release for group web, and returns the arguments that deploy it. */
 export function deployOf(box: Sandbox, name: string, version: string, options: ReleaseOptions = {}): string[] {
-  const { script = 'exec sleep 3600', check, rollout, placement, secrets } = options
+  const { script = 'exec sleep 3600', check, hooks, rollout, placement, secrets } = options
   const checks = check === undefined ? [] : [{ exec: 'sh check.sh', interval: '500ms', timeout: '20s' }]
-  const run = { command: ['sh', 'main.sh'], stopTimeout: '2m', checks, secrets }
+  const run = { command: ['sh', 'main.sh'], stopTimeout: '2m', checks, hooks, secrets }
   const directory = join(box.dir, 'apps', `${name}-${version}`)
   writeFiles(directory, {
     'src/main.sh': `echo "$$ ${version}" >> "$FLEET_DATA/starts"\n${script}\n`,

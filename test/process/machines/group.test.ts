@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { describe, test, vi } from 'vitest'
 import { lacks, MOUNTS } from '../../support/needs.ts'
 import { expectExit } from '../deploy/fleet.ts'
@@ -24,6 +25,10 @@ describe.skipIf(lacks(...MOUNTS)).concurrent('a group of machines', () => {
       const budget = count > 2 ? 2 : 1
       expectExit(await fleet.start('v1', '--deadline', '90s', '--max-unavailable', `${Math.min(3, count - 1)}`), 0)
       expect(machines.map(({ boots }) => boots)).toEqual(Array(count).fill(['installed', 'v1']))
+      for (const { daemon } of kind === 'exec' ? [] : machines) {
+        expect(readFileSync(`${daemon.dir}/data/shop/hooks`, 'utf8')).toMatch(/drain\nundrain\n$/)
+        expect(daemon.log()).toMatch(/"shutdown-undrain".*"disrupt-end"/s)
+      }
       expect(fleet.mostDown).toBeLessThanOrEqual(budget)
     } finally {
       await fleet.close()

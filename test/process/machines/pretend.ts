@@ -174,8 +174,9 @@ export async function machineFleet(kind: Kind, count: number) {
   await Promise.all(machines.map(machine => machine.start(token, countDown)))
   await untilAlive(ops, count + 1)
   const check = '! grep -q breaks-app /run/system'
+  const hooks = { drain: 'echo drain >> "$FLEET_DATA/hooks"', undrain: 'sleep 1; echo undrain >> "$FLEET_DATA/hooks"' }
   expectExit(
-    await ops.ctl(...deployOf(box, 'shop', 'v1', { check, rollout: { maxUnavailable: count > 2 ? 2 : 1 } })),
+    await ops.ctl(...deployOf(box, 'shop', 'v1', { check, hooks, rollout: { maxUnavailable: count > 2 ? 2 : 1 } })),
     0,
   )
   return fleet

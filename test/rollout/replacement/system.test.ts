@@ -167,8 +167,8 @@ test('a host stops booting the old system of an undo after three tries, until th
 
 test('a host that has committed one system is undrained if the next cannot be armed', () => {
   const ledger = group('per-app').roll('v1').roll('v2')
-  const trial = { hasTrial: true, isOnTrial: true, report: { token: 7, state: 'on-trial' } } as const
-  const { step, observe } = hostWith('v2', trial, intentOf())
+  const trial = { hasTrial: true, isOnTrial: true, report: { token: 1, state: 'on-trial' } } as const
+  const { step, observe } = hostWith('v2', trial, intentOf({ token: 1 }))
   step(PASSING, 0, NO_QUORUM, 1_000, { type: 'confirmed', enough: true, reason: '' })
   step({ type: 'committed' }, PERSISTED, { type: 'released' })
   observe(ledger.start('v3'))
