@@ -1,4 +1,4 @@
-# Sourced by the scripts of this example.
+# Sourced by the scripts of this example and of examples/instance.
 PATH=$PATH:/usr/sbin:/sbin
 
 # The disk, in MiB. The file is sparse, so unused room costs nothing.
@@ -20,6 +20,17 @@ need() {
 	for pair; do
 		command -v "${pair%:*}" >/dev/null || fail "${pair%:*} is missing; install the package ${pair#*:}"
 	done
+}
+
+is_name() {
+	case $1 in '' | -* | *[!a-z0-9-]*) return 1 ;; esac
+}
+
+# Sets code and vars to the two files of the UEFI firmware.
+find_firmware() {
+	code=${OVMF_CODE:-/usr/share/OVMF/OVMF_CODE_4M.fd} vars=${OVMF_VARS:-/usr/share/OVMF/OVMF_VARS_4M.fd}
+	[ -f "$code" ] && [ -f "$vars" ] || fail "$code or $vars is missing; install the package ovmf, or set OVMF_CODE and OVMF_VARS"
+	code=$(realpath "$code")
 }
 
 # put_data DISK FILE NAME: stores FILE as /var/lib/machine/NAME, which only root can read.

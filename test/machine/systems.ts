@@ -54,10 +54,10 @@ export function libsslVersions(): { readonly newest: string; readonly older: str
 
 export async function buildSystem({ packages = [], overlays = [] }: SystemOptions): Promise<System> {
   const deb = await fleetdPackage()
-  const debianInputs = ['steps/debian', 'common.sh', 'passwd', 'group'].map(file => join(EXAMPLE, file))
+  const debianInputs = ['steps/debian', 'passwd', 'group'].map(file => join(EXAMPLE, file))
   const base = join(CACHE, `debian-${fingerprint(debianInputs, packages)}.tar`)
   const allOverlays = [TEST_OVERLAY, ...overlays]
-  const inputs = [deb, ...['build', 'steps', 'overlay'].map(file => join(EXAMPLE, file)), ...allOverlays]
+  const inputs = [deb, ...['build', 'common.sh', 'steps', 'overlay'].map(file => join(EXAMPLE, file)), ...allOverlays]
   const out = join(CACHE, `system-${fingerprint(inputs, [base])}`)
   if (!existsSync(out)) {
     const partial = `${out}.${process.pid}`

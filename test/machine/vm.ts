@@ -93,7 +93,7 @@ export async function startVm(host: Host, { name, disk, invite, parent, consoleF
 export const bootsIn = (consoleText: string): string[] =>
   [...consoleText.matchAll(/\] Command line:.*?\broot=(?:PARTLABEL=)?(\S+)/g)].map(match => match[1]!)
 
-async function sendToMonitor(path: string, command: string): Promise<void> {
+export async function sendToMonitor(path: string, command: string): Promise<void> {
   const socket = connect(path)
   socket.write(`${command}\n`)
   let text = ''
