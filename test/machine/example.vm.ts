@@ -51,3 +51,9 @@ test('a machine keeps its identity, its journal and the data of its app over a r
   expect(vm.boots()).toEqual(['root-a', 'root-a'])
   expect(await vm.run('journalctl --boot -1 --unit fleetd')).toContain('fleetd ready')
 })
+
+test('a machine on a bridge gets its address by DHCP and joins', async () => {
+  await vm.close()
+  const bridged = await lab.boot('m2', { network: 'bridge' })
+  expect(await bridged.run('hostname -I')).toMatch(/^10\.77\.0\.1\d\d\b/)
+})
