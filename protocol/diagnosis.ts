@@ -15,6 +15,8 @@ export interface HostFacts extends Named {
   readonly status: string | undefined
   readonly permit?: Pick<PermitView, 'token' | 'kind'> | undefined
   readonly isWrittenOff?: boolean
+  /** From its last health report. */
+  readonly layers?: readonly { readonly state: string; readonly wholeHost?: true | undefined }[] | undefined
   /** The policy's `reclaimAfter`, if the group's ledger is one that it applies to. */
   readonly reclaimAfterMs?: number | undefined
 }
@@ -22,6 +24,9 @@ export interface HostFacts extends Named {
 export const remedyText = ({ advice, command }: Remedy): string => `${advice}, run: ${command}`
 
 export const hostText = ({ name, problem, remedy }: HostDiagnosis): string => `${name} ${problem} (${remedy})`
+
+const isReplacingSystem = ({ state, wholeHost }: NonNullable<HostFacts['layers']>[number]): boolean =>
+  wholeHost === true && ['draining', 'starting', 'verifying', 'reverting'].includes(state)
 
 /** Why a host that is known not to serve does not. `members` shows whether a rebuilt host bears its name. */
 export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDiagnosis {
@@ -33,7 +38,9 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
       : { node, name, cause, problem, remedy: remedyText({ advice, command }), command }
   if (status !== 'alive' && status !== 'suspect') {
     const state = status === undefined ? 'is no longer a member' : status === 'left' ? 'has left' : 'is down'
-    const problem = permit === undefined ? state : `${state} and holds permit ${permit.token}`
+    const isSwitching = status === 'failed' && permit !== undefined && host.layers?.some(isReplacingSystem) === true
+    const holding = isSwitching ? 'is rebooting into another system, under' : `${state} and holds`
+    const problem = permit === undefined ? state : `${holding} permit ${permit.token}`
     if (reclaimAfterMs !== undefined && (status === 'failed' || permit !== undefined))
       return found(
         'down',
@@ -43,6 +50,8 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
     if (status === 'failed' && permit === undefined)
       return found('down', problem, 'bring it back or, to go on until it returns', `fleetctl force-leave ${reference}`)
     const writeOff = `fleetctl node write-off ${reference} --reason gone`
+    if (isSwitching)
+      return found('down', problem, 'it should return by itself; only if it is permanently gone', writeOff)
     return found('down', problem, 'bring it back or, if it is certainly down', writeOff)
   }
   if (host.isWrittenOff === true) {

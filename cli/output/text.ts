@@ -32,8 +32,17 @@ export function hostPort(address: string): string {
 }
 
 /** `app=v2 running`, from the label `shop:v2`. */
-export function layer(status: { layer: string; version: string | null; state: string; progress: number }): string {
-  const version = status.version === null ? '-' : status.version.slice(status.version.indexOf(':') + 1)
+export function layer(status: {
+  layer: string
+  version: string | null
+  state: string
+  progress: number
+  wholeHost?: true | undefined
+}): string {
+  const isInstalled = status.wholeHost === true && status.version === null
+  if (isInstalled && status.state === 'empty') return `${status.layer}=installed running`
+  const version =
+    status.version === null ? (isInstalled ? 'installed' : '-') : status.version.slice(status.version.indexOf(':') + 1)
   const progress = status.state === 'fetching' ? ` ${Math.round(status.progress * 100)}%` : ''
   return `${status.layer}=${version} ${status.state}${progress}`
 }

@@ -37,7 +37,7 @@ export function testBadImages(images: readonly BadImage[]): void {
       async () => (await list()).evidence.find(({ version }) => version === image),
       { seconds: 120, everyMs: 2_000 },
     )
-    expect((await lab.ops.ctl('evidence', 'show', digest)).stdout).toContain(journal)
+    expect((await lab.ops.ctl('evidence', 'get', digest)).stdout).toContain(journal)
   })
 
   test('a good image works afterwards', async () => {

@@ -20,7 +20,7 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
     ...warned.map(warning => `  warning: ${warning}`),
     ...roster.map(
       (entry, at) =>
-        `  ${String(at + 1).padStart(4)}  ${entry.name.padEnd(wide)}  ${entry.zone}  ${entry.version ?? 'empty'}${stage(plan, at)}`,
+        `  ${String(at + 1).padStart(4)}  ${entry.name.padEnd(wide)}  ${entry.zone}  ${entry.version ?? (draft.wholeHost === true ? 'installed' : 'empty')}${stage(plan, at)}`,
     ),
     ...draft.excluded.map(entry => `  skip  ${entry.name}: ${entry.reason}`),
     'Nothing was submitted (--dry-run).',

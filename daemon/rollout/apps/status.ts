@@ -11,6 +11,7 @@ import {
   type Millis,
   millis,
   type RolloutStatusView,
+  runningName,
 } from '../../../protocol/index.ts'
 import { span } from '../../../protocol/input/duration.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
@@ -159,6 +160,10 @@ function absenceOf(
   }
 }
 
+/** Until a rollout has completed, a host is meant to run the system that it was installed with. */
+const isAsInstalled = ({ digest, wholeHost, state }: LayerStatus, { target, phase }: AppState): boolean =>
+  wholeHost === true && digest === null && state === 'empty' && target === null && isOver(phase)
+
 /** Why a host is not healthy on the target. */
 function problemOf(
   { member, layer, report, standing }: Observed,
@@ -184,10 +189,10 @@ function problemOf(
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
   if (standing !== undefined && standing.state !== 'unselected') {
     const remedy = standing.state === 'held' && standing.remedy !== undefined ? ` (${standing.remedy})` : ''
-    return `it runs ${layer.version ?? 'nothing'}: ${standing.reason}${remedy}`
+    return `it runs ${runningName(layer)}: ${standing.reason}${remedy}`
   }
-  if (standing === undefined && layer.digest !== target)
-    return `it runs ${layer.version ?? 'nothing'}: ${report?.explanation || layer.state}`
+  if (standing === undefined && layer.digest !== target && !isAsInstalled(layer, value))
+    return `it runs ${runningName(layer)}: ${report?.explanation || layer.state}`
   if (layer.settingsChanged === true)
     return `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer.layer}"`
   return null

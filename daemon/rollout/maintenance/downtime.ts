@@ -114,7 +114,10 @@ class HostDowntime implements Downtime {
   }
 
   waitingFor(): string {
-    return [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') || 'clients are moving away'
+    return (
+      [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') ||
+      (this.draining === undefined ? 'it is being undrained' : 'clients are moving away')
+    )
   }
 
   stop(): void {

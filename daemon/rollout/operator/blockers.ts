@@ -170,5 +170,8 @@ export function blockerOf(id: NodeId, value: AppState, members: BlockerLookup): 
   const name = member?.name ?? permit?.name ?? id
   const reclaimAfterMs = value.hasOwnBudget ? members.reclaimAfterMs?.(value.group) : undefined
   const isWrittenOff = isFenced(value, id)
-  return diagnoseHost({ id, name, status: member?.status, permit, isWrittenOff, reclaimAfterMs }, members.all())
+  return diagnoseHost(
+    { id, name, status: member?.status, layers: member?.layers, permit, isWrittenOff, reclaimAfterMs },
+    members.all(),
+  )
 }

@@ -15,6 +15,7 @@ import {
   type NodeId,
   type RolloutStatusView,
   remedyText,
+  runningName,
 } from '../../../protocol/index.ts'
 import {
   appState,
@@ -90,7 +91,7 @@ export function createExplanations(init: {
 
   async function ask(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
     if (member.id === network.self) return explainSelf()
-    const ran = member.layers.map(({ layer, version }) => `${layer} ran ${version ?? 'nothing'}`).join(', ')
+    const ran = member.layers.map(each => `${each.layer} ran ${runningName(each)}`).join(', ')
     if (!isReachable(member)) return [{ text: `it is ${member.status}${ran && `; when it was last seen, ${ran}`}` }]
     try {
       const bytes = await network.request(member.id, SERVICE, ASK_FOR_PARTS, {

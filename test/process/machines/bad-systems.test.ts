@@ -52,7 +52,9 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
         expect(machine.daemon.log()).toContain('the host fell back from os:good to the installed system')
         expect(machine.boots).toEqual(['installed', 'good', 'installed'])
         await ops.ctl('node', 'undrain', 'm0')
-        await expect.poll(() => machine.boots.length === 4 && machine.daemon.log(), POLL).toContain('"permit-returned"')
+        await expect
+          .poll(() => machine.boots.length === 4 && !machine.isDown && machine.daemon.log(), POLL)
+          .toContain('"permit-returned"')
         expect(machine.boots.at(-1)).toBe('good')
 
         expectExit(await ops.ctl('rollout', 'undo', '--group', 'web', '--app', 'os'), 0)

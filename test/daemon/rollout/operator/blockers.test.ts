@@ -95,3 +95,10 @@ test.each([
 test('a stall behind a dead host has no remedy but that of the host', () => {
   expect(rollout({ 3: FAILED }, [STALL]).remedies.remedy).toBeUndefined()
 })
+
+test('a host that reboots into a new system is expected back', () => {
+  const layers = [{ layer: 'app', state: 'starting', wholeHost: true }]
+  expect(rollout({ 0: { ...FAILED, layers } }, [grant(0)]).message).toContain(
+    'n0 is rebooting into another system, under permit 1 (it should return by itself;',
+  )
+})
