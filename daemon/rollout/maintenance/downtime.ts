@@ -1,8 +1,7 @@
 import type { Logger } from 'pino'
-import { toFleetError } from '../../../protocol/index.ts'
+import { type LayerStatus, toFleetError } from '../../../protocol/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Driver, HookAnswer } from '../../host/drivers/index.ts'
-import type { LayerView } from '../layer/layer.ts'
 import { type BootingDriver, withBootHealth } from './boot-health.ts'
 import type { BootRecord } from './boot-record.ts'
 
@@ -41,7 +40,7 @@ export interface Downtime {
 
 export interface DowntimeInit {
   readonly record: BootRecord
-  readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
+  readonly layers: readonly { readonly name: string; status(): LayerStatus }[]
   /** Whether an operator's drain keeps the host out of service. That drain then runs the undrain hooks. */
   readonly isDrainedByOperator: () => boolean
   /** Resolves when no client is directed to the host's services any more. */
