@@ -2,7 +2,7 @@
 export { type Desired, desiredImage, isLeftOut, type StayCause } from './desired.ts'
 export { PERMIT_READ_VALID_MS } from './drain-and-flip.ts'
 export { createReplacement, type Replacement, type ReplacementInit } from './machine.ts'
-export { type SystemInit, systemHealth } from './system.ts'
+export { systemHealth } from './system.ts'
 export { type Move, nextMove, type ReplacementTarget } from './target.ts'
 export type {
   Attempts,
@@ -14,5 +14,6 @@ export type {
   ReplacementEffect,
   ReplacementInput,
   SwitchReport,
+  SystemInit,
 } from './types.ts'
 export { nextOnUpgradePath } from './upgrade-path.ts'

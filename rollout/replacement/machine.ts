@@ -31,9 +31,9 @@ import {
   setStatus,
 } from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
-import { isRebooting, type SystemInit } from './system.ts'
+import { isRebooting } from './system.ts'
 import { nextWake, runDue } from './timing.ts'
-import type { Conditions, Intent, Mark, ReplacementEffect, ReplacementInput } from './types.ts'
+import type { Conditions, Intent, Mark, ReplacementEffect, ReplacementInput, SystemInit } from './types.ts'
 import {
   beginRecovery,
   checkVerification,

@@ -14,7 +14,6 @@ import { isNewer } from '../ledger/position.ts'
 import { appState } from '../ledger/read.ts'
 import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
 import type { HostLabels } from '../placement/index.ts'
-import type { SystemInit } from './system.ts'
 import type { ReplacementTarget } from './target.ts'
 import type {
   Attempts,
@@ -25,6 +24,7 @@ import type {
   ReleaseIntent,
   ReplaceIntent,
   ReplacementEffect,
+  SystemInit,
 } from './types.ts'
 
 /** Retry delays for a busy hook or flip, and for peers that have not confirmed the node's health. */

@@ -9,18 +9,6 @@ import type { Attempts, Intent, Outcome, ReplaceIntent, SwitchReport } from './t
 /** How often a host boots one image of a plan without a verdict on it, or to catch up with it. */
 const MAX_ATTEMPTS = 3
 
-export interface SystemInit {
-  /** The flip can go back to the installed system. */
-  readonly isRestorable: boolean
-  /** The boot loader tries a new system once. Until the `commit` effect, any reset returns to the old one. */
-  readonly hasTrial: boolean
-  /** The host has booted a system that is not committed. */
-  readonly isOnTrial: boolean
-  /** What became of the last flip, according to the driver at start. */
-  readonly report: SwitchReport | null
-  readonly attempts: Attempts | null
-}
-
 interface Seen {
   readonly health: Health
   readonly reason: string

@@ -41,6 +41,19 @@ export interface ReplaceIntent {
   readonly before?: HostCondition
 }
 
+/** A layer whose flip may reboot the host (see system.ts). */
+export interface SystemInit {
+  /** The flip can go back to the installed system. */
+  readonly isRestorable: boolean
+  /** The boot loader tries a new system once. Until the `commit` effect, any reset returns to the old one. */
+  readonly hasTrial: boolean
+  /** The host has booted a system that is not committed. */
+  readonly isOnTrial: boolean
+  /** What became of the last flip, according to the driver at start. */
+  readonly report: SwitchReport | null
+  readonly attempts: Attempts | null
+}
+
 /** What a host had before it went down for a new system, and must have again. */
 export interface HostCondition {
   /** The other layers that passed their checks. */

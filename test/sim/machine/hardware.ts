@@ -1,7 +1,6 @@
 import { type Digest, INSTALLED_SYSTEM, type NodeId } from '../../../protocol/index.ts'
 import type { Attempts, BootState, BootStep, Intent, SlotName } from '../../../rollout/index.ts'
 import { otherSlot } from '../../../rollout/index.ts'
-import { startDaemon } from './daemon.ts'
 import { behaviourOf, nameOf, type World } from './world.ts'
 
 const BOOT_MS = 5_000
@@ -32,6 +31,7 @@ export class Hardware {
   constructor(
     readonly world: World,
     readonly node: NodeId,
+    private readonly startDaemon: (host: Hardware) => void,
   ) {}
 
   image(): Digest {
@@ -103,7 +103,7 @@ export class Hardware {
   private start(): void {
     const image = this.partitions[this.booted]
     this.life += 1
-    if (image !== null && !['panic', 'no-fleetd'].includes(behaviourOf(image))) startDaemon(this)
+    if (image !== null && !['panic', 'no-fleetd'].includes(behaviourOf(image))) this.startDaemon(this)
     else if (image !== null && behaviourOf(image) === 'panic') this.boot()
   }
 

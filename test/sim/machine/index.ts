@@ -3,7 +3,7 @@
 import { INSTALLED_SYSTEM } from '../../../protocol/index.ts'
 import { isDenied, isOver } from '../../../rollout/index.ts'
 import { image, NODES } from '../../rollout/ledger/fixtures.ts'
-import { LAYER } from './daemon.ts'
+import { LAYER, startDaemon } from './daemon.ts'
 import { Hardware, TIMER_MS } from './hardware.ts'
 import { type Behaviour, nameOf, type Planted, World } from './world.ts'
 
@@ -24,7 +24,7 @@ const SETTLE_MS = 30 * TIMER_MS
 export function simulate({ seed, behaviour, hosts: count, faults, sequel, planted }: Schedule) {
   const world = new World(seed, planted)
   const { ledger, violations } = world
-  const hosts = NODES.slice(0, count).map(node => new Hardware(world, node))
+  const hosts = NODES.slice(0, count).map(node => new Hardware(world, node, startDaemon))
   for (const [host, step, fault] of faults) hosts[host]!.faults.set(step, fault)
   for (const host of hosts) host.boot()
 

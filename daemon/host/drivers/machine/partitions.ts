@@ -15,9 +15,12 @@ export async function deviceOf(name: string): Promise<string> {
       : [key in BY_UDEV ? `/dev/disk/${BY_UDEV[key]}/${key === 'PARTUUID' ? value.toLowerCase() : value}` : name]
   if (paths.length > 1)
     throw new FleetError('bad-input', `${name} names ${paths.join(' and ')}; use PARTUUID= to tell them apart`)
-  return realpath(paths[0] ?? '/dev/null/none').catch(() => {
-    throw new FleetError('bad-input', `this host has no partition ${name}`)
-  })
+  const device = paths[0] && (await realpath(paths[0]).catch(() => undefined))
+  if (device) return device
+  throw new FleetError(
+    'bad-input',
+    `this host has no partition ${name}; compare "slots" with: lsblk -o +PARTLABEL,PARTUUID`,
+  )
 }
 
 /** Asks the kernel, since udev's links show only one of several partitions with a label. */
