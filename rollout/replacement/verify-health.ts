@@ -71,7 +71,8 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   if (confirm === 'not-yet' || (confirm !== 'asked' && now >= confirm)) {
     m.stage = { ...m.stage, confirm: 'asked' }
     m.effects.push({ type: 'confirm' })
-    setStatus(m, 'verifying', 'healthy; waiting for peers to confirm it')
+    // A repeat keeps the reason of the last refusal, instead of logging two lines each second.
+    if (confirm === 'not-yet') setStatus(m, 'verifying', 'healthy; waiting for peers to confirm it')
   }
 }
 

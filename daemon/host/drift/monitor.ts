@@ -185,7 +185,8 @@ async function collectEvidence(
         log.warn({ layer, reason: toFleetError(error).message }, 'drift scan failed; saving evidence without it')
         return null
       })
-  const { state, reason: why } = driver.state()
+  const isLeft = image !== undefined
+  const { state, reason: why } = isLeft ? { state: 'stopped', reason: 'the host has left it' } : driver.state()
   return shrinkToLimit({
     ...{
       format: 'fleetd/evidence/1',
@@ -198,7 +199,7 @@ async function collectEvidence(
       at: now(),
     },
     ...{ cause, reason: reason.slice(0, 2048), program: { state, reason: why.slice(0, 2048) } },
-    health: driver.health(),
+    health: isLeft ? { health: 'failing', reason: 'it did not pass its trial' } : driver.health(),
     log: await driver.output(LOG_TAIL_BYTES).catch(() => ''),
     drift,
   })
