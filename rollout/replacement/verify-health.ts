@@ -117,7 +117,7 @@ export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boo
         ...m.stage,
         checksContact: false,
         intent: { ...failed, unproven: true },
-        reason: `${reason}; the host reconnected once it was back on the old system`,
+        reason: `${reason}; the host reconnected once it was back on the old system, so the new one probably has no network`,
       }
   recover(m, now)
 }
