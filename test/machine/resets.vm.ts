@@ -1,6 +1,11 @@
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { eventually } from '../support/wait.ts'
 import { type MachineWithApp, machineWithApp } from './rollouts.ts'
+
+/** See examples/machine/common.sh. */
+const ROOT_B_OFFSET_BYTES = 1281 * 2 ** 20
 
 let machine: MachineWithApp
 let image: string
@@ -27,8 +32,11 @@ async function reset(): Promise<void> {
 test('a reset during the write boots the old system, which writes again', async () => {
   const { vm, start, runs } = machine
   await start(image, '--min-healthy', '2m')
-  const sectorsWritten = async () => Number((await vm.run('cat /sys/class/block/nvme0n1p3/stat')).split(/\s+/)[6])
-  await eventually('the write to begin', async () => (await sectorsWritten()) > 0, { seconds: 900, everyMs: 200 })
+  // Polling in the guest would take most of its emulated processor.
+  const disk = await open(join(vm.dir, 'disk.img'))
+  const hasSuperblock = async () =>
+    (await disk.read(Buffer.alloc(2048), 0, 2048, ROOT_B_OFFSET_BYTES)).buffer.some(Boolean)
+  await eventually('the write to begin', hasSuperblock, { seconds: 900, everyMs: 100 }).finally(() => disk.close())
   expect(vm.console()).not.toContain('running the ready hook')
   await reset()
   expect(vm.boots()).toEqual(['root-a', 'root-a'])
