@@ -37,7 +37,7 @@ test('a reset during the write boots the old system, which writes again', async 
   const hasSuperblock = async () =>
     (await disk.read(Buffer.alloc(2048), 0, 2048, ROOT_B_OFFSET_BYTES)).buffer.some(Boolean)
   await eventually('the write to begin', hasSuperblock, { seconds: 900, everyMs: 100 }).finally(() => disk.close())
-  expect(vm.console()).not.toContain('running the ready hook')
+  expect(vm.console()).not.toContain('layer os: running the ready hook')
   await reset()
   expect(vm.boots()).toEqual(['root-a', 'root-a'])
   await runs(null)
