@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { mkdir, readFile, rename, rm } from 'node:fs/promises'
+import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FleetError } from '../../../../protocol/index.ts'
 import { otherSlot, type SlotName } from '../../../../rollout/index.ts'
@@ -105,7 +105,9 @@ export class SystemdBoot implements BootLoader {
   }
 
   async back(slot: SlotName): Promise<void> {
-    if (!existsSync(join(this.entries, `fleetd-${slot}.conf`))) await this.commit(slot)
+    // A reset can leave the file empty.
+    const isWhole = (await this.list()).some(entry => entry.file === `fleetd-${slot}.conf` && entry.slot === slot)
+    if (!isWhole) await this.commit(slot)
     await this.remove(entry => entry.slot === otherSlot(slot))
   }
 
@@ -119,7 +121,7 @@ export class SystemdBoot implements BootLoader {
 
   private async remember(slot: SlotName, lines: Lines): Promise<void> {
     await mkdir(join(this.root, 'fleetd'), { recursive: true })
-    await writeDurably(this.templateOf(slot), formatLines(lines))
+    await writeToFat(this.templateOf(slot), formatLines(lines))
   }
 
   /** The installed system has no template at first, and gets one from its own entry. */
@@ -150,17 +152,28 @@ export class SystemdBoot implements BootLoader {
       ['sort-key', SORT_KEY],
       ['version', `${Math.max(0, ...versions) + 1}`],
     ]
-    await writeDurably(join(this.entries, file), formatLines([...head, ...lines]))
+    await writeToFat(join(this.entries, file), formatLines([...head, ...lines]))
   }
 
   /** Entries that somebody else wrote are kept under another name. */
   private async remove(isUnwanted: (entry: BootEntry) => boolean): Promise<void> {
     for (const entry of (await this.list()).filter(isUnwanted)) {
       const path = join(this.entries, entry.file)
-      await (isOwn(entry) ? rm(path) : rename(path, `${path}.disabled`))
+      await (isOwn(entry) ? rm(path) : rename(path, `${path}.disabled`).then(() => syncFile(`${path}.disabled`)))
     }
     await syncDirectory(this.entries)
   }
+}
+
+/** FAT keeps a file's size and location in its directory entry, and fills in a renamed one only when the file is synced. */
+async function writeToFat(path: string, text: string): Promise<void> {
+  await writeDurably(path, text)
+  await syncFile(path)
+}
+
+async function syncFile(path: string): Promise<void> {
+  const file = await open(path, 'r')
+  await file.sync().finally(() => file.close())
 }
 
 const isOwn = ({ file }: BootEntry): boolean => /^fleetd-[ab](\+.*)?\.conf$/.test(file)

@@ -258,6 +258,13 @@ test('the way back survives a root= that the new image answers to as well', asyn
   expect([await boot({ panics: true }), await boot()]).toEqual(['v1', 'installed'])
 })
 
+test('an entry that a reset has left empty is written again before the other slot is given up', async () => {
+  await install('v1')
+  writeFileSync(join(disk.entries, 'fleetd-b.conf'), '')
+  await stage('v2')
+  expect(await boot()).toBe('v1')
+})
+
 test('a flip that is called off leaves nothing armed', async () => {
   await stage('v1')
   await flip('v1')
