@@ -326,7 +326,7 @@ describe('what is refused', () => {
     ['- name', 'f.yaml:1: expected settings as "key: value"'],
     [
       'layers:\n  app:\n    driver: docker',
-      'f.yaml:3: layers.app.driver: expected one of process, container, service, exec, agent, instance, found "docker"',
+      'f.yaml:3: layers.app.driver: expected one of process, container, service, exec, machine, agent, instance, found "docker"',
     ],
     [
       'layers:\n  app:\n    driver: process',

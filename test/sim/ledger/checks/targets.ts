@@ -14,6 +14,10 @@ const nameOf = (image: Digest | null | undefined): string => (image ? `v${versio
 const selects = ({ select }: Plan, { member }: Host): boolean =>
   select?.every(([, rack]) => rack === member.rack) === true
 
+/** A completed plan without a selector is also for the hosts that have no system image yet. */
+const binds = (plan: Plan, host: Host, { isSystem, current }: Layer): boolean =>
+  selects(plan, host) || (isSystem && current === null && plan.select === undefined)
+
 const rolloutsOf = (world: World, value: LedgerValue, layer: Layer): Rollout[] =>
   historyOf(value, layer.name).map(({ plan, phase }) => ({ plan: world.plan(plan)!.body, phase }))
 
@@ -73,7 +77,9 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const rollouts = rolloutsOf(world, value, layer)
   const { image, plans } = targetOf(world, rollouts, layer)
   const isBound =
-    plans.some(plan => selects(plan, host)) || runsUndoneImage(rollouts, layer) || isOwedStep(world, value, host, layer)
+    plans.some(plan => binds(plan, host, layer)) ||
+    runsUndoneImage(rollouts, layer) ||
+    isOwedStep(world, value, host, layer)
   const newest = rolloutOf(value, layer.name)
   const hasFailures = newest?.failed.some(bits => bits !== 0) === true
   const reasons: [boolean, RegExp][] = [
@@ -103,7 +109,7 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
     return to === plan.image && selects(plan, host) && Number.isFinite(layer.failingSince)
   const { image, plans } = targetOf(world, rollouts, layer)
   const ranUndone = rollouts.some(past => past.phase === 'rolled-back' && past.plan.image === layer.current)
-  return to === image && (ranUndone || plans.some(done => selects(done, host)))
+  return to === image && (ranUndone || plans.some(done => binds(done, host, layer)))
 }
 
 export function createTargetCheck(world: () => World): TargetCheck {
