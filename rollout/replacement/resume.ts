@@ -25,7 +25,7 @@ export function onResumeRead(m: ReplacementState, now: Millis, intent: Intent, v
 }
 
 function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerValue): void {
-  // A trial ends with a commit or a reboot, whoever holds the permit by now.
+  // A trial must end in a commit or a reboot, even if this host has lost its permit.
   if (intent.act === 'replace' && m.system?.hasTrial === true && hasBegun(m, intent)) return carryOn(m, now, intent)
   if (heldPermit(m, value, intent) === undefined) {
     // The node was written off, or a recovery replaced its permit with one that it releases once back in service.

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path'
 export type Changes = Readonly<Record<string, string | null>>
 
 export const FAULTS = {
-  /** No program can run without the dynamic loader, whichever the kernel is told to start. */
+  /** Without the dynamic loader no init can start, so the kernel panics. */
   panic: { '/usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2': null },
   noNetwork: { '/etc/systemd/network/80-dhcp.network': null },
   noFleetd: { '/usr/lib/fleetd/node': null },

@@ -18,7 +18,7 @@ const trialSchema = openObject({
   slot: slotName,
   /** The permit under which it runs. */
   token: z.number(),
-  /** Each is stored before the boot loader is told, except `armed` and `committed`, which confirm that it was. */
+  /** `arming` and `committing` are stored before the boot loader is updated, `armed` and `committed` after. */
   stage: z.enum(['arming', 'armed', 'started', 'committing', 'committed', 'abandoned', 'failed']),
   /** The kernel's ids of the boot that began the trial, and of the one that reached its stage. */
   armedIn: z.string(),
