@@ -83,6 +83,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     },
     record: node => table.entries.get(node)?.record,
     links: () => [...redial.links().keys()],
+    hasSynced: sync.hasSynced,
     neighbours: () => [...neighbours()],
     news: item => isNews(table, revoked, item),
     hasRoomFor: document => table.documents.has(documentId(document)) || table.hasRoomFor(document),

@@ -29,6 +29,7 @@ export { createHostPermits, type HostPermits } from './maintenance/host-permits.
 export { createReboots, type Reboots } from './maintenance/reboots.ts'
 export { shutDown } from './maintenance/shut-down.ts'
 export { watchWriteOff } from './maintenance/write-off.ts'
+export { awaitMemberList } from './member-list.ts'
 export type { Draft } from './operator/draft.ts'
 export { findImage, lackingOf, lineageOf } from './operator/lineage.ts'
 export { createNodeOrders, type NodeOrders } from './operator/node-orders.ts'

@@ -147,6 +147,8 @@ export interface Membership {
   record(node: NodeId): Statement<NodeRecord> | undefined
   /** Peers that currently have a link to this node. */
   links(): readonly NodeId[]
+  /** False until the first sync with a peer is complete. The table is not stored, so it lacks members until then. */
+  hasSynced(now: Millis): boolean
   /** Peers that the overlay assigns to this node as neighbours. */
   neighbours(): readonly NodeId[]
   /** True if a gossiped statement is new here and so worth forwarding. */

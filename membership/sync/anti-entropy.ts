@@ -167,6 +167,8 @@ export interface Puller {
   missed(now: Millis): boolean
   /** The number of members and documents still to be fetched. */
   backlog(): number
+  /** Whether all that was requested has arrived. */
+  isDone(): boolean
   nextAt(): number
 }
 
@@ -227,6 +229,7 @@ export function createPuller(): Puller {
       return before
     },
     backlog: () => asked.size,
+    isDone: () => asked.size === 0 && !missing,
     nextAt() {
       let at = Number.POSITIVE_INFINITY
       for (const { until } of pulls.values()) at = Math.min(at, until)

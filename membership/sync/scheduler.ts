@@ -24,6 +24,8 @@ const MAX_DECLINED = 4_096
  * Rate limit on one neighbour's digests. An honest one sends one per new link, one every 30 s and a few after bursts.
  */
 const DIGEST_RATE = { perSecond: 4, burst: 16 }
+/** The first sync counts as complete after this long: a hostile peer can offer much and send nothing. */
+const FIRST_SYNC_LIMIT_MS = 30_000
 const NEVER = Number.POSITIVE_INFINITY
 
 export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'offer' | 'want' | 'items' }>
@@ -41,6 +43,8 @@ export interface SyncScheduler {
   reconsider(now: Millis): void
   /** Syncs with a random neighbour soon, or after the current burst. */
   syncSoon(now: Millis): void
+  /** Whether this node has compared its table with a peer's since it started, and fetched what it lacked. */
+  hasSynced(now: Millis): boolean
   drop(peer: NodeId): void
   wake(now: Millis): void
   nextAt(): number
@@ -80,7 +84,11 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
    */
   const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
   const recent = { since: 0, news: 0, calmAt: 0 }
+  let syncedAt = NEVER
 
+  const noteComparison = (now: Millis): void => {
+    syncedAt = Math.min(syncedAt, puller.isDone() ? now : now + FIRST_SYNC_LIMIT_MS)
+  }
   const sendDigests = (peer: NodeId): void => init.sendAside(peer, { type: 'digest', digests: table.digests() })
   const learned = (now: Millis, count: number): void => {
     if (now - recent.since > EAGER_SYNC_MS) {
@@ -137,6 +145,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
       documents: lacked.documents.filter(id => !isDeclined(now, peer, id)),
     })
     if (want !== undefined) send(peer, want)
+    noteComparison(now)
   }
   const takeItems = (now: Millis, peer: NodeId, items: readonly Item[]): void => {
     const verified: VerifiedStatement[] = []
@@ -173,6 +182,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     compare,
     learned,
     syncSoon,
+    hasSynced: now => now >= syncedAt,
     forget: (now, document) => putOff(forgotten, document, now + FORGOTTEN_MS),
     reconsider(now) {
       declined.clear()
@@ -190,7 +200,9 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
           // Answering now would list what another peer is already sending. Defer only once per link: a hostile peer can
           // offer much and send nothing.
           if (isFirst && isCatchingUp()) return compare(now, peer)
-          for (const answer of answerDigests(table, frame.digests)) send(peer, answer)
+          const answers = answerDigests(table, frame.digests)
+          for (const answer of answers) send(peer, answer)
+          if (answers.length === 0) noteComparison(now)
           return
         }
         case 'parts':
@@ -211,6 +223,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
           takeItems(now, peer, frame.items)
           const want = frame.last ? puller.answered(now, peer) : undefined
           if (want !== undefined) send(peer, want)
+          else if (frame.last && syncedAt !== NEVER) noteComparison(now)
           return
         }
         default:

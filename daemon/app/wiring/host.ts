@@ -12,6 +12,7 @@ import {
 } from '../../rollout/apps/index.ts'
 import {
   agentFeatures,
+  awaitMemberList,
   builtInAgent,
   type Consents,
   createConsents,
@@ -255,7 +256,8 @@ async function createMaintenance(
   const { note } = node.audit
   const layers = init.layers.all
   const group = (): string => node.labels().group
-  const down = () => directory.notServingByApp(group(), self)
+  const down = async (signal: AbortSignal) =>
+    (await awaitMemberList(node, groups.known, signal)) ? directory.notServingByApp(group(), self) : undefined
   const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
   const permits = createHostPermits({
     node: self,

@@ -3,4 +3,11 @@
 // This folder decides no member's status, and checks documents only for who may sign them.
 
 export type { MemberLookup } from './lookup.ts'
-export { createMembers, type DocumentGossip, type LocalMember, type MemberReader, type Members } from './members.ts'
+export {
+  createMembers,
+  type DocumentGossip,
+  type LocalMember,
+  type MemberReader,
+  type Members,
+  RECONNECT_MS,
+} from './members.ts'

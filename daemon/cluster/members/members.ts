@@ -32,6 +32,8 @@ import { type Runner, type RunnerInit, runOnNetwork } from './runner.ts'
 import { createVerifier, type VerifierInit } from './verifier.ts'
 
 const LEAVE_GRACE_MS = 500
+/** How long after its start a daemon expects to reach the peers of its last run. */
+export const RECONNECT_MS = 5_000
 
 /** Another daemon that uses this node's key: when it was last heard, and the addresses in its record. */
 export interface DuplicateIdentity {
@@ -45,6 +47,8 @@ export interface MemberReader {
   find(node: NodeId): MemberSnapshot | undefined
   certificateOf(node: NodeId): Uint8Array | undefined
   links(): readonly NodeId[]
+  /** Whether the list has been filled from a peer since the daemon started. `alone`: it has not, and no peer is in sight. */
+  firstSync(): 'done' | 'pending' | 'alone'
   knows(node: NodeId): boolean
   stats(): ReturnType<Membership['stats']>
 }
@@ -128,6 +132,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   }
   const reportUpgrade = createUpgradeReporter(needsUpgrade => changeRecord({ needsUpgrade }), log)
 
+  const peers = await store.peers.load()
+  const expectsPeersUntil = exactNow() + (peers.length > 0 ? RECONNECT_MS : 0)
   const machine = createMembership({
     self: network.self,
     profile: init.profile,
@@ -140,7 +146,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       log.warn({ addresses }, "this host's tags leave no room to advertise all its addresses; remove or shorten some"),
     ),
     open,
-    peers: await store.peers.load(),
+    peers,
   })
 
   const runner: Runner = runOnNetwork(machine, init, effect => {
@@ -175,6 +181,10 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     find: node => machine.member(node),
     certificateOf: node => machine.record(node)?.body.certificate,
     links: () => machine.links(),
+    firstSync() {
+      if (machine.hasSynced(exactNow())) return 'done'
+      return machine.links().length > 0 || exactNow() < expectsPeersUntil ? 'pending' : 'alone'
+    },
     knows: node => machine.knows(node),
     stats: () => machine.stats(),
     duplicate: duplicates.last,

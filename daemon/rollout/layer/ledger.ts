@@ -3,6 +3,7 @@ import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
 import type { LedgerAction, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import { lockModeFor, permitOfLayer } from '../host-lock.ts'
+import { NO_MEMBER_LIST } from '../member-list.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import { conditionOf } from './system.ts'
@@ -45,9 +46,10 @@ export function createLayerLedger(
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
       // A host that does not run the app yet takes nothing down, and may be replacing the one that is.
       const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
+      const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
+      if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
       const grant: LedgerAction = {
-        ...{ type: 'grant', node, name, zone, app: layer, now: now() },
-        unavailable: servesNobody ? [] : init.members.unavailable(driver, mode !== 'exclusive'),
+        ...{ type: 'grant', node, name, zone, app: layer, unavailable, now: now() },
         ...(mode === 'system' ? { apps: init.host.apps() } : {}),
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),

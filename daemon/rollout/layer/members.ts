@@ -4,6 +4,7 @@ import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
+import { awaitMemberList } from '../member-list.ts'
 import { askForConfirmation, reachesAny } from './confirmation.ts'
 import type { RosterPosition } from './roster-position.ts'
 
@@ -13,8 +14,12 @@ const RECHECK_MS = 250
 
 /** What one layer needs from the other members. */
 export interface LayerMembers {
-  /** The members that count against the budget when this layer is replaced. */
-  unavailable(driver: Pick<Driver, 'surge' | 'settings'>, byApp: boolean): readonly UnavailableMember[]
+  /** The members that count against the budget when this layer is replaced. Undefined if they are not known yet. */
+  unavailable(
+    driver: Pick<Driver, 'surge' | 'settings'>,
+    byApp: boolean,
+    signal: AbortSignal,
+  ): Promise<readonly UnavailableMember[] | undefined>
   /** Asks peers whether they see this node, or its successor, alive and healthy. With `needsPeer`, one must answer. */
   confirm(node: NodeId, signal: AbortSignal, needsPeer?: boolean): Promise<{ enough: boolean; reason: string }>
   hasPeers(): boolean
@@ -44,7 +49,9 @@ export function createLayerMembers(
     return neighbours.length === 0 ? !needsPeer : reachesAny(network, neighbours, signal)
   }
   return {
-    unavailable(driver, byApp) {
+    async unavailable(driver, byApp, signal) {
+      const isLocal = host.localKeyOf(layer) !== undefined
+      if (!isLocal && !(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
       // A surge takes no host down before its successor serves.
       if (driver.surge !== undefined) return directory.down(labels().group)
       if (byApp) return directory.notServingByApp(labels().group, network.self)

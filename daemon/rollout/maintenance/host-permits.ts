@@ -6,6 +6,7 @@ import { coversApps } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { NO_MEMBER_LIST } from '../member-list.ts'
 
 /** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
@@ -29,8 +30,8 @@ export interface HostPermitsInit {
   readonly zone: string
   readonly group: () => string
   readonly groups: Pick<GroupLedgers, 'propose'>
-  /** The members that count against a budget. */
-  readonly down: () => readonly UnavailableMember[]
+  /** The members that count against a budget. Undefined if they are not known yet. */
+  readonly down: (signal: AbortSignal) => Promise<readonly UnavailableMember[] | undefined>
   readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
   readonly note: AuditWriter
   readonly now: () => Millis
@@ -64,13 +65,15 @@ export function createHostPermits(init: HostPermitsInit): HostPermits {
   }
   return {
     async take(purpose, signal) {
+      const unavailable = await down(signal)
+      if (unavailable === undefined) return { permit: undefined, answer: NO_MEMBER_LIST }
       const asked = {
         type: 'grant',
         node,
         name,
         zone,
         apps: appsOn(layers),
-        unavailable: down(),
+        unavailable,
         ...purpose,
         now: now(),
       } as const

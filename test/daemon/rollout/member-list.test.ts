@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import { createLayerMembers } from '../../../daemon/rollout/layer/members.ts'
+import { awaitMemberList } from '../../../daemon/rollout/member-list.ts'
+import { soon } from '../network/support.ts'
+
+function host(voters: string[], sync: string) {
+  const state = { sync, failing: [] as object[] }
+  const directory = { members: () => ({ firstSync: () => state.sync }), notServingByApp: () => state.failing }
+  const node = { directory, network: { self: 'self' }, labels: () => ({ group: 'web' }) } as never
+  return { state, node, known: (() => ({ voters })) as never }
+}
+
+test('a host that has just started counts the failing members once its first sync is complete', async () => {
+  const { state, node, known } = host(['self', 'a', 'b'], 'pending')
+  const ledger = { host: { localKeyOf: () => undefined }, known } as never
+  const unavailable = createLayerMembers(node, ledger, {} as never, 'app').unavailable({} as never, true, soon())
+  Object.assign(state, { sync: 'done', failing: [{ node: 'a', zone: 'z' }] })
+  expect(await unavailable).toEqual([{ node: 'a', zone: 'z' }])
+})
+
+test.each([
+  { voters: ['self'], sync: 'alone', mayAsk: true },
+  { voters: ['self'], sync: 'pending', mayAsk: false },
+  { voters: ['self', 'a', 'b'], sync: 'alone', mayAsk: false },
+  { voters: ['a'], sync: 'alone', mayAsk: false },
+  { voters: ['a'], sync: 'done', mayAsk: true },
+])('with voters $voters and a first sync that is $sync, asking for a permit is $mayAsk', async each => {
+  const { node, known } = host(each.voters, each.sync)
+  expect(await awaitMemberList(node, known, AbortSignal.abort())).toBe(each.mayAsk)
+})
