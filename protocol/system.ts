@@ -12,10 +12,10 @@ export const INSTALLED_SYSTEM = '0'.repeat(64) as Digest
 export const shortNameOf = (image: Digest): string =>
   image === INSTALLED_SYSTEM ? 'the installed system' : image.slice(0, 12)
 
+/** A system without an image is not empty: it runs what the host was installed with. */
+export const runsNothing = ({ digest, wholeHost }: Pick<LayerStatus, 'digest' | 'wholeHost'>): boolean =>
+  digest === null && wholeHost !== true
+
 /** What a layer runs, for people. */
-export const runningName = ({
-  version,
-  digest,
-  wholeHost,
-}: Pick<LayerStatus, 'version' | 'digest' | 'wholeHost'>): string =>
-  version ?? (digest === null && wholeHost !== true ? 'nothing' : shortNameOf(digest ?? INSTALLED_SYSTEM))
+export const runningName = (layer: Pick<LayerStatus, 'version' | 'digest' | 'wholeHost'>): string =>
+  layer.version ?? (runsNothing(layer) ? 'nothing' : shortNameOf(layer.digest ?? INSTALLED_SYSTEM))

@@ -125,6 +125,8 @@ export const divergenceSchema = z.object({
       ),
       /** How many members run another image because the target's plan does not select them. */
       unselected: counter.optional(),
+      /** The layer is the hosts' system, so a member without an image runs the one that it was installed with. */
+      wholeHost: z.literal(true).optional(),
     }),
   ),
   /** Groups whose ledger could not be read and is not cached. */

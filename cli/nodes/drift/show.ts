@@ -1,5 +1,6 @@
 // Read-only commands for drift, hotfixes and evidence.
 import type { Divergence, DriftReportView, EvidenceList, Hotfixes, LayerDrift } from '../../../protocol/api/index.ts'
+import { runningName } from '../../../protocol/system.ts'
 import type { Context } from '../../context.ts'
 import { fields, type TableColumn, table } from '../../output/table.ts'
 import { plain, plural, short, size, span, stamp } from '../../output/text.ts'
@@ -57,19 +58,17 @@ export async function divergence(context: Context): Promise<number> {
   return found.unknown.length === 0 && found.layers.every(({ stragglers }) => stragglers.length === 0) ? 0 : 1
 }
 
-const imageLabel = (version: string | null, digest: string | null): string =>
-  version ?? digest?.slice(0, 12) ?? 'nothing'
 const unreadableLedger = (group: string): string => `group ${group}: its ledger could not be read`
 
 function divergenceLines(found: Divergence['layers'][number]): string[] {
-  const { group, layer, wanted, running, stragglers, unselected = 0 } = found
-  const run = running.map(each => `${plural(each.nodes, 'node')} ${imageLabel(each.version, each.digest)}`).join(', ')
-  const should = wanted === null ? 'no target yet' : `wanted ${imageLabel(wanted.version, wanted.digest)}`
+  const { group, layer, wanted, running, stragglers, unselected = 0, wholeHost } = found
+  const run = running.map(each => `${plural(each.nodes, 'node')} ${runningName({ ...each, wholeHost })}`).join(', ')
+  const should = wanted === null ? 'no target yet' : `wanted ${runningName(wanted)}`
   return [
     `group ${group}, layer ${layer}: ${should}; running: ${run || 'nowhere'}${unselected === 0 ? '' : `; ${unselected} not selected`}`,
     ...stragglers.map(
       ({ name, version, digest, since, reason, remedy }) =>
-        `  ${name} runs ${imageLabel(version, digest)}${since === null ? '' : `, out of date for ${span(Math.max(0, Date.now() - since))}`}: ${reason}${remedy === undefined ? '' : ` (${remedy})`}`,
+        `  ${name} runs ${runningName({ version, digest, wholeHost })}${since === null ? '' : `, out of date for ${span(Math.max(0, Date.now() - since))}`}: ${reason}${remedy === undefined ? '' : ` (${remedy})`}`,
     ),
   ]
 }

@@ -12,6 +12,7 @@ import {
   millis,
   type RolloutStatusView,
   runningName,
+  runsNothing,
 } from '../../../protocol/index.ts'
 import { span } from '../../../protocol/input/duration.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
@@ -68,7 +69,10 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
       ...(standing === undefined ? {} : { standing }),
     }
   })
-  const onTarget = hosts.filter(({ digest, standing }) => digest === target && standing === undefined)
+  const onTarget = hosts.filter(({ digest, standing }, at) => {
+    const { layer } = involved[at]!
+    return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, value)))
+  })
   return {
     app,
     group: value.group,
@@ -136,7 +140,7 @@ const versionOf = (image: Digest, { history }: AppState): string | null =>
 
 /** An unreachable host's last report is stale. An older fleetd reports only the combined health of its layers. */
 function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Health {
-  if (!isReachable(member) || layer === undefined || layer.digest === null) return 'unknown'
+  if (!isReachable(member) || layer === undefined || runsNothing(layer)) return 'unknown'
   return layer.health ?? member.health
 }
 
@@ -154,7 +158,7 @@ function absenceOf(
         : `, ${behind} release${behind === 1 ? '' : 's'} behind`
   const state = isReachable(member) ? 'does not answer' : `is ${member.status}`
   return {
-    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago with ${layer?.version ?? 'nothing'}${lag}`,
+    problem: `the host ${state}, and was last seen ${span(now() - member.heardAt!)} ago with ${layer === undefined ? 'nothing' : runningName(layer)}${lag}`,
     lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))),
     ...(behind === undefined ? {} : { behind }),
   }

@@ -5,7 +5,7 @@ import type { AppState } from '../../ledger/value.ts'
 /** A member that has a layer or should have it. */
 export interface LayerHost {
   readonly member: { readonly id: NodeId; readonly name: string }
-  readonly layer: Pick<LayerStatus, 'digest' | 'version' | 'settingsChanged'> | undefined
+  readonly layer: Pick<LayerStatus, 'digest' | 'version' | 'settingsChanged' | 'wholeHost'> | undefined
   /** Why it is off the target. */
   readonly standing?: Standing | undefined
 }
@@ -38,6 +38,7 @@ export interface LayerDivergence {
   readonly stragglers: readonly Straggler[]
   /** How many members run another image because the target's plan does not select them. */
   readonly unselected: number
+  readonly wholeHost?: true
 }
 
 /**
@@ -71,6 +72,7 @@ export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): Laye
     running: runningOf(value, hosts),
     stragglers,
     unselected: hosts.filter(({ standing }) => standing?.state === 'unselected').length,
+    ...(hosts.some(({ layer }) => layer?.wholeHost) && { wholeHost: true }),
   }
 }
 

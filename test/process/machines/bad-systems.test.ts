@@ -50,6 +50,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
         await machine.reset('a')
         await expect.poll(async () => (await ops.ctl('doctor')).stdout, POLL).toMatch(/m0.*os:good|os:good.*m0/s)
         expect(machine.daemon.log()).toContain('the host fell back from os:good to the installed system')
+        expect((await ops.ctl('divergence')).stdout).toContain('m0 runs the installed system')
         expect(machine.boots).toEqual(['installed', 'good', 'installed'])
         await ops.ctl('node', 'undrain', 'm0')
         await expect
@@ -61,6 +62,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
         await until({ phase: 'rolled-back', permits: [] })
         await machine.reset()
         expect(machine.boots.slice(4)).toEqual(['installed', 'installed'])
+        await expect.poll(async () => (await ops.ctl('status', 'os')).stdout, POLL).toMatch(/^os +web +- +1\/1 /m)
       }),
   )
 
@@ -70,6 +72,15 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
       expect((await status()).reason).toContain('its boot loader probably fell back')
       expect(machine.boots).toEqual(['installed', 'panic', 'installed', 'panic', 'installed'])
       expectExit(await rollOut('good'), 0)
+    }))
+
+  test('does not leave the fleet on the SIGTERM of its reboot, despite leave_on_terminate', ({ expect }) =>
+    withMachine('serf', async ({ machines: [machine], rollOut }) => {
+      const before = machine.daemon
+      expectExit(await rollOut('good'), 0)
+      expect(before.log()).toContain('"msg":"stopping"')
+      expect(before.log()).not.toContain('leaving the fleet')
+      expect(machine.boots).toEqual(['installed', 'good'])
     }))
 
   test('refuses an image that it could not boot, without a drain', ({ expect }) =>

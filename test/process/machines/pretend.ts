@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect } from 'vitest'
+import { expect, vi } from 'vitest'
 import type { RolloutStatusView } from '../../../protocol/index.ts'
 import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -13,8 +13,11 @@ import { expectExit, untilAlive } from '../deploy/fleet.ts'
 
 // Real daemons on pretended machines. A boot is a new set of namespaces with its own boot id and kernel command line.
 
-/** `script` is an `exec` layer as release 0.2 had them, which cannot tell what has booted. */
-export type Kind = 'systemd-boot' | 'commands' | 'exec' | 'script'
+/**
+ * `script` is an `exec` layer as release 0.2 had them, which cannot tell what has booted. `serf` is like `commands`,
+ * with Serf's `leave_on_terminate` and a reboot that stops the daemon cleanly.
+ */
+export type Kind = 'systemd-boot' | 'commands' | 'serf' | 'exec' | 'script'
 
 function layerOf(kind: Kind, disk: PretendDisk): object {
   const at = disk.directory
@@ -23,7 +26,7 @@ function layerOf(kind: Kind, disk: PretendDisk): object {
   const machine = { driver: 'machine', slots: [`${at}/a`, `${at}/b`], reboot, checks }
   if (kind === 'systemd-boot') return { ...machine, bootPartition: disk.esp }
   const makeDefault = `echo $FLEET_SLOT > ${at}/default; rm -f ${at}/next`
-  if (kind === 'commands')
+  if (kind === 'commands' || kind === 'serf')
     return {
       ...machine,
       boot: { booted: `cat ${at}/slot`, try: `echo $FLEET_SLOT > ${at}/next`, commit: makeDefault, back: makeDefault },
@@ -66,7 +69,8 @@ export class PretendMachine {
         if (!existsSync(this.disk.path('reboot'))) continue
         this.isDown = true
         onDown()
-        this.daemon.kill('SIGKILL')
+        if (this.kind === 'serf') process.kill(this.innerPid(), 'SIGTERM')
+        else this.daemon.kill('SIGKILL')
         await this.daemon.exited()
         await this.boot(invite, port)
       }
@@ -79,7 +83,7 @@ export class PretendMachine {
     const before = this.boots.length
     this.byHand = slot
     writeFileSync(this.disk.path('reboot'), '')
-    await expect.poll(() => this.boots.length > before && !this.isDown, POLL).toBe(true)
+    await vi.waitUntil(() => this.boots.length > before && !this.isDown, POLL)
   }
 
   slot(): Slot {
@@ -89,6 +93,12 @@ export class PretendMachine {
   async stop(): Promise<void> {
     this.isOff = true
     await this.life
+  }
+
+  /** `unshare` does not forward signals. */
+  private innerPid(): number {
+    const { pid } = this.daemon.process
+    return Number(readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'))
   }
 
   private async boot(invite: string, port: number): Promise<void> {
@@ -114,7 +124,12 @@ export class PretendMachine {
       'exec "$@"',
     ]
     const namespaces = ['--pid', '--fork', '--kill-child', '--mount-proc', ...(isCutOff ? ['--net'] : [])]
+    if (this.kind === 'serf') {
+      const settings = { leave_on_terminate: true, rpc_addr: `127.0.0.1:${await freePort()}` }
+      writeFileSync(disk.path('serf.json'), JSON.stringify(settings))
+    }
     this.daemon = await this.box.start({
+      ...(this.kind === 'serf' && { serfFlags: ['-config-file', disk.path('serf.json')] }),
       ...{ name: this.name, group: 'web', port, join: [invite], flags: ['--tag', `host=${this.name}`] },
       layers: { os: layerOf(this.kind, disk) },
       within: ['unshare', ...namespaces, 'sh', '-ec', setUp.join('; '), 'sh'],
@@ -159,7 +174,9 @@ export async function machineFleet(kind: Kind, count: number) {
       return fleet.start(name, '--deadline', isSlowToFail ? '8s' : '90s', ...flags)
     },
     status: (): Promise<RolloutStatusView> => getJson(ops, '/v1/rollouts/web?app=os'),
-    until: (status: object) => expect.poll(fleet.status, { ...POLL, timeout: 120_000 }).toMatchObject(status),
+    // The global `expect.poll` throws once another concurrent test has ended.
+    until: (status: object) =>
+      vi.waitFor(async () => expect(await fleet.status()).toMatchObject(status), { ...POLL, timeout: 120_000 }),
     async close() {
       try {
         await Promise.all(machines.map(machine => machine.stop()))

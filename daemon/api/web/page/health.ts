@@ -1,4 +1,5 @@
 import type { AppView, MemberView } from '../../../../protocol/index.ts'
+import { runsNothing } from '../../../../protocol/system.ts'
 import { CHANGING, type Fleet } from './fleet.ts'
 
 type Layer = MemberView['layers'][number]
@@ -30,7 +31,7 @@ export function layerHealthOf(member: MemberView, layer: Layer | undefined): Lay
   if (member.status !== 'alive' || member.drained !== null) return 'unknown'
   if (layer === undefined) return 'empty'
   if (CHANGING.includes(layer.state)) return 'changing'
-  if (layer.digest === null) return 'empty'
+  if (runsNothing(layer)) return 'empty'
   // An older daemon reports only the health of all its layers together.
   const health = layer.health ?? member.health
   if (health === 'failing' || (layer.health === undefined && layer.state === 'failed')) return 'failing'

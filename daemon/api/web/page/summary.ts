@@ -1,4 +1,5 @@
 import type { MemberView, RolloutList, RolloutStatusView } from '../../../../protocol/index.ts'
+import { runningName } from '../../../../protocol/system.ts'
 import { CONDITIONS, type Condition, compare, conditionOf, type Fleet } from './fleet.ts'
 
 export type Counts = Readonly<Record<Condition, number>>
@@ -66,7 +67,7 @@ export interface LayerImages {
   readonly layer: string
   /** How many members have the layer. */
   readonly members: number
-  /** The images in use, most common first. `digest` is null for members that run nothing yet. */
+  /** The images in use, most common first. `digest` is null for members that have no image yet. */
   readonly images: readonly { readonly digest: string | null; readonly version: string; readonly count: number }[]
 }
 
@@ -75,10 +76,11 @@ export function divergenceOf(fleet: Fleet): LayerImages[] {
   const layers = new Map<string, Map<string, { digest: string | null; version: string; count: number }>>()
   for (const member of fleet.members.values()) {
     if (member.status === 'left') continue
-    for (const { layer, digest, version } of member.layers) {
+    for (const status of member.layers) {
+      const { layer, digest } = status
       const images = layers.get(layer) ?? new Map()
       layers.set(layer, images)
-      const image = images.get(digest ?? '') ?? { digest, version: version ?? 'nothing yet', count: 0 }
+      const image = images.get(digest ?? '') ?? { digest, version: runningName(status), count: 0 }
       image.count += 1
       images.set(digest ?? '', image)
     }

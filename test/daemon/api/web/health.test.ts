@@ -14,6 +14,7 @@ test.each<[string, Partial<MemberView>, Partial<Layer>, string]>([
   ['crash-loops', { health: 'failing' }, { health: 'failing' }, 'failing'],
   ['has not been checked', {}, { health: 'unknown' }, 'unknown'],
   ['has nothing installed', {}, { digest: null, state: 'empty' }, 'empty'],
+  ['is the installed system', {}, { digest: null, state: 'empty', wholeHost: true, health: 'passing' }, 'healthy'],
   ['is being replaced', {}, { state: 'verifying', health: 'failing' }, 'changing'],
   ['passed before its host failed', { status: 'failed' }, { health: 'passing' }, 'down'],
   ['passed before its host went away', { status: 'away' }, { health: 'passing' }, 'unknown'],

@@ -1,4 +1,5 @@
 import type { Divergence, Hotfixes } from '../../../../../protocol/index.ts'
+import { runningName } from '../../../../../protocol/system.ts'
 import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
 import { healthParts, healthsOn, type Part } from '../health.ts'
@@ -7,6 +8,7 @@ import { Answered, HealthBar, Section } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
 
 type Layer = Divergence['layers'][number]
+type Ran = Pick<Layer['running'][number], 'digest' | 'version'>
 
 /** Compares what members run with their groups' target images, and shows image age and manual changes. */
 export function DivergenceView({ fleet }: { fleet: Fleet }) {
@@ -49,7 +51,8 @@ function inOneSentence(layers: readonly Layer[]): string {
   return `${plural(diverged, 'member')} ${diverged === 1 ? 'runs' : 'run'} an image other than the target.`
 }
 
-function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: Layer & { fleet: Fleet }) {
+function LayerDivergence({ fleet, group, layer, wanted, running, stragglers, wholeHost }: Layer & { fleet: Fleet }) {
+  const nameOf = (image: Ran): string => runningName({ ...image, wholeHost })
   const now = useNow()
   const nodes = running.reduce((sum, each) => sum + each.nodes, 0)
   const aged = (since: number | null): string => (since === null ? '' : ageOf(now - since))
@@ -89,10 +92,14 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: L
           {running.map(({ digest, version, nodes: count, since }) => (
             <tr key={digest}>
               <th scope="row">
-                {digest === null ? 'nothing yet' : <a href={imageLink(digest)}>{version ?? short(digest)}</a>}
+                {digest === null ? (
+                  nameOf({ digest, version })
+                ) : (
+                  <a href={imageLink(digest)}>{version ?? short(digest)}</a>
+                )}
               </th>
               <td>
-                <HealthBar label={version ?? 'nothing yet'} parts={partsOf(digest)} />
+                <HealthBar label={nameOf({ digest, version })} parts={partsOf(digest)} />
               </td>
               <td class="number">{numberOf(count)}</td>
               <td class="number">{aged(since) && `${aged(since)} ago`}</td>
@@ -100,7 +107,7 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: L
           ))}
         </tbody>
       </table>
-      {stragglers.length > 0 && <Stragglers stragglers={stragglers} aged={aged} />}
+      {stragglers.length > 0 && <Stragglers stragglers={stragglers} nameOf={nameOf} aged={aged} />}
     </Section>
   )
 }
@@ -108,8 +115,12 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: L
 /** The most diverged members to list. */
 const LISTED = 100
 
-function Stragglers(props: { stragglers: Layer['stragglers']; aged: (since: number | null) => string }) {
-  const { stragglers, aged } = props
+function Stragglers(props: {
+  stragglers: Layer['stragglers']
+  nameOf: (image: Ran) => string
+  aged: (since: number | null) => string
+}) {
+  const { stragglers, nameOf, aged } = props
   return (
     <>
       <h3>Diverged</h3>
@@ -128,7 +139,7 @@ function Stragglers(props: { stragglers: Layer['stragglers']; aged: (since: numb
               <th scope="row">
                 <a href={memberLink(node)}>{name}</a>
               </th>
-              <td>{version ?? (digest === null ? 'nothing' : short(digest))}</td>
+              <td>{nameOf({ digest, version })}</td>
               <td>{aged(since) || 'not known'}</td>
               <td class="payload">
                 {reason} {remedy !== undefined && <code>{remedy}</code>}

@@ -1,4 +1,5 @@
 import type { Explanation, Info, MemberView, Rtt } from '../../../../../protocol/index.ts'
+import { runningName } from '../../../../../protocol/system.ts'
 import { Private } from '../access.tsx'
 import { CONDITION_WORDS, conditionOf, type Fleet } from '../fleet.ts'
 import { addressOf, ageOf, short } from '../format.ts'
@@ -51,17 +52,21 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
               </tr>
             </thead>
             <tbody>
-              {member.layers.map(({ layer, digest, version, state, progress, settingsChanged }, at) => (
+              {member.layers.map(({ layer, digest, version, state, progress, settingsChanged, wholeHost }, at) => (
                 <tr key={layer}>
                   <th scope="row">
                     <a href={appLink(member.group, layer)}>{layer}</a>
                   </th>
                   <td>
-                    {digest === null ? 'nothing yet' : <a href={imageLink(digest)}>{version ?? short(digest)}</a>}{' '}
+                    {digest === null ? (
+                      runningName({ digest, version, wholeHost })
+                    ) : (
+                      <a href={imageLink(digest)}>{version ?? short(digest)}</a>
+                    )}{' '}
                     <code class="wide">{digest === null ? '' : short(digest)}</code>
                   </td>
                   <td>
-                    {state}
+                    {state === 'empty' && wholeHost === true ? 'running' : state}
                     {settingsChanged === true && ', run settings changed'}
                     {state === 'fetching' && <Progress part={progress} label={`Fetching for layer ${layer}`} />}
                   </td>

@@ -1,5 +1,6 @@
 import { useMemo, useState } from 'preact/hooks'
 import type { MemberView } from '../../../../../protocol/index.ts'
+import { runningName } from '../../../../../protocol/system.ts'
 import {
   CONDITION_WORDS,
   CONDITIONS,
@@ -159,5 +160,7 @@ function stateOf(member: MemberView): string {
 
 const runsOf = ({ layers }: MemberView): string =>
   layers.length === 1
-    ? (layers[0]!.version ?? 'nothing yet')
-    : layers.map(({ layer, version }) => `${layer} ${version ?? '-'}`).join(' · ')
+    ? runningName(layers[0]!)
+    : layers
+        .map(({ layer, version, wholeHost }) => `${layer} ${version ?? (wholeHost ? 'installed' : '-')}`)
+        .join(' · ')
