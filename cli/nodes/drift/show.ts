@@ -28,7 +28,7 @@ export async function drift(
 
 function driftLines(name: string, { layer, version, image, compared, marks, since, until }: LayerDrift): string[] {
   const what = `${name}, layer ${layer}`
-  if (image === null) return [`${what}: nothing is installed`]
+  if (image === null) return [`${what}: no image is installed`]
   const age = since === null ? '' : `, for ${span(Date.now() - since)}`
   const limit = until === null ? '' : `, until ${stamp(until)} at most`
   const runs = `${what}: ${version ?? image.slice(0, 12)}${age}${limit}`

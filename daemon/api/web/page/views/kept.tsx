@@ -41,7 +41,7 @@ function Layer({ layer, image, since, until, marks, compared }: LayerDrift) {
   if (image === null)
     return (
       <p>
-        <b>{layer}</b> is empty.
+        <b>{layer}</b> has no image yet.
       </p>
     )
   return (
