@@ -7,7 +7,7 @@ import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
 import { rotChunk, storedChunks } from '../../support/store.ts'
 import { eventually } from '../../support/wait.ts'
-import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
+import { createSite, fetchImage, heldOf, noise, RATE, receivedOf, type Site, toHold, verify } from './support.ts'
 
 // Disks that rot, fill up and are tidied while an image is on its way.
 
@@ -83,17 +83,18 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     const receiver = site.daemons[1]!
     const old = await site.build(1, 'old', noise(2))
     const fetching = fetchImage(receiver, image)
-    // Not to the end: once it is all there nobody needs it, and it goes as well.
-    let rounds = 0
-    for (let part = 0; part < 0.7; rounds++) {
+    for (const part of [0, 0.2, 0.4]) {
+      await toHold(receiver, image, part)
+      // The transfer must not end meanwhile: nothing needs the complete image, so it would be collected too.
+      site.hosts[1]!.rateBothWays('eth0', '1mbit')
       for (const at of [0, 1]) await site.daemons[at]!.json('image', 'gc', '--all')
-      const { held, chunks } = await toHold(receiver, image, 0)
-      part = held / chunks
+      const { held, chunks } = (await heldOf(receiver, image))!
+      expect(held).toBeGreaterThanOrEqual(part * chunks)
+      expect(held).toBeLessThan(chunks)
+      site.hosts[1]!.rateBothWays('eth0', RATE)
     }
     const { code, stderr } = await fetching
     expect(code, stderr).toBe(0)
-    console.log(`${rounds} collections while it came`)
-    expect(rounds).toBeGreaterThan(2)
     expect(await verify(receiver, image)).toBe(0)
     expect(await heldOf(receiver, old)).toBeUndefined()
   }, 600_000)

@@ -8,7 +8,7 @@ import { createWorld, type Host } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 
 /** What a link carries each way where nothing else is said: slow enough that a test can act in the middle of a transfer. */
-const RATE = '32mbit'
+export const RATE = '32mbit'
 
 /** Hosts n0, n1, ... on one LAN behind slow links, with a daemon on each. */
 export interface Site {
