@@ -46,8 +46,10 @@ function runsUndoneImage(rollouts: readonly Rollout[], { current }: Layer): bool
 }
 
 /** An abort holds a host until a later plan selects it. */
-function isHeldByAbort(rollouts: readonly Rollout[], host: Host): boolean {
-  const last = rollouts.findLast(({ plan, phase }) => phase === 'aborted' || selects(plan, host))
+function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): boolean {
+  const last = rollouts.findLast(
+    ({ plan, phase }) => phase === 'aborted' || (phase === 'done' ? binds(plan, host, layer) : selects(plan, host)),
+  )
   return last?.phase === 'aborted'
 }
 
@@ -84,11 +86,12 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
   const hasFailures = newest?.failed.some(bits => bits !== 0) === true
   const reasons: [boolean, RegExp][] = [
     [value.fenced.includes(host.node), /written off/],
-    [isHeldByAbort(rollouts, host), /aborted|does not select|binds only/],
+    [isHeldByAbort(rollouts, host, layer), /aborted|does not select|binds only/],
     [!isBound, /does not select|binds only|no longer says/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
     [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /a stand-in for it/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
+    [layer.isSystem && layer.hasFailedOnce, /failed on this host .* not booted again/],
   ]
   return reasons.filter(([isTrue]) => isTrue).map(([, pattern]) => pattern)
 }
@@ -102,7 +105,7 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
     .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)
-  if (isHeldByAbort(rollouts, host) && !isUndone) return false
+  if (isHeldByAbort(rollouts, host, layer) && !isUndone) return false
   const { plan, phase } = last
   if (phase === 'reversing') return to === plan.previous && (selects(plan, host) || layer.current === plan.image)
   if (phase === 'canary' || phase === 'rolling' || phase === 'soaking')
