@@ -34,6 +34,8 @@ export interface Layer {
   current: Digest | null
   intent: Intent | null
   attempts?: Attempts | undefined
+  /** The last generation in which it reported that it had become unhealthy. */
+  wasUnwellIn?: number
   /** A permit request is in flight. */
   asking: boolean
   reporting: boolean

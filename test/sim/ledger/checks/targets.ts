@@ -90,6 +90,7 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
     [!isBound, /does not select|binds only|no longer says/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
     [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /a stand-in for it/],
+    [layer.wasUnwellIn === newest?.generation && hasFailures, /became unhealthy afterwards/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
     [layer.isSystem && layer.hasFailedOnce, /failed on this host .* not booted again/],
   ]
