@@ -4,6 +4,8 @@ import { port, serviceName, serviceProtocol, weight } from '../statements/member
 import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
+import { resourcesSchema } from './resources.ts'
+import { stopSignal } from './signals.ts'
 import { commandLine, relativePath, text, variableName, writablePath } from './text.ts'
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */
@@ -57,8 +59,13 @@ export const programFields = {
     .optional(),
   /** Scratch space within the slot. It does not count as drift, and does not outlive the slot. */
   writable: z.array(writablePath).max(64).default([]),
-  /** How long the program has after SIGTERM before it gets SIGKILL. */
+  /** How long the program has after its stop signal before it gets SIGKILL. */
   stopTimeout: duration.default(10_000),
+  /** Defaults to a container image's STOPSIGNAL, or else SIGTERM. */
+  stopSignal: stopSignal.optional(),
+  /** Which of a program's processes get the stop signal. Defaults to `main`. */
+  killMode: z.enum(['main', 'all']).optional(),
+  resources: resourcesSchema.optional(),
 }
 
 export const serviceFields = {
