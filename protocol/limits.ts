@@ -34,6 +34,8 @@ export const LIMITS = {
   /** A plan names its whole roster: about 60 bytes a node. */
   plan: 256 * 1024,
   order: 4 * 1024,
+  /** A one-off command with its signatures. */
+  runOrder: 32 * 1024,
   /** A ledger's value: its permits, and the state and history of each app. */
   ledgerValue: 240 * 1024,
   /** Apps of one group, and replicas of one app. */
@@ -108,6 +110,8 @@ export const LIMITS = {
   storedSecretBytes: 16 * 1024 * 1024,
   /** Services that one node offers. */
   services: 16,
+  /** Scheduled jobs of one app. */
+  jobs: 16,
   /** Host promises per node. */
   promises: 16,
   images: 64,

@@ -6,7 +6,8 @@ import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
-import { commandLine, relativePath, text, variableName, writablePath } from './text.ts'
+import { jobFields } from './jobs.ts'
+import { command, commandLine, relativePath, text, variableName, writablePath } from './text.ts'
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */
 export const layerFields = {
@@ -43,11 +44,6 @@ export const layerFields = {
   /** Reinstall a slot at this age. Jittered up to 10% earlier per node and slot, so that not all are due at once. */
   maxAge: longDuration(1_000).optional(),
 }
-
-/** A list is run as it is. A string is run by /bin/sh. */
-export const command = z.union([z.array(text).min(1), commandLine], {
-  error: 'expected a command line, or a list of the program and its arguments',
-})
 
 /** Settings for a layer whose program fleetd supervises, as a process or in a container. */
 export const programFields = {
@@ -89,5 +85,6 @@ export const runSchema = z.strictObject({
     .record(serviceName, z.strictObject(serviceFields))
     .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)
     .default({}),
+  ...jobFields,
 })
 export type RunSettings = z.infer<typeof runSchema>

@@ -8,6 +8,11 @@ export const text = z.string().refine(noNul, 'expected text without NUL characte
 /** A command line for /bin/sh. */
 export const commandLine = text.min(1)
 
+/** A list is run as it is. A string is run by /bin/sh. */
+export const command = z.union([z.array(text).min(1), commandLine], {
+  error: 'expected a command line, or a list of the program and its arguments',
+})
+
 export const variableName = z.string().regex(/^[^=\0]+$/, 'expected the name of a variable')
 
 const staysInside = (path: string): boolean =>

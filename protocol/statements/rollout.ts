@@ -145,6 +145,8 @@ export const planSchema = z
     purpose: z.enum(['restart', 'rollback']).optional(),
     /** With no image to go back to, a failed rollout ends and its program is stopped. Without this it pauses. */
     onFailure: z.enum(['stop']).optional(),
+    /** No host takes the image before one has run the release's pre-deploy command with success. Critical. */
+    preDeploy: z.literal(true).optional(),
     /** The app's placement once the plan is done; null for none. Absent: it keeps the one that it has. Critical. */
     placement: placementSchema.nullable().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
@@ -178,6 +180,10 @@ export const planSchema = z
   .refine(
     plan => plan.coordination === 'group' || plan.strategy === 'at-once',
     'local coordination requires strategy at-once, because all nodes may be down together',
+  )
+  .refine(
+    plan => plan.coordination === 'group' || plan.preDeploy === undefined,
+    'a pre-deploy command cannot be used with local coordination, because only the voters can have it run once',
   )
   .refine(
     ({ zones, roster }) =>

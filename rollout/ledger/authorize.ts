@@ -28,6 +28,9 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
       return undefined
     case 'release':
       return action.node === asker.node ? undefined : 'a member may release only its own permit'
+    case 'finish':
+      return action.node === asker.node ? undefined : 'a member may report only its own runs'
+    case 'claim':
     case 'grant':
     case 'already':
     case 'unwell':

@@ -5,6 +5,7 @@ export { agreesWith, installedIn, type VoterContext, type VoterState, vote } fro
 export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './apply.ts'
 export { endOf, isGone } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
+export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
 export { settled } from './apps/target.ts'
 export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
 export { countBits, hasBit } from './bits.ts'
@@ -71,6 +72,7 @@ export {
   type HistoryEntry,
   isHostPermit,
   isPerApp,
+  type JobRun,
   type LedgerAction,
   type LedgerValue,
   type Permit,

@@ -1,9 +1,9 @@
 import * as z from 'zod'
 import type { Plan, Statement } from '../../protocol/index.ts'
-import { check, decode, encode, FleetError, fields, issueText, LIMITS } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, fields, issueText, LIMITS, runResultSchema, settings } from '../../protocol/index.ts'
 import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
-import { appNames, assignment, holder, placed, planSummaries, valueSchema, voters } from './value-schema.ts'
+import { appNames, assignment, holder, placed, planSummaries, schedule, valueSchema, voters } from './value-schema.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -68,6 +68,9 @@ const meant = z.object({ generation: count, wave: count }).optional()
 const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.optional() }
 const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
 const inconclusive = z.literal(true).optional()
+const ofRun = { app: label, job: settings.jobName, due: count, node, id: count, now: time }
+/** The longest timeout, and the longest time to stop. */
+const MAX_RUN_MS = 2 * 86_400_000
 
 const grantSchema = z
   .object({
@@ -114,6 +117,8 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
   z.object({ type: z.literal('assign'), app: label, placement: placed.placement, from: assignment, to: assignment }),
+  z.object({ type: z.literal('claim'), ...ofRun, seat, timeout: count.max(MAX_RUN_MS), schedule }),
+  z.object({ type: z.literal('finish'), ...ofRun, ...runResultSchema.shape }),
   ordered('pause'),
   ordered('resume'),
   ordered('promote'),

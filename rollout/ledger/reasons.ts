@@ -1,4 +1,4 @@
-import type { NodeId, Plan } from '../../protocol/index.ts'
+import { describeResult, type NodeId, type Plan } from '../../protocol/index.ts'
 import { withFailedHost } from './legacy/convert.ts'
 import { cannotRollBack, isLastStage, rollbackImage, soakOf } from './stages.ts'
 import type { AppState, Reason } from './value.ts'
@@ -12,7 +12,8 @@ const UNNAMED: NameOf = () => 'a host'
 export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
   plan === undefined ? app.reason : withFailedHost(app, plan)
 
-export function describeReason({ code, node, detail }: Reason, nameOf: NameOf = UNNAMED): string {
+export function describeReason({ code, node, detail, result }: Reason, nameOf: NameOf = UNNAMED): string {
+  if (result !== undefined && node !== undefined) return `preDeploy on ${nameOf(node)} ${describeResult(result)}`
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
     return 'more hosts than the budget were lost with the new image; it is not denied, since the cause is unknown'

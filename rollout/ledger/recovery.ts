@@ -13,6 +13,7 @@ import {
 } from '../../protocol/index.ts'
 import { genesis } from './apply.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './apps/history.ts'
+import { withoutOldRuns } from './apps/jobs.ts'
 import { held } from './apps/target.ts'
 import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from './exclusions.ts'
 import { convert } from './legacy/convert.ts'
@@ -64,7 +65,7 @@ export function recovered(recovery: Recovery): LedgerValue {
  * The apps for a recovery, whose draft travels as JSON. Their rollouts end. Their targets may be out of date, so hosts
  * keep what they run until the next plan. Histories are cut to fit.
  */
-function packApps({ apps, removed, readmitted }: AppLedger, generation: number): string {
+function packApps({ apps, removed, readmitted }: AppLedger, generation: number, now: Millis): string {
   const ended = apps.map(app => {
     const hold = app.target && {
       generation,
@@ -72,7 +73,8 @@ function packApps({ apps, removed, readmitted }: AppLedger, generation: number):
       reversible: app.terms?.reversible ?? true,
     }
     const target = hold === null || isGone(app) ? app.target : held(app.target, 'recovered', hold)
-    return archived({ ...app, phase: isOver(app.phase) ? app.phase : 'aborted', target })
+    const phase = isOver(app.phase) ? app.phase : 'aborted'
+    return archived({ ...withoutOldRuns(app), phase, target, jobsAfter: now + LIMITS.clockSkew })
   })
   for (let kept = MAX_APP_HISTORY; ; kept >>= 1) {
     const bytes = encode({
@@ -116,7 +118,7 @@ export function draftRecovery(
     generation,
     nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
     targets: targetsOf(base),
-    ...(isPerApp(base) ? { apps: packApps(base, generation) } : {}),
+    ...(isPerApp(base) ? { apps: packApps(base, generation, found.now) } : {}),
     denied: [...base.denied],
     fenced: [...excluded.fenced],
     ...packOverflow(excluded),

@@ -1,16 +1,17 @@
 import { type Millis, type NodeId, type Plan, windowsAt } from '../../protocol/index.ts'
+import { isPreDeploying } from './apps/runs.ts'
 import { hasBit } from './bits.ts'
 import { activePhase, stageEnd } from './stages.ts'
 import type { AppState, RolloutState } from './value.ts'
 
 /**
- * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. Soaks, local rollouts and
- * closed or recently closed maintenance windows do not count, so a rollout whose windows are shorter than that never
- * stalls.
+ * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. Soaks, local rollouts, a
+ * running pre-deploy command and closed or recently closed maintenance windows do not count, so a rollout whose windows
+ * are shorter than that never stalls.
  */
 export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined
-  if (value.local) return undefined
+  if (value.local || isPreDeploying(value)) return undefined
   const timeoutMs = plan.deadline + plan.progressDeadline
   const idleMs = now - value.progressAt
   if (idleMs < timeoutMs) return undefined

@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Placement, RolloutPhase, Selector } from '../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../protocol/index.ts'
 
 /**
  * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside its roster: the
@@ -104,9 +104,35 @@ export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fen
 
 /** Why a rollout is in its phase. `detail` is an operator's or a host's own text, and decides nothing. */
 export interface Reason {
-  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host'
+  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host' | 'pre-deploy-failed'
   readonly node?: NodeId | undefined
   readonly detail: string
+  /** How the pre-deploy command ended. */
+  readonly result?: RunResult | undefined
+}
+
+/** One run of a job. Its times are the proposer's. */
+export interface JobRun {
+  /** The scheduled time, or the generation for a pre-deploy command. */
+  readonly due: number
+  readonly node: NodeId
+  /** Random, so that the host knows its own claim. */
+  readonly id: number
+  /** How long the command may run, in milliseconds. */
+  readonly timeout: number
+  readonly since: Millis
+  readonly end: (RunResult & { readonly at: Millis }) | null
+}
+
+export interface Job {
+  readonly name: string
+  /** Its schedule, and the first time that was claimed under that. They tell which times were missed. */
+  readonly schedule: string
+  readonly scheduledFrom: number
+  /** Ranges of `due` that hold every run that the job has had. */
+  readonly used: readonly (readonly [from: number, to: number])[]
+  /** The last runs, in the order of their claims. */
+  readonly runs: readonly JobRun[]
 }
 
 /** One generation in a history. */
@@ -191,6 +217,10 @@ export interface App extends Progress {
   readonly lost?: readonly number[] | undefined
   /** The rollout has stalled, and gone on by itself. */
   readonly hasStalled?: boolean | undefined
+  /** Its scheduled jobs and its pre-deploy command, once they have run. */
+  readonly jobs?: readonly Job[] | undefined
+  /** No job runs for a time up to this one. The lost voters of a recovered ledger may have granted it. */
+  readonly jobsAfter?: number | undefined
   /** Oldest first. */
   readonly history: readonly HistoryEntry[]
 }

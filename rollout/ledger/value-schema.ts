@@ -1,6 +1,7 @@
 import * as z from 'zod'
-import { fields, LIMITS, type Millis, openEnum, PHASES, placementSchema, selectorSchema } from '../../protocol/index.ts'
+import { fields, LIMITS, type Millis, openEnum, PHASES, placementSchema, runResultSchema, selectorSchema, settings } from '../../protocol/index.ts'
 import { MAX_APP_HISTORY } from './apps/history.ts'
+import { MAX_JOBS, MAX_RANGES, MAX_RUNS } from './apps/jobs.ts'
 import { MAX_REMOVED } from './apps/start.ts'
 import { MAX_TARGET_ENTRIES } from './apps/target.ts'
 import { MAX_LISTED } from './exclusions.ts'
@@ -118,9 +119,22 @@ const target = z.looseObject({
 })
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
-  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host'])),
+  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed'])),
   node: node.optional(),
   detail: text,
+  result: runResultSchema.loose().optional(),
+})
+export const schedule = z.string().max(200)
+const jobRun = z.looseObject({
+  ...{ due: count, node, id: count, timeout: count, since: time },
+  end: runResultSchema.extend({ at: time }).loose().nullable(),
+})
+const job = z.looseObject({
+  name: settings.jobName,
+  schedule,
+  scheduledFrom: count,
+  used: z.array(z.tuple([count, count])).max(MAX_RANGES),
+  runs: z.array(jobRun).max(MAX_RUNS),
 })
 export const assignment = z.array(node).max(2 * LIMITS.replicas)
 export const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
@@ -140,6 +154,8 @@ const app = z
     lost: z.array(count).max(LIMITS.roster).optional(),
     hasStalled: z.boolean().optional(),
     incoming: assignment.nullable(),
+    jobs: z.array(job).max(MAX_JOBS).optional(),
+    jobsAfter: count.optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
   .refine(({ plan, terms }) => plan === (terms?.plan ?? null), 'a rollout needs the terms of its plan')

@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Placement, Plan, Statement } from '../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Placement, Plan, RunResult, Statement } from '../../protocol/index.ts'
 import type { LegacyValue, PlanSummary } from './legacy/value.ts'
 import type { AppLedger } from './state.ts'
 
@@ -85,6 +85,16 @@ type PermitRequest = OneOf<Purpose> & {
   readonly now: Millis
 }
 
+/** Names one run of a job. */
+interface OfRun {
+  readonly app: string
+  readonly job: string
+  readonly due: number
+  readonly node: NodeId
+  readonly id: number
+  readonly now: Millis
+}
+
 /** Every transition of a ledger. `apply` defines what each one does. */
 export type LedgerAction =
   /** A new plan begins. Refused while its app has an active rollout. */
@@ -149,6 +159,10 @@ export type LedgerAction =
       readonly from: readonly NodeId[]
       readonly to: readonly NodeId[]
     }
+  /** The node will run a job. Refused if that run was claimed before, or another is in progress. */
+  | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
+  /** A run has ended. Voters propose it for a host that is gone. */
+  | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)
   | ({ readonly type: 'resume' } & OperatorCommand)

@@ -8,6 +8,7 @@ import {
   type Selector,
   type Statement,
 } from '../../protocol/index.ts'
+import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
 import { settled } from '../ledger/apps/target.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { isDenied } from '../ledger/exclusions.ts'
@@ -100,8 +101,10 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
     const goesBack = current === image ? select !== null : isSelected && failing
     if (goesBack && previous !== null && previous !== current)
       return { type: 'move', kind: 'revert', image: previous, plan }
-  } else if (isSelected && failing && current !== image && now <= notAfter && !hasFailed(value, plan.body))
-    return { type: 'move', kind: 'replace', image, plan }
+  } else if (isSelected && failing && current !== image && now <= notAfter) {
+    if (!hasFailed(value, plan.body) && !awaitsPreDeploy(value, plan.body))
+      return { type: 'move', kind: 'replace', image, plan }
+  }
   const follows = isSelected ? '; this node is not in its roster, and follows when it has finished' : ''
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
 }

@@ -1,9 +1,10 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, windowsAt } from '../../protocol/index.ts'
+import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { disrupts, zoneIn } from '../ledger/budget.ts'
 import { describePhase } from '../ledger/reasons.ts'
 import { seatOf } from '../ledger/seat.ts'
-import { stageEnd, stagesOf } from '../ledger/stages.ts'
+import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/stages.ts'
 import type { AppState, PermitKind } from '../ledger/value.ts'
 import type { Consent } from './types.ts'
 
@@ -44,6 +45,12 @@ export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
   if (opens === null) return gate('its maintenance window never opens')
   return { reason: `waiting for the maintenance window that opens on ${new Date(opens).toISOString()}`, opens }
 }
+
+export const PRE_DEPLOY_GATE = gate('waiting for the pre-deploy command')
+
+/** The last gate, so that the command runs only when a host could follow it at once. */
+export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
+  isForward(activePhase(value)) && awaitsPreDeploy(value, plan) ? PRE_DEPLOY_GATE : undefined
 
 /** A soak, or an earlier stage. A failing node does not wait for its stage. */
 export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {

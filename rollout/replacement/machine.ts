@@ -87,6 +87,8 @@ export interface Replacement {
     readonly isInDoubt: boolean
     readonly isRebooting: boolean
     readonly awaitsContact: boolean
+    /** The generation whose image is unpacked, if only its pre-deploy command holds the node back. */
+    readonly awaitsPreDeploy: number | undefined
     readonly waitingFor: string
   }
 }
@@ -176,6 +178,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
         isInDoubt: isInDoubt(m),
         isRebooting: isRebooting(m),
         awaitsContact: stage.at === 'verifying' && stage.awaitsContact === true,
+        awaitsPreDeploy: stage.at === 'asking' && stage.wanted.awaitsPreDeploy ? stage.wanted.generation : undefined,
         waitingFor,
       }
     },

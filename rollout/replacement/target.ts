@@ -6,7 +6,7 @@ import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage
 import { isPausedByStall } from '../ledger/stall.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
-import { consentGate, type Gate, gate, noPermitFree, queuePosition, stageGate, windowGate } from './gates.ts'
+import { consentGate, type Gate, gate, noPermitFree, PRE_DEPLOY_GATE, preDeployGate, queuePosition, stageGate, windowGate } from './gates.ts'
 import type { Consent, Mark } from './types.ts'
 import { nextOnUpgradePath } from './upgrade-path.ts'
 
@@ -30,6 +30,8 @@ export interface ReplacementTarget {
   readonly deadline: number
   /** The last known ledger value would allow a permit. */
   readonly open: boolean
+  /** Nothing but the pre-deploy command holds the node back, so it may run that. */
+  readonly awaitsPreDeploy: boolean
   /**
    * Nodes request permits in roster order, to avoid contention. `before` counts the nodes ahead of this one, and
    * `behind` how many more permits must be freed before it gets one.
@@ -160,7 +162,7 @@ function forward(situation: InRollout, index: number): Move {
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   if (current === body.image && mark === null) return { type: 'already', image: current }
-  const blocked = stageGate(value, body, index, failing) ?? windowGate(body, now) ?? consentGate(situation, plan)
+  const blocked = stageGate(value, body, index, failing) ?? windowGate(body, now) ?? consentGate(situation, plan) ?? preDeployGate(value, body)
   return replace(situation, { plan, kind: 'replace', converges: false, ...nextOnUpgradePath(body, current) }, blocked)
 }
 
@@ -240,6 +242,7 @@ function replace(situation: Situation, change: Change, blocked: Gate | undefined
       minHealthy: plan.body.minHealthy,
       deadline: plan.body.deadline,
       open: blocked === undefined && full === undefined && !paused,
+      awaitsPreDeploy: blocked === PRE_DEPLOY_GATE && !passing,
       opens: paused ? null : (blocked?.opens ?? null),
       before,
       behind,

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type Digest, encode, isUndeployment, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { type Digest, encode, isUndeployment, LIMITS, type Millis, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
 import { fence, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
@@ -9,6 +9,7 @@ import { coversHost } from '../state.ts'
 import type { ActionOf, App, AppLedger, AppState, FormatAction, LedgerAction, PlanLookup, Refusal } from '../value.ts'
 import { operatorReason, stateOf, withState } from './app.ts'
 import { isForHost, permitFor } from './grant.ts'
+import { claim, finish, withoutOldRuns } from './jobs.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
 import {
   advance,
@@ -21,12 +22,12 @@ import {
   unstalled,
   writtenOff,
 } from './progress.ts'
-import { start } from './start.ts'
+import { APPS_BYTES, start } from './start.ts'
 
 // The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
 
 /** The actions that concern one rollout, which they name by its generation. */
-type RolloutAction = Exclude<FormatAction, { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' }>
+type RolloutAction = Exclude<FormatAction, { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'claim' | 'finish' }>
 
 /**
  * Permits are refused beyond the first size. The rest is room for what must never be refused: results, orders and
@@ -42,7 +43,8 @@ export function applyToApps(ledger: AppLedger, action: FormatAction, plans: Plan
     return refuse('turn', 'a plan has not reached this node yet')
   const result = transition(ledger, action, plans)
   if (isRefusal(result)) return result
-  const progressAt = 'now' in action ? action.now : ledger.progressAt
+  // A job that runs every minute must not hide that the group's rollouts stand still.
+  const progressAt = 'now' in action && !('job' in action) ? action.now : ledger.progressAt
   return refuseIfFull(result, action) ?? { ...result, version: ledger.version + 1, progressAt }
 }
 
@@ -60,6 +62,9 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
     case 'reconfigure':
     case 'close-epoch':
       return []
+    case 'claim':
+    case 'finish':
+      return action.job === PRE_DEPLOY ? rollouts.filter(({ layer }) => layer === action.app) : []
     case 'grant':
       return rollouts.filter(({ layer, phase }) => (isForHost(action) ? !isOver(phase) : layer === action.app))
     case 'release': {
@@ -92,6 +97,9 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return start(ledger, action)
     case 'assign':
       return assign(ledger, action)
+    case 'claim':
+    case 'finish':
+      return changeJob(ledger, action, rollouts[0]?.plan)
     case 'grant': {
       const permit = permitFor(ledger, action, rollouts[0]?.plan)
       if (isRefusal(permit)) return permit
@@ -179,13 +187,25 @@ function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf
   return withState(ledger, { ...app, assignment: to })
 }
 
+function changeJob(
+  ledger: AppLedger,
+  action: ActionOf<'claim' | 'finish'>,
+  plan: Plan | undefined,
+): AppLedger | Refusal {
+  const app = stateOf(ledger, action.app)
+  const result = action.type === 'claim' ? claim(app, plan, action) : finish(app, plan, action)
+  if (isRefusal(result)) return result
+  const next = withState(ledger, result)
+  return encode(next.apps).byteLength > APPS_BYTES ? { ...next, apps: next.apps.map(withoutOldRuns) } : next
+}
+
 function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
-  if (type !== 'grant' && type !== 'start') return undefined
+  if (type !== 'grant' && type !== 'start' && type !== 'claim') return undefined
   const limit =
-    type === 'grant'
+    type === 'grant' || (type === 'claim' && action.job === PRE_DEPLOY)
       ? MAX_BYTES_TO_GRANT
-      : isUndeployment(action.plan.body.version)
+      : type === 'start' && isUndeployment(action.plan.body.version)
         ? MAX_BYTES_TO_UNDEPLOY
         : MAX_BYTES_TO_START
   const bytes = encode(after).byteLength

@@ -10,6 +10,7 @@ import { permitKindFor } from '../turn.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../value.ts'
 import { stateOf } from './app.ts'
 import { notInRoster, unstalled } from './progress.ts'
+import { awaitsPreDeploy } from './runs.ts'
 import { settled } from './target.ts'
 
 type Request = ActionOf<'grant'>
@@ -130,6 +131,7 @@ function stepKind(app: AppState, request: Request, plan: Plan | undefined): Perm
   const kind = permitKindFor(app, plan, index, request.failing === true)
   if (kind !== 'replace') return kind
   if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))
+  if (isForward(app.phase) && awaitsPreDeploy(app, plan)) return refuse('turn', 'the pre-deploy command goes first')
   return request.now > plan.notAfter
     ? refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
     : kind

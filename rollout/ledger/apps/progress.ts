@@ -19,6 +19,7 @@ import {
 import { isPausedByStall } from '../stall.ts'
 import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
+import { isPreDeploying } from './runs.ts'
 import { completed, held, rolledBack } from './target.ts'
 
 // How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
@@ -31,7 +32,7 @@ export function advance(app: AppState, plan: Plan): AppState {
   if (app.phase === 'reversing')
     return isReversed(app, plan) ? { ...app, phase: 'rolled-back', target: rolledBack(app.before, app.terms!) } : app
   const wait = app.phase === 'canary' || app.phase === 'rolling' ? soakAfterStage(app, plan) : undefined
-  if (wait === undefined) return app
+  if (wait === undefined || isPreDeploying(app)) return app
   if (wait === 0) return nextStage(app, plan)
   return { ...app, phase: 'soaking', soakUntil: millis(app.progressAt + wait), reason: { code: 'soaking', detail: '' } }
 }
@@ -75,7 +76,7 @@ export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
 })
 
 /** Makes a rollout go back. If it cannot, it stops the app or pauses. */
-function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
+export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   const phase = activePhase(app)
   if (!isForward(phase)) return app
   const ended = { ...app, resumeTo: null, reason }

@@ -7,6 +7,7 @@ import { isOver, phaseOf } from '../stages.ts'
 import type { ActionOf, AppLedger, AppState, Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
+import { withoutOldRuns } from './jobs.ts'
 import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
@@ -15,7 +16,7 @@ const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
 /** How many more are remembered by name, so that a host that was away stops them. */
 export const MAX_REMOVED = 1024
 /** Beyond this size the apps give up history, so that there is room for permits and for the next plan. */
-const APPS_BYTES = 128 * 1024
+export const APPS_BYTES = 128 * 1024
 
 export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppLedger | Refusal {
   const { id, body } = plan
@@ -75,7 +76,7 @@ function compacted(before: AppLedger, layer: string): AppLedger {
   let ledger = withoutUndeployed(before, layer, KEPT_UNDEPLOYED)
   for (let length = MAX_APP_HISTORY / 2; encode(ledger.apps).byteLength > APPS_BYTES; length /= 2) {
     if (length < 2) return withoutUndeployed(ledger, layer, { any: 0, pinned: 0 })
-    ledger = { ...ledger, apps: ledger.apps.map(app => ({ ...app, history: trimmed(app.history, length) })) }
+    ledger = { ...ledger, apps: ledger.apps.map(app => ({ ...withoutOldRuns(app), history: trimmed(app.history, length) })) }
   }
   return ledger
 }

@@ -108,6 +108,9 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
         : refuse('phase', 'this ledger cannot count lost hosts until its next plan changes its format')
     case 'assign':
       return refuse('phase', 'this ledger has no placement')
+    case 'claim':
+    case 'finish':
+      return refuse('phase', 'this ledger has no jobs')
     default:
       return action satisfies never
   }
@@ -131,6 +134,7 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
   if (now > body.notAfter)
     return refuse('expired', `the plan expired on ${new Date(body.notAfter).toISOString()}; draft it again`)
   if (body.placement != null) return refuse('conflict', 'placement needs every member of the group to be upgraded')
+  if (body.preDeploy === true) return refuse('conflict', 'preDeploy needs every member of the group to be upgraded')
   if (isDenied(value, body.image) && !body.force)
     return refuse(
       'denied',

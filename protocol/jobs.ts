@@ -1,0 +1,36 @@
+// Commands that run to their end in an app's release: its pre-deploy command, scheduled jobs and one-off commands.
+
+/** The pre-deploy command is the job of this name. Its runs are due at a generation instead of a time. */
+export const PRE_DEPLOY = 'preDeploy'
+
+/**
+ * `stopped`: fleetd ended it early, because its host or its release went away. `lost`: its host died or stayed
+ * unreachable, so the outcome is unknown.
+ */
+export const RUN_OUTCOMES = ['exited', 'timeout', 'out-of-memory', 'stopped', 'not-started', 'lost'] as const
+
+export interface RunResult {
+  readonly outcome: (typeof RUN_OUTCOMES)[number]
+  /** The exit code, or 128 plus the number of the signal that killed it. Null if there is none. */
+  readonly code: number | null
+}
+
+export const hasSucceeded = ({ outcome, code }: RunResult): boolean => outcome === 'exited' && code === 0
+
+/** Continues a sentence whose subject is the command. */
+export function describeResult({ outcome, code }: RunResult): string {
+  switch (outcome) {
+    case 'exited':
+      return code === 0 ? 'succeeded' : `failed with exit code ${code}`
+    case 'timeout':
+      return 'timed out'
+    case 'out-of-memory':
+      return 'was killed for lack of memory'
+    case 'stopped':
+      return 'was stopped before its end'
+    case 'not-started':
+      return 'could not start'
+    default:
+      return 'has an unknown outcome, since its host was lost'
+  }
+}

@@ -1,0 +1,46 @@
+import * as z from 'zod'
+import { PRE_DEPLOY } from '../jobs.ts'
+import { LIMITS } from '../limits.ts'
+import { isTimeZone, scheduleProblem } from '../schedule.ts'
+import { duration } from './durations.ts'
+import { command } from './text.ts'
+
+const PRE_DEPLOY_TIMEOUT_MS = 10 * 60_000
+const JOB_TIMEOUT_MS = 60 * 60_000
+
+/** Also the name of a file and of a container. */
+export const jobName = z
+  .string()
+  .regex(/^[A-Za-z0-9][A-Za-z0-9_-]{0,47}$/, 'expected a name of at most 48 letters, digits, "-" and "_"')
+
+const schedule = z
+  .string()
+  .trim()
+  .max(128)
+  .superRefine((text, context) => {
+    const message = scheduleProblem(text)
+    if (message !== undefined) context.addIssue({ code: 'custom', message })
+  })
+
+const jobSchema = z.strictObject({
+  command,
+  schedule,
+  timezone: z.string().max(64).refine(isTimeZone, 'expected an IANA time zone such as Europe/Berlin').default('UTC'),
+  timeout: duration.default(JOB_TIMEOUT_MS),
+})
+export type JobSettings = z.infer<typeof jobSchema>
+
+/** A deploy file has these at its top level, and a manifest in `run`, so that an older fleetd refuses the release. */
+export const jobFields = {
+  preDeploy: z
+    .preprocess(
+      given => (typeof given === 'string' || Array.isArray(given) ? { command: given } : given),
+      z.strictObject({ command, timeout: duration.default(PRE_DEPLOY_TIMEOUT_MS) }),
+    )
+    .optional(),
+  jobs: z
+    .record(jobName, jobSchema)
+    .refine(jobs => Object.keys(jobs).length <= LIMITS.jobs, `expected at most ${LIMITS.jobs} jobs`)
+    .refine(jobs => !Object.hasOwn(jobs, PRE_DEPLOY), `${PRE_DEPLOY} is no job's name; move it to the top level`)
+    .optional(),
+}

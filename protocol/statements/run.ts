@@ -1,0 +1,31 @@
+import * as z from 'zod'
+import { RUN_OUTCOMES } from '../jobs.ts'
+import { LIMITS } from '../limits.ts'
+import { text } from '../settings/text.ts'
+import type { StatementKind } from '../statement.ts'
+import { digest, label, nodeId, time } from './fields.ts'
+
+export const runResultSchema = z.object({
+  outcome: z.enum(RUN_OUTCOMES),
+  code: z.number().int().min(0).max(255).nullable(),
+})
+
+/** Lets one of its signers run a command once, in one release on one host. */
+export const runOrderSchema = z.object({
+  group: label,
+  app: label,
+  node: nodeId,
+  image: digest,
+  /** The program and its arguments. */
+  command: z.array(text).min(1),
+  /** Tells apart two orders for the same command in the same millisecond. */
+  nonce: z.string().max(64),
+  notAfter: time,
+})
+export type RunOrder = z.infer<typeof runOrderSchema>
+export const RUN_ORDER: StatementKind<RunOrder> = {
+  domain: 'fleetd/run/1',
+  schema: runOrderSchema,
+  maxBytes: LIMITS.runOrder,
+  tooLarge: { subject: 'the command and its arguments', remedy: 'pass long input on standard input' },
+}

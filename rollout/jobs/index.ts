@@ -1,0 +1,11 @@
+// When an app's pre-deploy command and scheduled jobs run, and on which host. The ledger grants each run once.
+export { lostRuns, trackUnreachable } from './losses.ts'
+export {
+  createJobScheduler,
+  type JobEffect,
+  type JobInput,
+  type JobScheduler,
+  type LocalRun,
+} from './machine.ts'
+export { missedTimes } from './missed.ts'
+export { type JobHost, MAX_LATE_MS, scheduleText } from './next-claim.ts'

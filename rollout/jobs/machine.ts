@@ -1,0 +1,178 @@
+import {
+  type Digest,
+  type Millis,
+  millis,
+  type NodeId,
+  PRE_DEPLOY,
+  type Random,
+  type RunResult,
+} from '../../protocol/index.ts'
+import { jobOf, openRunOf, runOf } from '../ledger/apps/runs.ts'
+import { activePhase, isForward } from '../ledger/stages.ts'
+import type { ActionOf, AppState, JobRun } from '../ledger/value.ts'
+import { type Claim, claimFor, type JobHost, nextClaim, nextTurn } from './next-claim.ts'
+
+const RETRY_MS = 2_000
+/** The wall clock may be set while the machine sleeps. */
+const MAX_SLEEP_MS = 30_000
+/** Claims without an answer. A forgotten one that is committed after all is reported as lost. */
+const MAX_UNANSWERED = 64
+
+/** A run that this host has started. It is on disk from before its start until the ledger has its result. */
+export interface LocalRun {
+  readonly job: string
+  readonly due: number
+  readonly id: number
+}
+
+export type JobInput =
+  | { readonly type: 'wake' }
+  /** The last known value, which is only a hint. */
+  | { readonly type: 'situation'; readonly app: AppState; readonly host: JobHost }
+  /** The value that a quorum answered a proposal with, whether or not it took the action. Null without a quorum. */
+  | { readonly type: 'answered'; readonly action: ActionOf<'claim' | 'finish'>; readonly app: AppState | null }
+  | { readonly type: 'ended'; readonly id: number; readonly result: RunResult }
+
+export type JobEffect =
+  | { readonly type: 'wakeAt'; readonly at: Millis }
+  | { readonly type: 'propose'; readonly action: ActionOf<'claim' | 'finish'> }
+  /** Record the run on disk, then start it in this image. Reply `ended`, also if either fails. */
+  | { readonly type: 'start'; readonly run: LocalRun; readonly image: Digest }
+  | { readonly type: 'forget'; readonly run: LocalRun }
+
+export interface JobScheduler {
+  /** `now` is the wall clock. */
+  step(now: Millis, input: JobInput): JobEffect[]
+  /** Whether a run is in progress here, or its result has not reached the ledger. */
+  isBusy(): boolean
+}
+
+export interface JobSchedulerInit {
+  readonly node: NodeId
+  readonly layer: string
+  /** The runs on disk. Each gets an `ended` input. */
+  readonly runs: readonly LocalRun[]
+  readonly random: Random
+}
+
+/**
+ * Runs the jobs of one app on one host: claim -> a quorum shows the claim -> start -> report the result.
+ *
+ * A claim has a random id that is only in memory, and is used up by the start. So neither a repeated answer, nor a
+ * restart, nor a restored disk starts a run twice (J1). Any other claim in this host's name is reported as lost.
+ */
+export const createJobScheduler = (init: JobSchedulerInit): JobScheduler => new Scheduler(init)
+
+class Scheduler implements JobScheduler {
+  private situation: { readonly app: AppState; readonly host: JobHost } | undefined
+  private readonly runs = new Map<number, { readonly run: LocalRun; readonly result?: RunResult }>()
+  /** The claims that this process has proposed and not started. */
+  private unanswered: ActionOf<'claim'>[] = []
+  /** The jobs with a proposal in flight. */
+  private readonly proposing = new Set<string>()
+  private readonly retryAt = new Map<string, number>()
+  private effects: JobEffect[] = []
+
+  constructor(private readonly init: JobSchedulerInit) {
+    for (const run of init.runs) this.runs.set(run.id, { run })
+  }
+
+  isBusy(): boolean {
+    return this.runs.size > 0
+  }
+
+  step(now: Millis, input: JobInput): JobEffect[] {
+    this.effects = []
+    if (input.type === 'situation') this.situation = input
+    if (input.type === 'answered') this.onAnswer(now, input.action, input.app)
+    const ended = input.type === 'ended' ? this.runs.get(input.id) : undefined
+    if (input.type === 'ended' && ended !== undefined) this.runs.set(input.id, { ...ended, result: input.result })
+    const wakes = this.jobNames().flatMap(job => this.advance(now, job) ?? [])
+    if (wakes.length > 0) this.effects.push({ type: 'wakeAt', at: millis(Math.min(now + MAX_SLEEP_MS, ...wakes)) })
+    return this.effects
+  }
+
+  private jobNames(): string[] {
+    const { app, host } = this.situation ?? {}
+    const names = [
+      ...[...this.runs.values()].map(({ run }) => run.job),
+      ...(app?.jobs ?? []).filter(job => openRunOf(job)?.node === this.init.node).map(({ name }) => name),
+      ...Object.keys(host?.jobs ?? {}),
+      ...(host?.preDeploy === undefined ? [] : [PRE_DEPLOY]),
+    ]
+    return [...new Set(names)]
+  }
+
+  /** Proposes what is next for a job. Returns when to look at it again. */
+  private advance(now: Millis, job: string): number | undefined {
+    if (this.proposing.has(job)) return undefined
+    const retryAt = this.retryAt.get(job) ?? 0
+    // A longer wait means that the clock was set back.
+    if (now < retryAt && retryAt - now <= 2 * RETRY_MS) return retryAt
+    this.retryAt.delete(job)
+    const action = this.nextAction(now, job)
+    if (action === undefined) {
+      const host = this.situation?.host
+      return host !== undefined && Object.hasOwn(host.jobs, job) ? nextTurn(host, job, now) : undefined
+    }
+    this.proposing.add(job)
+    this.effects.push({ type: 'propose', action })
+    return undefined
+  }
+
+  private nextAction(now: Millis, job: string): ActionOf<'claim' | 'finish'> | undefined {
+    const local = [...this.runs.values()].find(({ run }) => run.job === job)
+    if (local !== undefined) return local.result && this.finishOf(now, local.run, local.result)
+    if (this.situation === undefined) return undefined
+    const { app, host } = this.situation
+    const known = jobOf(app, job)
+    const open = known && openRunOf(known)
+    if (open?.node === this.init.node) {
+      // The hint may be old, so only an answer may start the run.
+      const own = this.unanswered.find(({ id }) => id === open.id)
+      return own ?? this.finishOf(now, { job, due: open.due, id: open.id }, { outcome: 'lost', code: null })
+    }
+    const claim = nextClaim(app, host, job, now)
+    return claim && this.claimOf(now, claim)
+  }
+
+  private claimOf(now: Millis, { image: _, ...claim }: Claim): ActionOf<'claim'> {
+    const { node, layer: app, random } = this.init
+    const earlier = this.unanswered.find(({ job, due }) => job === claim.job && due === claim.due)
+    const id = earlier?.id ?? random.int(2 ** 24) * 2 ** 24 + random.int(2 ** 24)
+    const action = { type: 'claim', ...claim, app, node, id, now } as const
+    this.unanswered = [...this.unanswered.filter(each => each !== earlier), action].slice(-MAX_UNANSWERED)
+    return action
+  }
+
+  private finishOf(now: Millis, run: LocalRun, { outcome, code }: RunResult): ActionOf<'finish'> {
+    const { job, due, id } = run
+    return { type: 'finish', app: this.init.layer, node: this.init.node, job, due, id, outcome, code, now }
+  }
+
+  private onAnswer(now: Millis, action: ActionOf<'claim' | 'finish'>, app: AppState | null): void {
+    const { job, due, id } = action
+    this.proposing.delete(job)
+    if (app !== null && this.situation !== undefined && app.version > this.situation.app.version)
+      this.situation = { ...this.situation, app }
+    const run = app === null ? undefined : runOf(app, job, due)
+    const isOpen = run?.id === id && run.node === this.init.node && run.end === null
+    if (app !== null && isOpen && this.unanswered.some(claim => claim.id === id)) return this.start(app, job, run)
+    const local = this.runs.get(id)
+    if (app === null || isOpen || local === undefined)
+      return void this.retryAt.set(job, now + RETRY_MS + this.init.random.int(RETRY_MS))
+    this.runs.delete(id)
+    this.effects.push({ type: 'forget', run: local.run })
+  }
+
+  private start(app: AppState, job: string, { due, id }: JobRun): void {
+    this.unanswered = this.unanswered.filter(claim => claim.id !== id)
+    const run = { job, due, id }
+    // A pause after the claim does not stop it: the deploy could never go on.
+    const phase = activePhase(app)
+    const isWanted = job !== PRE_DEPLOY || isForward(phase)
+    const claim = isWanted && this.situation ? claimFor({ ...app, phase }, this.situation.host, job, due) : undefined
+    this.runs.set(id, claim === undefined ? { run, result: { outcome: 'not-started', code: null } } : { run })
+    if (claim !== undefined) this.effects.push({ type: 'start', run, image: claim.image })
+  }
+}

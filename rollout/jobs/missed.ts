@@ -1,0 +1,37 @@
+import { type Millis, nextTime, type Schedule, timesBetween } from '../../protocol/index.ts'
+import { jobOf } from '../ledger/apps/runs.ts'
+import type { AppState } from '../ledger/value.ts'
+import { deployedAt, MAX_LATE_MS, scheduleText } from './next-claim.ts'
+
+/** Counting stops here. */
+const MAX_COUNT = 100
+
+/** Consecutive scheduled times without a run. */
+export interface MissedTimes {
+  readonly from: Millis
+  /** The last of them, and their number. Null if there are too many to count. */
+  readonly to: Millis | null
+  readonly count: number | null
+}
+
+/** The times that were missed since the oldest run that the ledger remembers, oldest first. */
+export function missedTimes(app: AppState, name: string, schedule: Schedule, now: Millis): MissedTimes[] {
+  const job = jobOf(app, name)
+  const runs = job?.schedule === scheduleText(schedule) ? job.runs.filter(({ due }) => due >= job.scheduledFrom) : []
+  const last = runs.at(-1)
+  const starts = last === undefined ? [deployedAt(app, app.target?.image ?? null)] : runs.map(({ due }) => due)
+  // Only the newest time can still be started, unless it came during the last run.
+  const pending = [...timesBetween(schedule, Math.max(now - MAX_LATE_MS, last?.end?.at ?? 0), now)].at(-1)
+  const until = pending === undefined || last?.end === null ? now : pending - 1
+  return starts
+    .sort((a, b) => a - b)
+    .flatMap((after, at) => rangeOf(schedule, after, at + 1 < starts.length ? starts[at + 1]! - 1 : until) ?? [])
+}
+
+function rangeOf(schedule: Schedule, after: number, until: number): MissedTimes | undefined {
+  const from = nextTime(schedule, after)
+  if (from === undefined || from > until) return undefined
+  let [to, count] = [from, 0]
+  for (to of timesBetween(schedule, after, until)) if (++count > MAX_COUNT) return { from, to: null, count: null }
+  return { from, to, count }
+}

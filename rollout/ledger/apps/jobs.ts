@@ -1,0 +1,100 @@
+import { hasSucceeded, LIMITS, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
+import { isFenced } from '../exclusions.ts'
+import { WRITTEN_OFF } from '../readmit.ts'
+import { refuse } from '../refusal.ts'
+import { activePhase, isForward } from '../stages.ts'
+import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../value.ts'
+import { advance, giveUp, notInRoster, unstalled, wrongPhase } from './progress.ts'
+import { openRunOf, runOf } from './runs.ts'
+import { held } from './target.ts'
+
+// A host starts a job only after its claim is committed, and each time can be claimed once (J1).
+
+export const MAX_RUNS = 8
+/** Leaves room for the jobs of the release before. */
+export const MAX_JOBS = 2 * LIMITS.jobs + 1
+/** One range for the past, and one for the times that a host with a wrong clock has claimed in the future. */
+export const MAX_RANGES = 2
+/** How far a claimed time may be from the proposer's clock. */
+const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
+
+export const isUsed = (job: Job | undefined, due: number): boolean =>
+  job?.used.some(([from, to]) => from <= due && due <= to) === true
+
+/** Adds a time, and joins the two closest ranges if there are too many. */
+function withUsed(used: Job['used'], due: number): Job['used'] {
+  const ranges = [...used, [due, due] as const].sort(([a], [b]) => a - b)
+  if (ranges.length <= MAX_RANGES) return ranges
+  const gaps = ranges.slice(1).map(([from], at) => from - ranges[at]![1])
+  const at = gaps.indexOf(Math.min(...gaps))
+  return ranges.toSpliced(at, 2, [ranges[at]![0], ranges[at + 1]![1]])
+}
+
+/** The changed job goes last, so the first that has ended is the one to forget. */
+function withJob<T extends App>(app: T, job: Job): T {
+  const jobs = [...(app.jobs ?? []).filter(({ name }) => name !== job.name), job]
+  const unused = jobs.length > MAX_JOBS ? jobs.find(each => each.name !== PRE_DEPLOY && !openRunOf(each)) : undefined
+  return { ...app, jobs: jobs.filter(each => each !== unused) }
+}
+
+/** Keeps the newest run of each job. */
+export const withoutOldRuns = (app: App): App =>
+  app.jobs === undefined ? app : { ...app, jobs: app.jobs.map(job => ({ ...job, runs: job.runs.slice(-1) })) }
+
+export function claim(before: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): AppState | Refusal {
+  const { job: name, due, node, id, timeout, schedule, now } = action
+  const job = before.jobs?.find(each => each.name === name)
+  if (isUsed(job, due)) return refuse('unchanged', `this run of ${name} has been claimed already`)
+  if (job !== undefined && openRunOf(job) !== undefined) return refuse('turn', `${name} is still running`)
+  if (isFenced(before, node)) return refuse('fenced', WRITTEN_OFF)
+  const app = name === PRE_DEPLOY && plan !== undefined ? { ...unstalled(before, plan), progressAt: now } : before
+  const refusal = name === PRE_DEPLOY ? refusePreDeploy(app, plan, action) : refuseJob(app, action)
+  if (refusal !== undefined) return refusal
+  const run: JobRun = { due, node, id, timeout, since: now, end: null }
+  const next = withJob(app, {
+    ...job,
+    ...(job?.schedule === schedule ? job : { schedule, scheduledFrom: due }),
+    name,
+    used: withUsed(job?.used ?? [], due),
+    runs: [...(job?.runs ?? []), run].slice(-MAX_RUNS),
+  })
+  return next.jobs!.length > MAX_JOBS ? refuse('turn', `${app.layer} has too many jobs running`) : next
+}
+
+function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
+  const { due, node, seat = node, now } = action
+  if (plan?.preDeploy !== true || due !== app.generation)
+    return refuse('stale', `generation ${due} does not wait for a pre-deploy command`)
+  if (!isForward(app.phase)) return wrongPhase(app)
+  if (now > plan.notAfter) return refuse('expired', `plan ${due} has expired`)
+  return plan.roster.includes(seat) ? undefined : notInRoster(plan)
+}
+
+function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusal | undefined {
+  const { layer, target, assignment, jobsAfter = 0 } = app
+  if (target === null || assignment?.includes(node) === false) return refuse('turn', `the host does not run ${layer}`)
+  if (due <= jobsAfter) return refuse('stale', 'the job may have run for this time before the ledger was recovered')
+  return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
+}
+
+/** The true result replaces `lost` if the host returns, but does not bring back the rollout that this has ended. */
+export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
+  const { job: name, due, node, id, outcome, code, now } = action
+  const run = runOf(before, name, due)
+  if (run?.id !== id || run.node !== node) return refuse('stale', `the ledger has no such run of ${name}`)
+  if (run.end !== null && (run.end.outcome !== 'lost' || outcome === 'lost'))
+    return refuse('unchanged', 'the ledger has already recorded this')
+  const job = before.jobs!.find(each => each.name === name)!
+  const runs = job.runs.map(each => (each === run ? { ...run, end: { outcome, code, at: now } } : each))
+  const recorded = withJob(before, { ...job, runs })
+  const decides = name === PRE_DEPLOY && run.end === null && due === before.generation
+  if (!decides || plan === undefined || !isForward(activePhase(before))) return recorded
+  const app = { ...unstalled(recorded, plan), progressAt: now }
+  if (hasSucceeded(action)) return advance(app, plan)
+  // The image is not denied: a migration also fails when its database is down.
+  const ended = giveUp(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
+  // A pause would wait for a second run, which there never is.
+  return ended.phase === 'paused'
+    ? { ...ended, phase: 'aborted', resumeTo: null, target: held(app.target, 'aborted', app.terms!) }
+    : ended
+}

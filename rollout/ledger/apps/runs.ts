@@ -1,0 +1,26 @@
+import { hasSucceeded, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
+import type { App, Job, JobRun } from '../state.ts'
+
+// Reads the runs of an app's jobs. jobs.ts changes them.
+
+type WithJobs = Pick<App, 'jobs' | 'generation'>
+
+export const jobOf = ({ jobs }: Pick<App, 'jobs'>, name: string): Job | undefined =>
+  jobs?.find(job => job.name === name)
+
+export const runOf = (app: Pick<App, 'jobs'>, name: string, due: number): JobRun | undefined =>
+  jobOf(app, name)?.runs.find(run => run.due === due)
+
+/** Only the newest run of a job can be in progress. */
+export const openRunOf = ({ runs }: Job): JobRun | undefined => (runs.at(-1)?.end === null ? runs.at(-1) : undefined)
+
+/** The run of the pre-deploy command for the app's current rollout. */
+export const preDeployOf = (app: WithJobs): JobRun | undefined => runOf(app, PRE_DEPLOY, app.generation)
+
+export const isPreDeploying = (app: WithJobs): boolean => preDeployOf(app)?.end === null
+
+/** Whether no host may take the image of the app's current plan yet. */
+export function awaitsPreDeploy(app: WithJobs, plan: Plan): boolean {
+  const end = plan.preDeploy === true ? (preDeployOf(app)?.end ?? null) : undefined
+  return end === null || (end !== undefined && !hasSucceeded(end))
+}
