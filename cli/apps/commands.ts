@@ -1,6 +1,7 @@
 import { storedVersion } from '../../protocol/input/names.ts'
 import { countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
 import { type Flag, forApp, type Spec } from '../spec.ts'
+import { ENV, withEnv } from './env-flag.ts'
 import { status } from './status.ts'
 
 const load = () => import('./index.ts')
@@ -43,6 +44,7 @@ export const APPS: readonly Spec[] = [
     summary: 'Build a release from deploy.yaml, sign it and roll it out',
     flags: [
       GROUP,
+      { flags: '--env <environment>', help: 'merge this section of "environments" over deploy.yaml' },
       {
         flags: '--version <version>',
         help: "the release's version (default: a hash of its files and settings)",
@@ -61,40 +63,47 @@ export const APPS: readonly Spec[] = [
   {
     usage: 'status [app]',
     summary: "Show each app's target, and the hosts that are not healthy on it",
-    flags: [{ flags: '--group <group>', help: 'only this group' }],
+    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
     example: `fleetctl status shop
     how many hosts run the target and are healthy, and why the others are not`,
-    load: async () => forApp(status),
+    load: async () => forApp(withEnv(status)),
   },
   {
     usage: 'ps [app]',
     summary: 'List which host runs which app',
-    flags: [{ flags: '--group <group>', help: 'only this group' }],
+    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
     example: `fleetctl ps shop
     one line for each host that runs the app or should, with its release and health`,
-    load: async () => forApp((await import('./ps.ts')).ps),
+    load: async () => forApp(withEnv((await import('./ps.ts')).ps)),
   },
   {
     usage: 'scale <app> <replicas>',
     summary: 'Change how many hosts run an app',
-    flags: [GROUP, { flags: '--dry-run', help: 'show what would change, and change nothing' }, ...PACE, ...ROLLOUT],
+    flags: [
+      GROUP,
+      ENV,
+      { flags: '--dry-run', help: 'show what would change, and change nothing' },
+      ...PACE,
+      ...ROLLOUT,
+    ],
     example: `fleetctl scale worker 3
     makes no new release, and does not restart the replicas that stay`,
-    load: async () => forApp((await load()).scale),
+    load: async () => forApp(withEnv((await load()).scale)),
   },
   {
     usage: 'restart <app>',
     summary: 'Restart an app host by host, within its budget',
-    flags: [GROUP, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
+    flags: [GROUP, ENV, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
     example: `fleetctl restart shop
     also applies run settings that changed in a host's own configuration`,
-    load: async () => forApp((await load()).restart),
+    load: async () => forApp(withEnv((await load()).restart)),
   },
   {
     usage: 'rollback <app>',
     summary: 'Go back to the previous release, with its settings and secrets',
     flags: [
       GROUP,
+      ENV,
       { flags: '--to <version>', help: 'go back to this release instead', parse: storedVersion },
       ...PACE,
       FORCE,
@@ -102,21 +111,22 @@ export const APPS: readonly Spec[] = [
     ],
     example: `fleetctl rollback shop --to v1
     without --to, a rollout that is in progress is undone`,
-    load: async () => forApp((await load()).rollback),
+    load: async () => forApp(withEnv((await load()).rollback)),
   },
   {
     usage: 'undeploy <app>',
     summary: 'Stop an app and remove it from its hosts',
-    flags: [GROUP, { flags: '--purge', help: 'delete its data (FLEET_DATA) too' }, FORCE, ...ROLLOUT],
+    flags: [GROUP, ENV, { flags: '--purge', help: 'delete its data (FLEET_DATA) too' }, FORCE, ...ROLLOUT],
     example: `fleetctl undeploy shop
     its data stays, and is there again for the next deploy`,
-    load: async () => forApp((await load()).undeploy),
+    load: async () => forApp(withEnv((await load()).undeploy)),
   },
   {
     usage: 'logs <app>',
     summary: "Show an app's output from all hosts, merged by time",
     flags: [
       { flags: '--group <group>', help: 'the group, if the app runs in several' },
+      ENV,
       { flags: '--node <node>', help: 'only this host, by name or id' },
       { flags: '-f, --follow', help: 'keep printing new lines' },
       { flags: '--since <time>', help: 'only lines since then: 10m, 1h30m or 2025-01-31T09:00:00Z', parse: sinceTime },
@@ -124,6 +134,6 @@ export const APPS: readonly Spec[] = [
       { flags: '-t, --timestamps', help: 'show when each line was written' },
     ],
     example: 'fleetctl logs shop --follow --tail 20',
-    load: async () => forApp((await import('./logs.ts')).run),
+    load: async () => forApp(withEnv((await import('./logs.ts')).run)),
   },
 ]

@@ -17,6 +17,7 @@ import {
   releaseOf,
   summaryOf,
 } from './candidate.ts'
+import { groupFor } from './destination.ts'
 import { areDevicesWithSomeOffline, rolloutToSupersede } from './devices.ts'
 import { showPlan } from './dry-run.ts'
 import { assertExportable, exportRelease, paceForExport } from './export.ts'
@@ -34,6 +35,7 @@ import { withSource } from './source.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
   readonly version?: string
+  readonly env?: string
   readonly init?: true
   /** Also write a bundle for offline devices to this file. */
   readonly export?: string
@@ -41,13 +43,13 @@ interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'for
 
 export async function deploy(context: Context, place: string | undefined, options: Options): Promise<number> {
   if (options.init === true) {
-    warnOfIgnored(context, options, ['version', 'dryRun', 'force', 'reason', 'sign', 'export'], 'with --init')
+    warnOfIgnored(context, options, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export'], 'with --init')
     return writeDeployFile(context, place ?? '.', options.group)
   }
-  const file = await readDeployFile(place ?? '.')
+  const file = await readDeployFile(place ?? '.', options.env)
   for (const warning of file.warnings) warn(context, warning)
   const { name, layer } = file
-  const { version, group: _group, init: _init, export: output, dryRun, ...flags } = options
+  const { version, group: _group, env: _env, init: _init, export: output, dryRun, ...flags } = options
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))
     throw new FleetError('bad-input', `--version ${version} is reserved for "fleetctl undeploy"; choose another`)
   if (dryRun === true) warnOfIgnored(context, options, ['export'], 'with --dry-run')
@@ -132,23 +134,6 @@ async function warnOfLeftRunning(context: Context, { app, release }: Candidate):
 function paceIn({ rollout: { select: _, ...pace } }: DeployFile): PlanOptions {
   for (const window of pace.window ?? []) parseWindow(window)
   return Object.fromEntries(Object.entries(pace).filter(([, value]) => value !== undefined))
-}
-
-/** The flag, the file, the one group that runs the app already, or the fleet's only group. */
-async function groupFor(context: Context, file: DeployFile, given: string | undefined): Promise<string> {
-  const { members } = await context.client.call('GET /v1/members')
-  const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const { version } = await context.client.call('GET /v1/info')
-  if (!members.some(({ features }) => features !== undefined))
-    throw new FleetError(
-      'refused',
-      `the daemon at ${context.client.address} is fleetd ${version}, which is too old for releases; upgrade it`,
-    )
-  const group =
-    given ?? file.group ?? (groups.length === 1 ? groups[0] : (await findApp(context, file.layer, undefined))?.group)
-  if (group !== undefined && groups.includes(group)) return group
-  const problem = group === undefined ? `${file.path} names no group` : `no host is in group ${group}`
-  throw new FleetError('bad-input', `${problem}; set "group" or --group to one of: ${groups.join(', ')}`)
 }
 
 /** The exit code if the release runs where it should already, or is being rolled out. */

@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import {
   encode,
@@ -12,8 +13,9 @@ import {
   settings,
   storedAppName,
 } from '../../protocol/index.ts'
-import { openYaml } from '../input/yaml-file.ts'
+import { openYaml, type YamlFile } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
+import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
@@ -36,6 +38,8 @@ const deployFileSchema = z
       .prefault({}),
     placement: placementSection.optional(),
     rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
+    // The file's own are taken out before this applies.
+    environments: z.never('an environment cannot have environments').optional(),
   })
   .refine(({ placement, rollout }) => placement === undefined || rollout.select === undefined, {
     path: ['rollout', 'select'],
@@ -62,9 +66,22 @@ function checkVariables(file: unknown, context: z.RefinementCtx): void {
   }
 }
 
-export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer'> {
+/** Where the file by itself, or one of its environments, deploys to. */
+export interface Destination {
+  readonly environment: string | undefined
+  readonly group: string | undefined
+  readonly layer: string | undefined
+}
+
+export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer' | 'environments'> {
   readonly path: string
   readonly layer: string
+  /** The environment that was merged over the file. */
+  readonly environment: string | undefined
+  /** Where the file deploys to with any other choice of environment. */
+  readonly others: readonly Destination[]
+  /** The environment changes settings, but neither the group nor the app. */
+  readonly inheritsDestination: boolean
   /** `run` as it goes into the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
   /** Values that are not used as they were written. */
@@ -84,7 +101,7 @@ export async function findDeployFile(place: string): Promise<string | undefined>
   return undefined
 }
 
-export async function readDeployFile(place: string): Promise<DeployFile> {
+async function openDeployFile(place: string): Promise<{ path: string; yaml: YamlFile; variants: Variant[] }> {
   const path = await findDeployFile(place)
   if (path === undefined)
     throw new FleetError(
@@ -92,24 +109,84 @@ export async function readDeployFile(place: string): Promise<DeployFile> {
       `there is no ${join(place, DEPLOY_FILE)}; write one with "fleetctl deploy --init"`,
     )
   const yaml = await openYaml(path)
-  const given = withoutEmptyKeys(yaml.valueFor(deployFileSchema))
-  const file = yaml.check(deployFileSchema, given)
-  const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
-  // The manifest holds them. It is complete only after the source was read, which can take minutes.
-  if (encode(written).byteLength > LIMITS.manifest)
-    throw new FleetError(
-      'bad-input',
-      `${yaml.placeOf(['run'])}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
-    )
+  const variants = variantsOf(yaml, deployFileSchema).map(each => ({ ...each, value: withoutEmptyKeys(each.value) }))
+  return { path, yaml, variants }
+}
+
+/** The file with `environment` merged over it. The other environments are checked too. */
+export async function readDeployFile(place: string, environment?: string): Promise<DeployFile> {
+  const { path, yaml, variants } = await openDeployFile(place)
+  const chosen = chooseVariant(path, variants, environment)
+  const results = checkVariants(yaml, deployFileSchema, variants, chosen)
+  for (const variant of results.keys()) assertFitsManifest(yaml, variant)
+  const file = results.get(chosen)!
+  const [base, ...environments] = variants as [Variant, ...Variant[]]
+  const parsed = Object.fromEntries(environments.map(each => [each.environment, results.get(each)]))
+  // What kind another source is, is known only once it has been opened.
+  const ofSameSource = [...results]
+    .filter(([variant, { source }]) => variant === chosen || (variant !== base && source === file.source))
+    .map(([variant, { run }]) => ({ ...variant, value: run }))
   return {
     ...file,
     path,
     layer: file.layer ?? file.name,
-    written,
-    warnings: yaml.warningsFor(file),
-    placeOf: (...keys) => yaml.placeOf(keys),
-    assertRunnable: isContainer => void yaml.check(runnableSchema(isContainer), file.run),
+    environment,
+    others: variants.filter(variant => variant !== chosen).map(destinationOf),
+    inheritsDestination: inheritsDestination(chosen, base),
+    written: writtenOf(chosen.value),
+    warnings: yaml.warningsFor({ ...(results.get(base) ?? (base.value as object)), environments: parsed }),
+    placeOf: (...keys) => yaml.placeOf(chosen.locate(keys)),
+    assertRunnable: isContainer => void checkVariants(yaml, runnableSchema(isContainer), ofSameSource, chosen),
   }
+}
+
+function writtenOf(given: unknown): Record<string, unknown> {
+  const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
+  return written
+}
+
+/** The manifest is complete only after the source was read, which can take minutes. */
+function assertFitsManifest(yaml: YamlFile, { value, locate }: Variant): void {
+  if (encode(writtenOf(value)).byteLength > LIMITS.manifest)
+    throw new FleetError(
+      'bad-input',
+      `${yaml.placeOf(locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
+    )
+}
+
+const destinationSchema = z.object({
+  name: appName.optional(),
+  layer: appName.optional(),
+  group: fields.label.optional(),
+})
+
+function destinationOf({ environment, value }: Variant): Destination {
+  const { name, layer = name, group } = destinationSchema.safeParse(value).data ?? {}
+  return { environment, group, layer }
+}
+
+const inheritsDestination = (variant: Variant, base: Variant): boolean =>
+  !isDeepStrictEqual(variant.value, base.value) &&
+  variant.locate(['group'])[0] === 'group' &&
+  destinationOf(variant).layer === destinationOf(base).layer
+
+/** Checks only the keys that name the app and its group, so that a mistake elsewhere cannot prevent a rollback. */
+export async function readDestinations(
+  place: string,
+  environment?: string,
+): Promise<{ path: string; chosen: Destination; all: Destination[] }> {
+  const { path, yaml, variants } = await openDeployFile(place)
+  const chosen = chooseVariant(path, variants, environment)
+  // A misspelt "group" would select the file's own.
+  const unknown = yaml
+    .attempt(deployFileSchema, chosen.value, chosen.locate)
+    .problems.filter(({ path }) => path[0] === 'environments' && path.length === 3)
+  const problems = [
+    ...(inheritsDestination(chosen, variants[0]!) ? unknown : []),
+    ...yaml.attempt(destinationSchema, chosen.value, chosen.locate).problems,
+  ]
+  if (problems.length > 0) throw yaml.refusal(problems)
+  return { path, chosen: destinationOf(chosen), all: variants.map(destinationOf) }
 }
 
 /** The group that the current directory's deploy file names, if it is about `app` or no app is given. */

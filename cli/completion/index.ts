@@ -22,14 +22,22 @@ const MAX_CANDIDATES = 500
  */
 export async function complete(line: readonly string[], terminal: Terminal, interrupted: AbortSignal): Promise<number> {
   const program = createProgram(VERSION, line, async () => undefined)
-  const { words, live, files, typed, before, given } = wantedBy(program, line)
+  const { words, live, environments, place, files, typed, before, given } = wantedBy(program, line)
   let candidates: readonly Completion[] = words
   if (live !== undefined)
     candidates = beginning(await askDaemon(live, given, terminal, interrupted).catch(() => []), typed)
+  if (environments) candidates = beginning(await environmentsIn(place ?? '.').catch(() => []), typed)
   for (const { word, help } of candidates.slice(0, MAX_CANDIDATES))
     if (SHELL_SAFE.test(word)) terminal.stdout.write(`${before}${word}\t${plain(help)}\n`)
   if (files) terminal.stdout.write(':files\n')
   return 0
+}
+
+async function environmentsIn(place: string): Promise<Completion[]> {
+  const { all } = await (await import('../apps/file.ts')).readDestinations(place)
+  return all.flatMap(({ environment, group }) =>
+    environment === undefined ? [] : [{ word: environment, help: group === undefined ? '' : `group ${group}` }],
+  )
 }
 
 async function askDaemon(

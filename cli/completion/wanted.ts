@@ -15,11 +15,15 @@ export interface CompletionRequest {
   /** Matching candidates that need no daemon. */
   readonly words: readonly Completion[]
   readonly live?: Live
+  /** The names in the deploy file's `environments`. */
+  readonly environments?: true
   readonly files: boolean
   /** The partial last word. For `--flag=value`, only the value. */
   readonly typed: string
   /** The `--flag=` prefix to put back in front of every candidate. */
   readonly before: string
+  /** The directory or file that `deploy` was given. */
+  readonly place: string | undefined
   /** Options earlier on the line, by name, such as `api` and `group`. */
   readonly given: Readonly<Record<string, string>>
 }
@@ -48,8 +52,9 @@ const MEANING: Readonly<Record<string, Live | 'files'>> = {
  */
 export function wantedBy(program: Command, line: readonly string[]): CompletionRequest {
   const typed = line.at(-1) ?? ''
-  const { command, place, awaiting, given, onlyArguments } = readBefore(program, line.slice(0, -1))
-  const nothing = { words: [], files: false, typed, before: '', given }
+  const { command, positional, awaiting, given, onlyArguments } = readBefore(program, line.slice(0, -1))
+  const place = command.name() === 'deploy' ? positional[0] : undefined
+  const nothing = { words: [], files: false, typed, before: '', given, place }
   if (awaiting !== undefined) return { ...nothing, ...valuesOf(awaiting, typed) }
   if (typed.startsWith('-') && !onlyArguments) {
     const [, flag = '', value] = /^(--[\w-]+)=(.*)$/s.exec(typed) ?? []
@@ -63,8 +68,8 @@ export function wantedBy(program: Command, line: readonly string[]): CompletionR
     return { ...nothing, words: beginning(words, typed) }
   }
   const declared = command.registeredArguments
-  const argument = declared[Math.min(place, declared.length - 1)]
-  if (argument === undefined || (place >= declared.length && !argument.variadic)) return nothing
+  const argument = declared[Math.min(positional.length, declared.length - 1)]
+  if (argument === undefined || (positional.length >= declared.length && !argument.variadic)) return nothing
   if (argument.argChoices !== undefined)
     return { ...nothing, words: beginning(argument.argChoices.map(toCandidate), typed) }
   return { ...nothing, ...meaningOf(command.name() === 'services' ? 'service' : argument.name()) }
@@ -72,8 +77,8 @@ export function wantedBy(program: Command, line: readonly string[]): CompletionR
 
 interface Before {
   readonly command: Command
-  /** The number of positional arguments so far. */
-  readonly place: number
+  /** The arguments so far. */
+  readonly positional: readonly string[]
   /** The option whose value comes next. */
   readonly awaiting: Option | undefined
   readonly given: Readonly<Record<string, string>>
@@ -83,7 +88,7 @@ interface Before {
 
 function readBefore(program: Command, words: readonly string[]): Before {
   let command = program
-  let place = 0
+  const positional: string[] = []
   let awaiting: Option | undefined
   let onlyArguments = false
   const given: Record<string, string> = {}
@@ -91,7 +96,7 @@ function readBefore(program: Command, words: readonly string[]): Before {
     if (awaiting !== undefined) {
       given[awaiting.attributeName()] = word
       awaiting = undefined
-    } else if (onlyArguments) place += 1
+    } else if (onlyArguments) positional.push(word)
     else if (word === '--') onlyArguments = true
     else if (word.startsWith('-') && word !== '-') {
       const at = word.indexOf('=')
@@ -101,11 +106,11 @@ function readBefore(program: Command, words: readonly string[]): Before {
       else given[option.attributeName()] = word.slice(at + 1)
     } else {
       const next = command.commands.find(each => each.name() === word)
-      if (next === undefined) place += 1
+      if (next === undefined) positional.push(word)
       else command = next
     }
   }
-  return { command, place, awaiting, given, onlyArguments }
+  return { command, positional, awaiting, given, onlyArguments }
 }
 
 const takesValue = (option: Option): boolean => option.required || option.optional
@@ -126,13 +131,16 @@ function flagsOf(command: Command): Completion[] {
   return [...flags, { word: '--help', help: 'show help and an example' }]
 }
 
-function valuesOf(option: Option, typed: string): Pick<CompletionRequest, 'words' | 'files'> & { live?: Live } {
+type Candidates = Pick<CompletionRequest, 'words' | 'files' | 'live' | 'environments'>
+
+function valuesOf(option: Option, typed: string): Candidates {
   const { choices } = (option.parseArg ?? {}) as { choices?: readonly string[] }
   if (choices !== undefined) return { words: beginning(choices.map(toCandidate), typed), files: false }
   return meaningOf(/[<[]([^>\]]*)[>\]]/.exec(option.flags)?.[1] ?? '')
 }
 
-function meaningOf(placeholder: string): Pick<CompletionRequest, 'words' | 'files'> & { live?: Live } {
+function meaningOf(placeholder: string): Candidates {
+  if (placeholder === 'environment') return { words: [], files: false, environments: true }
   const meaning = placeholder === 'service' ? 'service' : MEANING[placeholder]
   if (meaning === 'files') return { words: [], files: true }
   return meaning === undefined ? { words: [], files: false } : { words: [], files: false, live: meaning }

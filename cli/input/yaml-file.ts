@@ -16,14 +16,27 @@ const MAX_PLACED = 200
 /** What these files describe is limited to 64 KiB. The rest is room for comments. */
 const MAX_FILE_BYTES = 1024 * 1024
 
+type Locate = (path: readonly PropertyKey[]) => readonly PropertyKey[]
+
+export interface Finding {
+  readonly path: readonly PropertyKey[]
+  readonly text: string
+  /** A required key is absent. */
+  readonly isMissing?: boolean
+}
+
 /** A YAML file that has been parsed but not validated. */
 export interface YamlFile {
-  /** The content, converted to the types that `schema` expects. */
-  valueFor(schema: z.ZodType): unknown
+  /** With a `Literal` for each scalar that is not text. Pass it to `coerce`. */
+  readonly content: unknown
   /** `FILE:LINE` of a key. */
   placeOf(path: readonly PropertyKey[]): string
   /** Throws `bad-input` with the file, line and remedy of every problem. `value` defaults to the document's. */
   check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>
+  /** Like `check`, and returns the problems. `locate` says where in the file a key of `value` was written. */
+  attempt<S extends z.ZodType>(schema: S, value: unknown, locate?: Locate): { data?: z.output<S>; problems: Finding[] }
+  /** The `bad-input` error that lists problems in the order of their lines. */
+  refusal(problems: readonly Finding[]): FleetError
   /** Where `result`, which `check` returned, lacks something that the file says. */
   warningsFor(result: unknown): string[]
 }
@@ -39,32 +52,38 @@ export async function openYaml(file: string, named = ''): Promise<YamlFile> {
   if (bytes === undefined)
     throw new FleetError('bad-input', `${named}${file}: it is larger than 1 MiB, the limit for a settings file`)
   const { content, warnings, lineOf } = parseYaml(file, bytes)
+  const refusal = (problems: readonly Finding[]): FleetError => {
+    const [first, ...more] = problems
+      .slice(0, MAX_PLACED)
+      .map(({ path, text }) => ({ line: lineOf(path), text }))
+      .sort((a, b) => a.line - b.line)
+      .slice(0, MAX_PROBLEMS)
+      .map(({ line, text }) => `${file}:${line}: ${text}`)
+    return new FleetError('bad-input', first!, more.length > 0 ? { detail: { more } } : {})
+  }
   return {
+    content,
+    attempt,
+    refusal,
     warningsFor(result) {
       const losses = lossesIn(content, result, []).map(({ path, text }) => `${file}:${lineOf(path)}: ${text}`)
       const all = [...warnings, ...losses].map(plain)
       const rest = all.length - MAX_PROBLEMS
       return rest > 0 ? [...all.slice(0, MAX_PROBLEMS), `${file}: ${rest} more warnings`] : all
     },
-    valueFor: schema => coerce(schema, content),
     placeOf: path => `${file}:${lineOf(path)}`,
     check(schema, value = coerce(schema, content)) {
-      const checked = schema.safeParse(value, { error: describe, reportInput: true })
-      if (checked.success) return checked.data
-      const problems = checked.error.issues
-        .slice(0, MAX_PLACED)
-        .flatMap(problemsOf)
-        .map(({ path, text }) => ({ line: lineOf(path), text }))
-        .sort((a, b) => a.line - b.line)
-        .slice(0, MAX_PROBLEMS)
-        .map(({ line, text }) => `${file}:${line}: ${text}`)
-      throw new FleetError(
-        'bad-input',
-        problems[0]!,
-        problems.length > 1 ? { detail: { more: problems.slice(1) } } : {},
-      )
+      const { data, problems } = attempt(schema, value)
+      if (problems.length > 0) throw refusal(problems)
+      return data!
     },
   }
+}
+
+const attempt: YamlFile['attempt'] = (schema, value, locate = path => path) => {
+  const checked = schema.safeParse(value, { error: describe, reportInput: true })
+  if (checked.success) return { data: checked.data, problems: [] }
+  return { problems: checked.error.issues.slice(0, MAX_PLACED).flatMap(issue => problemsOf(issue, locate)) }
 }
 
 /** Reads and validates a file, and prints its warnings. */
@@ -78,11 +97,6 @@ export async function readYaml<S extends z.ZodType>(
   const result = yaml.check(schema)
   printWarnings(context, yaml.warningsFor(result))
   return result
-}
-
-interface Finding {
-  readonly path: PropertyKey[]
-  readonly text: string
 }
 
 /** Finds the durations that were rounded, and the items of `[KEY=VALUE]` lists that a later one replaced. */
@@ -111,14 +125,16 @@ const describe: z.core.$ZodErrorMap = issue => {
   return issue.input === undefined ? 'it is required' : undefined
 }
 
-function problemsOf(issue: z.core.$ZodIssue): Finding[] {
+function problemsOf(issue: z.core.$ZodIssue, locate: Locate): Finding[] {
   if (issue.code !== 'unrecognized_keys') {
     const cause = issue.code === 'invalid_key' ? (issue.issues[0]?.message ?? issue.message) : issue.message
     const message = cause + (issue.code === 'custom' ? '' : characterHint(issue.input))
-    return [{ path: issue.path, text: issue.path.length === 0 ? message : `${issue.path.join('.')}: ${message}` }]
+    const path = locate(issue.path)
+    const isMissing = issue.code === 'invalid_type' && issue.input === undefined
+    return [{ path, text: path.length === 0 ? message : `${path.join('.')}: ${message}`, isMissing }]
   }
   return issue.keys.slice(0, MAX_PLACED).map(key => {
-    const path = [...issue.path, key]
+    const path = locate([...issue.path, key])
     const meant = nearest(key, issue.message.split(', '))
     const hint = meant === undefined ? `known are ${issue.message}` : `did you mean ${meant}?`
     return {

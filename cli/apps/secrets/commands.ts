@@ -1,5 +1,6 @@
 import { collect } from '../../input/values.ts'
 import type { Flag, Group } from '../../spec.ts'
+import { ENV, withEnv } from '../env-flag.ts'
 
 const GROUP: Flag = {
   flags: '--group <group>',
@@ -15,6 +16,7 @@ export const SECRET: Group = {
       summary: 'Set a secret from standard input or a file. The next deploy rolls it out',
       flags: [
         GROUP,
+        ENV,
         { flags: '--from-file <file>', help: 'read the value from this file' },
         { flags: '--raw', help: 'keep a byte order mark and a trailing newline, and allow an empty value' },
         {
@@ -31,21 +33,21 @@ export const SECRET: Group = {
       example: `fleetctl secret set DATABASE_URL --group web
     asks for the value without showing it
   fleetctl secret set TLS_KEY --from-file key.pem`,
-      load: async () => (await import('./index.ts')).set,
+      load: async () => withEnv((await import('./index.ts')).set, { takesApp: false }),
     },
     {
       usage: 'list',
       summary: 'List the names and versions of secrets, without their values',
-      flags: [GROUP],
+      flags: [GROUP, ENV],
       example: 'fleetctl secret list --group web',
-      load: async () => (await import('./index.ts')).list,
+      load: async () => withEnv((await import('./index.ts')).list, { takesApp: false }),
     },
     {
       usage: 'rm <name>',
       summary: 'Delete every version of a secret that no current release uses',
-      flags: [GROUP],
+      flags: [GROUP, ENV],
       example: 'fleetctl secret rm OLD_TOKEN --group web',
-      load: async () => (await import('./index.ts')).remove,
+      load: async () => withEnv((await import('./index.ts')).remove, { takesApp: false }),
     },
   ],
 }

@@ -1,0 +1,35 @@
+// `--env` for the commands that act on a group. `deploy` reads the whole environment instead.
+import { FleetError } from '../../protocol/errors.ts'
+import { warnOfIgnored } from '../input/flag-warnings.ts'
+import type { CommandAction, Flag } from '../spec.ts'
+
+export const ENV: Flag = { flags: '--env <environment>', help: 'the group of this environment in ./deploy.yaml' }
+
+interface Options {
+  readonly env?: string
+  readonly group?: string
+}
+
+/** Turns `--env` into `--group` for an action. Unless `takesApp` is false, its first argument is an app. */
+export const withEnv =
+  (action: CommandAction, { takesApp = true } = {}): CommandAction =>
+  async (context, ...args) => {
+    const given: Options = args.at(-1) ?? {}
+    const { env, ...options } = given
+    if (options.group !== undefined) warnOfIgnored(context, given, ['env'], 'with --group')
+    const group = options.group ?? (env === undefined ? undefined : await groupOf(env, takesApp ? args[0] : undefined))
+    return action(context, ...args.slice(0, -1), { ...options, ...(group !== undefined && { group }) } as never)
+  }
+
+async function groupOf(environment: string, app: string | undefined): Promise<string> {
+  const { path, chosen, all } = await (await import('./file.ts')).readDestinations('.', environment)
+  if (chosen.group === undefined)
+    throw new FleetError(
+      'bad-input',
+      `${path}: environment ${environment} names no group; set its "group", or use --group`,
+    )
+  // The same app under its name in another environment, which may run in this group too.
+  if (app !== undefined && app !== chosen.layer && all.some(({ layer }) => layer === app))
+    throw new FleetError('bad-input', `in environment ${environment} the app is ${chosen.layer}, not ${app}; name that`)
+  return chosen.group
+}

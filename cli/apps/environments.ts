@@ -1,0 +1,146 @@
+// The `environments` of a deploy file. Each is merged over the rest of the file, whatever keys that has.
+import * as z from 'zod'
+import { FleetError, fields, nearest, settings } from '../../protocol/index.ts'
+import type { Finding, YamlFile } from '../input/yaml-file.ts'
+
+const { coerce, isRecord, Literal } = settings
+
+const MAX_ENVIRONMENTS = 64
+
+type Path = readonly PropertyKey[]
+
+/** The file with one environment merged over it, or without any. It has not been validated. */
+export interface Variant {
+  readonly environment: string | undefined
+  readonly value: unknown
+  /** Mistakes in what the environment removes. */
+  readonly problems: readonly Finding[]
+  /** Where in the file a key of `value` was written. */
+  locate(path: Path): Path
+}
+
+const sectionsSchema = z.looseObject({
+  environments: z
+    .record(fields.label, z.custom(isSection, 'expected the settings that differ, such as "group: staging"'))
+    .refine(all => Object.keys(all).length <= MAX_ENVIRONMENTS, `expected at most ${MAX_ENVIRONMENTS} environments`)
+    .optional(),
+})
+
+function isSection(value: unknown): boolean {
+  return isRecord(value) || isNull(value)
+}
+
+const isNull = (value: unknown): value is settings.Literal => value instanceof Literal && value.value === null
+
+/** The file by itself, and then with each of its environments. `schema` says which values are maps and lists. */
+export function variantsOf(yaml: YamlFile, schema: z.ZodType): Variant[] {
+  const plain = { environment: undefined, problems: [], locate: (path: Path) => path }
+  if (!isRecord(yaml.content)) return [{ ...plain, value: coerce(schema, yaml.content) }]
+  const { environments: given, ...rest } = yaml.content
+  const { environments = {} } = yaml.check(sectionsSchema, { environments: isNull(given) ? undefined : given })
+  const base = coerce(schema, rest)
+  return [
+    { ...plain, value: base },
+    ...Object.entries(environments).map(([name, section]) =>
+      withEnvironment(schema, base, name, isRecord(section) ? section : {}),
+    ),
+  ]
+}
+
+/** Throws `bad-input` unless the file has that environment. */
+export function chooseVariant(file: string, variants: readonly Variant[], environment: string | undefined): Variant {
+  const chosen = variants.find(variant => variant.environment === environment)
+  if (chosen !== undefined) return chosen
+  const names = variants.flatMap(variant => variant.environment ?? [])
+  const remedy = names.length === 0 ? 'add it under "environments"' : `choose one of: ${names.join(', ')}`
+  throw new FleetError('bad-input', `${file} has no environment ${environment}; ${remedy}`)
+}
+
+function withEnvironment(schema: z.ZodType, base: unknown, name: string, section: Record<string, unknown>): Variant {
+  const nulls = nullsIn(section, [])
+  const removed = nulls.filter(({ isWritten }) => isWritten).map(({ path }) => path)
+  const overrides = coerce(schema, removed.reduce(without, section))
+  const inSection = (path: Path): Path => ['environments', name, ...path]
+  return {
+    environment: name,
+    value: merge(removed.reduce(without, base), overrides),
+    problems: nulls.flatMap(({ path, isWritten }) => {
+      const problem = isWritten ? removalProblem(base, path) : emptyKeyProblem(base, path)
+      return problem === undefined ? [] : [{ path: inSection(path), text: `${inSection(path).join('.')}: ${problem}` }]
+    }),
+    locate: path =>
+      removed.some(each => each.every((key, at) => key === path[at])) || isOverridden(base, overrides, path)
+        ? inSection(path)
+        : path,
+  }
+}
+
+/** Maps are merged key by key. Anything else, a list too, replaces what the file has. */
+function merge(base: unknown, overrides: unknown): unknown {
+  if (!isRecord(base) || !isRecord(overrides)) return overrides
+  const merged = Object.entries(overrides).map(([key, value]) => [key, merge(valueAt(base, [key]), value)])
+  return { ...base, ...Object.fromEntries(merged) }
+}
+
+/** The keys whose value is `null` or `~` (`isWritten`), or that have nothing after them. */
+function nullsIn(value: unknown, path: Path): { path: Path; isWritten: boolean }[] {
+  if (isNull(value)) return [{ path, isWritten: value.source !== '' }]
+  return isRecord(value) ? Object.entries(value).flatMap(([key, item]) => nullsIn(item, [...path, key])) : []
+}
+
+/** A misspelt key would leave the file's value in force. */
+function removalProblem(base: unknown, path: Path): string | undefined {
+  if (valueAt(base, path) !== undefined) return undefined
+  const parent = valueAt(base, path.slice(0, -1))
+  const meant = nearest(String(path.at(-1)), isRecord(parent) ? Object.keys(parent) : [])
+  const remedy = meant === undefined ? 'delete it' : `did you mean ${meant}?`
+  return `null removes a key, but the file has no ${path.join('.')}; ${remedy}`
+}
+
+/** It could mean to keep the file's value or to remove it. */
+const emptyKeyProblem = (base: unknown, path: Path): string | undefined =>
+  valueAt(base, path) == null
+    ? undefined
+    : `it is empty; give it a value, write null to remove the file's ${path.join('.')}, or delete the key to keep that`
+
+function isOverridden(base: unknown, overrides: unknown, [key, ...rest]: Path): boolean {
+  if (overrides === undefined) return false
+  if (key === undefined || !isRecord(base) || !isRecord(overrides)) return true
+  return isOverridden(valueAt(base, [key]), valueAt(overrides, [key]), rest)
+}
+
+const valueAt = (value: unknown, path: Path): unknown =>
+  path.reduce((at, key) => (isRecord(at) && Object.hasOwn(at, key) ? at[String(key)] : undefined), value)
+
+function without(value: unknown, [key, ...rest]: Path): unknown {
+  if (!isRecord(value) || key === undefined || !Object.hasOwn(value, key)) return value
+  const { [String(key)]: inner, ...others } = value
+  return rest.length === 0 ? others : { ...value, [key]: without(inner, rest) }
+}
+
+/**
+ * Validates every variant, and throws `bad-input` with the problems of all. Returns the results. The file by itself
+ * may leave required keys to its environments, unless it is `chosen`, and then has no result.
+ */
+export function checkVariants<S extends z.ZodType>(
+  yaml: YamlFile,
+  schema: S,
+  variants: readonly Variant[],
+  chosen: Variant,
+): Map<Variant, z.output<S>> {
+  const results = new Map<Variant, z.output<S>>()
+  const problems = new Map<string, Finding>()
+  for (const variant of variants) {
+    const { environment, value, locate } = variant
+    const attempt = yaml.attempt(schema, value, locate)
+    if (attempt.data !== undefined) results.set(variant, attempt.data)
+    for (const problem of [...variant.problems, ...attempt.problems]) {
+      if (problem.isMissing && environment === undefined && variant !== chosen) continue
+      const isInherited = environment !== undefined && problem.path[0] !== 'environments'
+      const text = isInherited ? `${problem.text} (in environment ${environment})` : problem.text
+      if (!problems.has(problem.text)) problems.set(problem.text, { ...problem, text })
+    }
+  }
+  if (problems.size > 0) throw yaml.refusal([...problems.values()])
+  return results
+}
