@@ -28,7 +28,10 @@ const APART = {
 }
 
 /** Programs that the daemon starts. Maps each source to its file beside the daemon. */
-const HELPERS = { 'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js' }
+const HELPERS = {
+  'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js',
+  'daemon/host/drivers/tasks/runner-main.ts': 'fleetd-task-runner.js',
+}
 
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
 const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']

@@ -34,7 +34,7 @@ const GROUPS: readonly Group[] = [
 
 /** The order of the top-level commands in --help. One that is not named here comes last. */
 const HELP_ORDER: readonly string[] = [
-  'deploy status ps scale restart rollback undeploy logs',
+  'deploy status ps scale restart rollback undeploy logs run jobs',
   'init invite members services promises report rtt info doctor version join leave shutdown revoke tags',
   'event events query reachability force-leave monitor',
   'taint divergence drift why upgrade completion',

@@ -145,5 +145,6 @@ const takesValue = (word: string | undefined): boolean =>
 
 /** Reads `argv` directly, so that it also works when parsing failed. */
 function wantsJson(argv: readonly string[]): boolean {
-  return argv.some((word, at) => word === '--format=json' || (word === '--format' && argv[at + 1] === 'json'))
+  const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
+  return own.some((word, at) => word === '--format=json' || (word === '--format' && argv[at + 1] === 'json'))
 }

@@ -59,6 +59,7 @@ export const FEATURES = [
   'invites',
   'close-epoch',
   'app-ledger',
+  'jobs',
 ] as const
 export type Feature = (typeof FEATURES)[number]
 

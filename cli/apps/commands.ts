@@ -128,6 +128,7 @@ export const APPS: readonly Spec[] = [
       { flags: '--group <group>', help: 'the group, if the app runs in several' },
       ENV,
       { flags: '--node <node>', help: 'only this host, by name or id' },
+      { flags: '--job <job>', help: 'only the output of this job, or of preDeploy' },
       { flags: '-f, --follow', help: 'keep printing new lines' },
       { flags: '--since <time>', help: 'only lines since then: 10m, 1h30m or 2025-01-31T09:00:00Z', parse: sinceTime },
       { flags: '-n, --tail <lines>', help: 'only the last lines of each host (default: all)', parse: lineCount },
@@ -135,5 +136,29 @@ export const APPS: readonly Spec[] = [
     ],
     example: 'fleetctl logs shop --follow --tail 20',
     load: async () => forApp(withEnv((await import('./logs.ts')).run)),
+  },
+  {
+    usage: 'run [app] [command...]',
+    summary: "Run a command once in an app's current release",
+    flags: [
+      GROUP,
+      ENV,
+      { flags: '--node <node>', help: 'on this host (default: a healthy one)' },
+      { flags: '--no-tty', help: 'give the command no terminal, even if fleetctl has one' },
+      { flags: '--sign <file>', help: 'save the signed command for other operators to approve, instead of running it' },
+      { flags: '--approve <file>', help: 'sign a saved command, and run it if no other signature is missing' },
+      { flags: '--dry-run', help: 'show what would run, and where' },
+    ],
+    example: `fleetctl run db -- psql shop
+    runs as the app's user, with its environment and secrets; exits with the command's code`,
+    load: async () => forApp(withEnv((await import('./jobs/run.ts')).runCommand)),
+  },
+  {
+    usage: 'jobs <app>',
+    summary: "List the last runs of an app's jobs, and the times that were missed",
+    flags: [GROUP, ENV],
+    example: `fleetctl jobs shop
+    the host, duration and exit code of each run, also of the pre-deploy command`,
+    load: async () => forApp(withEnv((await import('./jobs/list.ts')).listJobs)),
   },
 ]

@@ -33,7 +33,9 @@ const deployFileSchema = z
     source: z.string().min(1),
     exclude: patterns,
     include: patterns,
+    ...settings.jobFields,
     run: settings.runSchema
+      .omit({ preDeploy: true, jobs: true })
       .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
     placement: placementSection.optional(),
@@ -49,6 +51,10 @@ const deployFileSchema = z
     path: ['rollout', 'coordination'],
     message: 'local cannot be used with placement, which needs the voters',
   })
+  .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
+    path: ['rollout', 'coordination'],
+    message: 'local cannot be used with preDeploy or jobs, which need the voters',
+  })
   // Also when other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
 
@@ -59,7 +65,7 @@ function checkVariables(file: unknown, context: z.RefinementCtx): void {
   if (Array.isArray(secrets) && isRecord(env))
     for (const [at, name] of secrets.entries())
       if (Object.hasOwn(env, name)) report(['run', 'secrets', at], `${name} is in run.env too; remove one of them`)
-  for (const { path, name } of unknownVariables(file.run, ['run'])) {
+  for (const { path, name } of unknownVariables({ run: file.run, preDeploy: file.preDeploy, jobs: file.jobs }, [])) {
     const meant = nearest(name, settings.HOST_VARIABLES)
     const known = `the variables are ${settings.HOST_VARIABLES.join(', ')} and FLEET_TAG_<TAG>`
     report(path, `there is no variable \${${name}}; ${meant === undefined ? known : `did you mean \${${meant}}?`}`)
@@ -141,8 +147,8 @@ export async function readDeployFile(place: string, environment?: string): Promi
 }
 
 function writtenOf(given: unknown): Record<string, unknown> {
-  const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
-  return written
+  const { run: { secrets: _, ...written } = {}, preDeploy, jobs } = given as Record<string, Record<string, unknown>>
+  return { ...written, ...(preDeploy && { preDeploy }), ...(jobs && { jobs }) }
 }
 
 /** The manifest is complete only after the source was read, which can take minutes. */

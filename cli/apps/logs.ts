@@ -7,6 +7,7 @@ import { groupOfApp } from './group.ts'
 interface Options {
   readonly group?: string
   readonly node?: string
+  readonly job?: string
   readonly follow?: boolean
   readonly since?: number
   readonly tail?: number | 'all'
@@ -19,6 +20,7 @@ export async function run(context: Context, app: string, options: Options): Prom
   const group = options.group ?? (await groupOfApp(context, app, undefined))
   const query = {
     node: options.node,
+    job: options.job,
     follow: options.follow === true ? ('true' as const) : undefined,
     since: options.since?.toString(),
     tail: options.tail === 'all' ? undefined : options.tail?.toString(),
@@ -44,7 +46,8 @@ export async function run(context: Context, app: string, options: Options): Prom
 /** Host names are padded to the longest so far. */
 function textFormat({ paint }: Context, timestamps: boolean): (line: LogLine) => string {
   let width = 0
-  return ({ name, at, text }) => {
+  return ({ name: host, job, at, text }) => {
+    const name = job === undefined ? host : `${host} ${job}`
     width = Math.max(width, name.length)
     const time = timestamps ? `${paint('dim', new Date(at).toISOString())} ` : ''
     return `${paint('cyan', `${printable(name).padEnd(width)} |`)} ${time}${printable(text)}`

@@ -1,6 +1,6 @@
 import { type IncomingMessage, request as startRequest } from 'node:http'
 import { connect } from 'node:net'
-import type { Duplex } from 'node:stream'
+import type { Duplex, Readable } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update } from '../../protocol/api/index.ts'
 import { type ErrorCode, FleetError } from '../../protocol/errors.ts'
@@ -23,6 +23,8 @@ export interface ApiClient {
     name: N,
     input: Call<N>,
   ): Promise<{ readonly size: number | undefined; readonly bytes: AsyncIterable<Uint8Array> }>
+  /** A stream to a host, for one session of `fleetctl run`. */
+  tunnel(node: string): Promise<Duplex>
 }
 
 /** Streams that end by themselves, with a result. */
@@ -75,6 +77,9 @@ const LONG_CALLS: Partial<Record<PlainName, string>> = {
 
 /** The member list of a fleet of 4,000 is about 4 MiB. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
+
+/** How long a daemon may take to reach the other end of a tunnel. */
+const DIAL_MS = 10_000
 
 /** Idle time before TCP keep-alive probes start. Ten unanswered probes, a second apart, close the connection. */
 const KEEP_ALIVE_MS = 15_000
@@ -144,6 +149,10 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
           stop.addEventListener('abort', () => response.destroy(stop.reason as Error), { once: true })
           done(response)
         })
+        request.once('connect', (response, stream, head) => {
+          if (head.byteLength > 0) stream.unshift(head)
+          done(response)
+        })
         // `end(body)` adds an empty write, which fails with EPIPE if the daemon has already answered and closed.
         if (body === undefined) request.end()
         else request.write(body, () => request.end())
@@ -178,6 +187,11 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
     },
     async *updates<N extends StreamName>(name: N, input: Call<N>, until?: AbortSignal) {
       for await (const { event, value } of events(name, input, until)) if (event === 'update') yield value as Update<N>
+    },
+    async tunnel(node) {
+      const response = await send('CONNECT /v1/run/:node', { params: { node } }, timeout + DIAL_MS)
+      if (response.statusCode === 200) return response.socket
+      throw problemError(jsonOf(await textOf(response.socket, address), address), response, address)
     },
     async download(name, input) {
       const response = await send(name, input as Parts, undefined)
@@ -313,7 +327,7 @@ function unreachable(error: Error, address: string): Error {
   })
 }
 
-async function textOf(response: IncomingMessage, address: string): Promise<string> {
+async function textOf(response: Readable, address: string): Promise<string> {
   const parts: Buffer[] = []
   let size = 0
   try {

@@ -14,11 +14,14 @@ import { plain, plural, span, stamp } from '../output/text.ts'
 import { follow, type Report, reportOr } from './follow.ts'
 
 /** What a plan does that its image's name does not show. */
-function effectsOf({ layer, version, purpose, placement }: Plan): string[] {
+function effectsOf({ layer, version, purpose, placement, preDeploy }: Plan): string[] {
   if (isUndeployment(version))
     return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
   if (purpose === 'restart') return [`restarts ${layer}`]
-  return placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop it`]
+  return [
+    ...(preDeploy === true ? ["runs the release's preDeploy command first"] : []),
+    ...(placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop it`]),
+  ]
 }
 
 /** Summarizes a plan for the operator who is about to sign it. */

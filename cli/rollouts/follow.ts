@@ -2,6 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import type { RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { RolloutPhase } from '../../protocol/phase.ts'
+import { followPreDeploy } from '../apps/jobs/pre-deploy.ts'
 import type { Context } from '../context.ts'
 import { fitted } from '../output/fit.ts'
 import type { Tint } from '../output/paint.ts'
@@ -73,6 +74,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
     ended.abort()
   })
   if (!context.json) void watchQuorum(context, followed.group, report.note, ended.signal)
+  const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note)
   let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
   let lostAt: number | undefined
@@ -92,6 +94,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         app ??= status.app
         if (status.generation < (generation ?? 0)) continue // the daemon has not seen the submitted plan yet
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
+        await showPreDeploy?.(status)
         await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status)
         report.show(status)
         if (outcome !== undefined) return outcome

@@ -55,6 +55,7 @@ export async function goBack(
   const request = { ...options, ...settings, group, layer: way.app, image: way.to.digest }
   const drafted = await draftPlan(context, signer.authority, request, {
     hosts,
+    goesBack: true,
     ...(way.from && { purpose: 'rollback', forceIfDenied: true }),
   })
   if (report === undefined) hintAtRisks(context, signer.authority, drafted)

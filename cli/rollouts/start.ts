@@ -94,6 +94,8 @@ export interface PlanScope extends Pick<Plan, 'purpose' | 'onFailure' | 'placeme
   readonly rosterOnly?: boolean
   /** An image that completed here before is not held to a later failure, such as that of a restart. */
   readonly forceIfDenied?: boolean
+  /** The image has run here before, so its pre-deploy command is not run again. */
+  readonly goesBack?: boolean
   /** The generation that the caller aborts before it submits this plan. */
   readonly supersedes?: number | undefined
 }
@@ -142,8 +144,12 @@ export async function draftPlan(
       classOf: node => known.get(node)?.class,
     },
   )
+  const preDeploy =
+    draft.hasPreDeploy === true && scope.goesBack !== true && purpose === undefined && plan.image !== plan.previous
+  if (preDeploy && plan.coordination === 'local')
+    throw new FleetError('refused', `${plan.version} has a preDeploy command, which local coordination cannot run once`)
   return {
-    plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }) },
+    plan: { ...plan, ...(purpose && { purpose }), ...(onFailure && { onFailure }), ...(preDeploy && { preDeploy }) },
     draft,
     adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}),
     redraft: async () => (await draftPlan(context, authority, options, scope)).plan,

@@ -19,8 +19,8 @@ export interface Submission {
 }
 
 function signPlan({ authority, key }: Signer, plan: Plan): Statement<Plan> {
-  // A daemon that ignored these would run the app on every host.
-  const critical = (['placement', 'assignment'] as const).filter(field => plan[field] !== undefined)
+  // A daemon that ignored these would run the app on every host, or before its migration.
+  const critical = (['placement', 'assignment', 'preDeploy'] as const).filter(field => plan[field] !== undefined)
   const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
   return sign(PLAN, authority.fleet, Date.now() as Millis, body, [key])
 }

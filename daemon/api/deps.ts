@@ -25,6 +25,7 @@ import type { EffectiveLedger, GroupLedgers, Plans, Recoveries, VoterReport } fr
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
 import type { NodeOrders, Reboots, Rollouts } from '../rollout/index.ts'
+import type { OneOffs } from '../rollout/jobs/index.ts'
 
 export interface NodeDeps {
   readonly config: Config
@@ -88,6 +89,7 @@ export interface HostDeps {
   readonly promises: HostPromises
   readonly secrets: Secrets
   readonly logs: Logs
+  readonly oneOffs: OneOffs
 }
 
 export interface RolloutDeps {

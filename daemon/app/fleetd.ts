@@ -91,7 +91,7 @@ export async function startFleetd(
       node: nodeDeps,
       cluster,
       images: imageServices,
-      host: { handlers, drift, evidence, promises, secrets, logs: host.logs },
+      host: { handlers, drift, evidence, promises, secrets, logs: host.logs, oneOffs: host.oneOffs },
       rollouts: rolloutServices,
     },
     { eventHandlers: () => live.settings().eventHandler.map(({ text }) => text), random, log },

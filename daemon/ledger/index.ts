@@ -5,7 +5,7 @@
 export { planRefused } from './audit-entries.ts'
 export type { GroupLedgers } from './group-ledgers.ts'
 export { createLedger, type Ledger } from './ledger.ts'
-export { assertCanPlace, mayConvert, readsAppLedger } from './legacy/format.ts'
+export { assertPerApp, mayConvert, readsAppLedger } from './legacy/format.ts'
 export type { EffectiveLedger, FollowedLedger } from './local.ts'
 export { createPlans, type Plans } from './plans.ts'
 export type { Recoveries } from './recovery.ts'

@@ -4,6 +4,7 @@
 //   layer/        one layer's replacement, and the creation of layers
 //   maintenance/  drains, reboots and shutdowns of the whole host
 //   operator/     the plans and orders that operators submit, and the status that they read
+//   jobs/         pre-deploy commands, scheduled jobs and one-off commands
 //   placement/    which hosts run an app's replicas, and moving them
 //   apps/         what hosts report about their apps
 
@@ -33,6 +34,7 @@ export { awaitMemberList } from './member-list.ts'
 export type { Draft } from './operator/draft.ts'
 export { findImage, lackingOf, lineageOf } from './operator/lineage.ts'
 export { createNodeOrders, type NodeOrders } from './operator/node-orders.ts'
+export { readOrThrow } from './operator/reports.ts'
 export { createRollouts, type Rollouts } from './operator/rollouts.ts'
 export { permitView } from './operator/status.ts'
 export { createEvacuation, type Evacuation } from './placement/evacuation.ts'

@@ -5,6 +5,7 @@ import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
+import { watchForLostRuns } from './jobs/lost-runs.ts'
 import { blockerLookup } from './operator/blockers.ts'
 import { createFailover } from './placement/failover.ts'
 import { createReclaimer } from './reclaimer.ts'
@@ -14,7 +15,10 @@ const PROPOSE_TIMEOUT_MS = 5_000
 /** How many skipped hosts a log entry names. */
 const MAX_NAMED = 20
 
-/** What voters do with nobody watching: end soaks, pause stalled rollouts, skip and reclaim lost hosts, move replicas. */
+/**
+ * What voters do with nobody watching: end soaks, pause stalled rollouts, skip and reclaim lost hosts, end their runs
+ * and move their replicas.
+ */
 export interface VoterDuties {
   observe(value: LedgerValue): void
   stop(): void
@@ -25,6 +29,7 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
   const members = blockerLookup(node)
   const failover = createFailover(node, ledger)
   const reclaimer = createReclaimer(node, ledger)
+  const lostRuns = watchForLostRuns(node, ledger)
   /** By group and app, for each active rollout. */
   const timers = new Map<string, Map<string, RolloutTimers>>()
   /** The plans for which a `skip` is being proposed. */
@@ -98,11 +103,13 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (
       )
       failover.observe(value)
       reclaimer.observe(value)
+      lostRuns.observe(value)
     },
     stop() {
       isStopped = true
       failover.stop()
       reclaimer.stop()
+      lostRuns.stop()
       for (const group of timers.keys()) stopTimers(group)
     },
   }

@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { jobName } from '../settings/jobs.ts'
 import { counter, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
 import type { Route } from './route.ts'
@@ -15,6 +16,8 @@ const wholeNumber = (what: string) =>
 const logLineSchema = z.object({
   node: nodeId,
   name: z.string(),
+  /** Set if a job or the pre-deploy command wrote it. */
+  job: z.string().optional(),
   /** When the line was written, by its host's clock. */
   at: time,
   /** Without the newline. Secrets are redacted; control characters are not, so escape it before you display it. */
@@ -39,6 +42,8 @@ export const LOG_ROUTES = {
     params: z.strictObject({ group: label, app: label }),
     query: z.strictObject({
       node: nodeRef.optional(),
+      /** Only the output of this job, or of `preDeploy`. */
+      job: jobName.optional(),
       /** Keeps the stream open for new lines. It then has no result. */
       follow: z.enum(['true', 'false']).optional(),
       since: wholeNumber('milliseconds since 1970').optional(),

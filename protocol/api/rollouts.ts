@@ -6,6 +6,7 @@ import { recoverySchema } from '../statements/recovery.ts'
 import { coordination, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
 import { missingImageSchema } from './explanation.ts'
 import { imageRef, list } from './fields.ts'
+import { jobRunSchema } from './jobs.ts'
 
 const phase = z.enum(PHASES)
 
@@ -116,10 +117,12 @@ export const rolloutStatusSchema = z.object({
   alternatives: list(remedySchema).optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
-  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`, or `host-failed` with the host. */
+  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`, or `host-failed` or `pre-deploy-failed` with the host. */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
     .optional(),
+  /** The run of its pre-deploy command, once that has started. */
+  preDeploy: jobRunSchema.optional(),
   /** It failed with nothing to go back to, so its program is stopped. */
   stopped: z.literal(true).optional(),
   /** The group's other apps whose rollouts have not ended. Absent if there are none. */
@@ -175,6 +178,8 @@ export const draftSchema = z.object({
   group: label,
   layer: label,
   image: z.object({ digest, version, reversible: z.boolean() }),
+  /** The image is a release with a pre-deploy command. */
+  hasPreDeploy: z.literal(true).optional(),
   /** The generation that the plan must have. */
   generation: counter,
   /** The image that a rollback restores. 64 zeros stand for the system that the hosts were installed with. */

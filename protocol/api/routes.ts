@@ -12,6 +12,7 @@ import { imageRef, nodeRef } from './fields.ts'
 import * as fleet from './fleet.ts'
 import * as images from './images.ts'
 import { INVITE_ROUTES } from './invites.ts'
+import { JOB_ROUTES } from './jobs.ts'
 import { LOG_ROUTES } from './logs.ts'
 import * as promises from './promises.ts'
 import * as queries from './queries.ts'
@@ -326,6 +327,7 @@ export const ROUTES = {
   },
   ...APP_ROUTES,
   ...INVITE_ROUTES,
+  ...JOB_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
   ...UPLOAD_ROUTES,

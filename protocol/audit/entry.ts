@@ -31,6 +31,8 @@ export const AUDIT_KINDS = [
   'consent',
   'secret',
   'secret-refused',
+  'run',
+  'run-refused',
   // drift and host promises
   'taint',
   'drift',

@@ -4,9 +4,9 @@ import { port, serviceName, serviceProtocol, weight } from '../statements/member
 import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
+import { jobFields } from './jobs.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
-import { jobFields } from './jobs.ts'
 import { command, commandLine, relativePath, text, variableName, writablePath } from './text.ts'
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */

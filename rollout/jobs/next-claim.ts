@@ -78,7 +78,8 @@ function dueTime(app: AppState, host: JobHost, name: string, now: Millis): numbe
 /** The run of a job that this host should try to claim now, judged by the last known value. */
 export function nextClaim(app: AppState, host: JobHost, name: string, now: Millis): Claim | undefined {
   const job = jobOf(app, name)
-  if ((job !== undefined && openRunOf(job) !== undefined) || (name !== PRE_DEPLOY && !host.isInService)) return undefined
+  if ((job !== undefined && openRunOf(job) !== undefined) || (name !== PRE_DEPLOY && !host.isInService))
+    return undefined
   const due = name === PRE_DEPLOY ? app.generation : dueTime(app, host, name, now)
   return due === undefined || isUsed(job, due) ? undefined : claimFor(app, host, name, due)
 }

@@ -1,6 +1,16 @@
 import * as z from 'zod'
 import type { Plan, Statement } from '../../protocol/index.ts'
-import { check, decode, encode, FleetError, fields, issueText, LIMITS, runResultSchema, settings } from '../../protocol/index.ts'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  issueText,
+  LIMITS,
+  runResultSchema,
+  settings,
+} from '../../protocol/index.ts'
 import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 import { appNames, assignment, holder, placed, planSummaries, schedule, valueSchema, voters } from './value-schema.ts'

@@ -1,5 +1,15 @@
 import * as z from 'zod'
-import { fields, LIMITS, type Millis, openEnum, PHASES, placementSchema, runResultSchema, selectorSchema, settings } from '../../protocol/index.ts'
+import {
+  fields,
+  LIMITS,
+  type Millis,
+  openEnum,
+  PHASES,
+  placementSchema,
+  runResultSchema,
+  selectorSchema,
+  settings,
+} from '../../protocol/index.ts'
 import { MAX_APP_HISTORY } from './apps/history.ts'
 import { MAX_JOBS, MAX_RANGES, MAX_RUNS } from './apps/jobs.ts'
 import { MAX_REMOVED } from './apps/start.ts'
@@ -119,7 +129,9 @@ const target = z.looseObject({
 })
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
-  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed'])),
+  code: openEnum(
+    z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed']),
+  ),
   node: node.optional(),
   detail: text,
   result: runResultSchema.loose().optional(),

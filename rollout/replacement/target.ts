@@ -6,7 +6,17 @@ import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage
 import { isPausedByStall } from '../ledger/stall.ts'
 import { isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
-import { consentGate, type Gate, gate, noPermitFree, PRE_DEPLOY_GATE, preDeployGate, queuePosition, stageGate, windowGate } from './gates.ts'
+import {
+  consentGate,
+  type Gate,
+  gate,
+  noPermitFree,
+  PRE_DEPLOY_GATE,
+  preDeployGate,
+  queuePosition,
+  stageGate,
+  windowGate,
+} from './gates.ts'
 import type { Consent, Mark } from './types.ts'
 import { nextOnUpgradePath } from './upgrade-path.ts'
 
@@ -162,7 +172,11 @@ function forward(situation: InRollout, index: number): Move {
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   if (current === body.image && mark === null) return { type: 'already', image: current }
-  const blocked = stageGate(value, body, index, failing) ?? windowGate(body, now) ?? consentGate(situation, plan) ?? preDeployGate(value, body)
+  const blocked =
+    stageGate(value, body, index, failing) ??
+    windowGate(body, now) ??
+    consentGate(situation, plan) ??
+    preDeployGate(value, body)
   return replace(situation, { plan, kind: 'replace', converges: false, ...nextOnUpgradePath(body, current) }, blocked)
 }
 

@@ -11,6 +11,7 @@ import type { ResponseFilter } from './filter.ts'
 import { assertNotFromAPage, certified } from './guard.ts'
 import { isUnix, listen } from './listen.ts'
 import { createTokenCheck } from './token.ts'
+import { type OpenTunnel, serveTunnel } from './tunnel.ts'
 
 /** The API serves an operator and a few programs; more connections than this indicate a leak. */
 const MAX_CONNECTIONS = 256
@@ -40,6 +41,7 @@ export interface Api {
 export interface ApiInit extends AppInit {
   /** If set, TCP addresses use TLS and require the token. Otherwise they must be loopback, and require nothing. */
   readonly access?: Access | undefined
+  readonly openTunnel?: OpenTunnel
 }
 
 /** Creates the API server. It does not listen until `listen` is called. */
@@ -82,6 +84,9 @@ export function createApi(init: ApiInit): Api {
           refuse(response, error)
         }
       })
+      server.on('connect', (request: IncomingMessage, socket: Socket) =>
+        serveTunnel(request, socket, admit, init.openTunnel),
+      )
       const bound = scheme + (await listen(server, address, { guarded: tcp !== PLAIN }))
       server.on('error', error => log.error({ err: error }, `API server on ${bound} failed`))
       servers.set(server, bound)

@@ -29,6 +29,7 @@ export function evictBeyond(server: Server, limit: number, { sparesBusy }: { rea
     open.delete(victim)
     victim.destroy()
   })
+  server.on('connect', (request: IncomingMessage) => requestsOf(request.socket)?.add(request))
   server.on('request', (request: IncomingMessage, response: ServerResponse) => {
     const requests = requestsOf(request.socket)?.add(request)
     response.once('close', () => requests?.delete(request))

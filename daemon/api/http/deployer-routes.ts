@@ -175,6 +175,7 @@ const APPS: DeployerRoutes = {
       const answer = await all['GET /v1/secrets/:group'](received, signal)
       return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
     },
+  ...guarded('GET /v1/jobs/:group/:app', ({ scope }, { params }) => scope.demand(params)),
   'GET /v1/logs/:group/:app':
     ({ all, scope }) =>
     (received, update, signal) =>

@@ -16,7 +16,7 @@ import {
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { readsAppLedger } from '../../ledger/index.ts'
+import { assertPerApp, readsAppLedger } from '../../ledger/index.ts'
 import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -158,6 +158,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const value =
         (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
         groups.known(params.group)
+      const hasJobs = release?.run.preDeploy !== undefined || release?.run.jobs !== undefined
+      if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, members().members())
       const placed = value && (await rollouts.rollouts.place(value, layer, isUndeploy ? null : query.placement)).hosts
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>
         value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)

@@ -9,6 +9,7 @@ import { driftHandlers } from './drift.ts'
 import { eventHandlers } from './events.ts'
 import { imageHandlers, replicaHandlers } from './images.ts'
 import { inviteHandlers } from './invites.ts'
+import { jobHandlers } from './jobs.ts'
 import { ledgerHandlers } from './ledger.ts'
 import { logHandlers } from './logs.ts'
 import { memberHandlers } from './members.ts'
@@ -20,6 +21,7 @@ import { secretHandlers } from './secrets.ts'
 import { uploadHandlers } from './uploads.ts'
 
 export { createDeployers } from './deployer-checks.ts'
+export { runTunnel } from './jobs.ts'
 
 export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...nodeHandlers(deps),
@@ -35,6 +37,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...rolloutHandlers(deps),
   ...ledgerHandlers(deps),
   ...appHandlers(deps),
+  ...jobHandlers(deps),
   ...logHandlers(deps),
   ...secretHandlers(deps),
   ...driftHandlers(deps),

@@ -1,15 +1,23 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type LOG_ROUTES } from '../../../protocol/index.ts'
-import type { ClusterDeps, HostDeps } from '../deps.ts'
+import { appState } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { LogHost } from '../../host/logs/index.ts'
+import { jobLogsOf } from '../../rollout/jobs/index.ts'
+import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
+
+/** Logs are needed most when the group has no quorum, so the ledger is not waited for long. */
+const LEDGER_TIMEOUT_MS = 1_000
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
   readonly host: Pick<HostDeps, 'logs'>
+  readonly rollouts: Pick<RolloutDeps, 'groups'>
 }
 
-export function logHandlers({ cluster, host }: Deps): Handlers<keyof typeof LOG_ROUTES> {
+export function logHandlers({ cluster, host, rollouts: { groups } }: Deps): Handlers<keyof typeof LOG_ROUTES> {
   const { members, find } = memberFinder(cluster)
   return {
     async 'GET /v1/logs/:group/:app'({ params: { group, app }, query }, update, signal) {
@@ -23,11 +31,22 @@ export function logHandlers({ cluster, host }: Deps): Handlers<keyof typeof LOG_
       const hasApp = ({ layers }: MemberSnapshot): boolean => layers.some(({ layer }) => layer === app)
       const alive = candidates().flatMap(({ id, status }) => (status === 'alive' ? [id] : []))
       const stoppedOn = new Set(candidates().some(hasApp) ? [] : await host.logs.search(app, alive, signal))
-      const hosts = (): MemberSnapshot[] =>
-        candidates()
-          .filter(member => hasApp(member) || stoppedOn.has(member.id))
+      if (groups.known(group) === undefined && candidates().length > 0)
+        await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
+      const hosts = (): LogHost[] => {
+        const value = groups.known(group)
+        const jobs = value === undefined ? [] : jobLogsOf(appState(value, app))
+        return candidates()
           .sort((a, b) => (a.name < b.name ? -1 : 1))
-      if (hosts().length === 0) {
+          .flatMap((member): LogHost[] => [
+            ...(hasApp(member) || stoppedOn.has(member.id) ? [member] : []),
+            ...jobs.filter(({ node }) => node === member.id).map(({ job }) => ({ ...member, job })),
+          ])
+          .filter(({ job }) => job === (query.job ?? job))
+      }
+      if (query.job !== undefined && query.follow !== 'true' && hosts().length === 0)
+        throw new FleetError('not-found', `no recent run of ${query.job} has output here; see "fleetctl jobs ${app}"`)
+      if (query.job === undefined && hosts().length === 0) {
         const subject = only === undefined ? `no host of group ${group} has` : `${only.name} does not have`
         throw new FleetError('not-found', `${subject} app ${app}; see "fleetctl status"`)
       }

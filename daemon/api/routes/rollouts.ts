@@ -68,6 +68,7 @@ export function rolloutHandlers(deps: Deps) {
         ...draft,
         ...(select === undefined ? {} : { select }),
         image: { digest: stored.digest, version: planVersionOf(stored.manifest), reversible },
+        ...(createsLayer && release.run.preDeploy !== undefined && { hasPreDeploy: true as const }),
         lineage: await lineageOf(images, past, signal),
         lacking: lackingOf(roster, requires),
         roster: roster.map(({ layers: _, ...entry }) => entry),

@@ -39,6 +39,7 @@ import {
   shutDown,
   watchWriteOff,
 } from '../../rollout/index.ts'
+import { createJobs, createOneOffs, type OneOffs } from '../../rollout/jobs/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
 import type { ImageServices } from './images.ts'
@@ -47,6 +48,7 @@ import type { ImageServices } from './images.ts'
 export interface HostParts {
   readonly shared: HostServices
   readonly logs: Logs
+  readonly oneOffs: OneOffs
   readonly appPeers: AppPeers
   readonly consents: Consents
   readonly drains: Drains
@@ -99,11 +101,13 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const shared = await createHostServices(context, imageServices, state)
   const { services, promises, drift, secrets, evidence } = shared
   const consents = await openConsents(context, layers)
+  const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
   /** Called when a layer or the drain has changed. */
   const onChange = (): void => {
     for (const [name, driver] of layers.drivers) services.release(name, driver.settings())
     health.changed()
     promises.reconsider()
+    jobs.changed()
   }
 
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
@@ -167,6 +171,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
   })
 
+  const { manifestOf } = programHost
+  const oneOffs = await createOneOffs(node, {
+    network: memberNetwork,
+    layers,
+    consents,
+    manifestOf,
+    redact: secrets.redact,
+  })
+
   const maintenance = await createMaintenance(context, {
     ledger,
     layers,
@@ -181,7 +194,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
   return {
-    ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
+    ...{ shared, logs, oneOffs, appPeers, consents, hostLock, ...maintenance },
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {
@@ -193,14 +206,16 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       promises.start()
     },
     enterGroup: group => enterGroup(dataDir, group, hostLock.reason(), layers.all),
-    shutDown(onStep) {
+    async shutDown(onStep) {
       // Nothing may judge, replace or undrain a program from here on. These stop taking steps at once, and `stop` waits
       // for the steps in progress.
       for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
-      return shutDown(downtime, onStep)
+      const [problems] = await Promise.all([shutDown(downtime, onStep), jobs.endAll()])
+      return problems
     },
-    giveUpPermit: () =>
-      giveUpPermit({
+    async giveUpPermit() {
+      await jobs.endAll()
+      await giveUpPermit({
         node: network.self,
         layers: layers.all,
         ledger: ledger.host.of(),
@@ -208,9 +223,11 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
         hostLock,
         now: node.now,
         log,
-      }),
+      })
+    },
     async stop({ leave }) {
       downtime.stop()
+      await jobs.stop()
       await releaseLayers.stop()
       await logs.stop()
       await secrets.stop()

@@ -5,7 +5,7 @@ import { serveDns } from '../../api/dns/serve.ts'
 import { serveFleetLock } from '../../api/fleetlock/serve.ts'
 import { apiAddresses, configuredAccess, createApi } from '../../api/http/index.ts'
 import { serveRegistry } from '../../api/oci/serve.ts'
-import { createApiHandlers, createDeployers } from '../../api/routes/index.ts'
+import { createApiHandlers, createDeployers, runTunnel } from '../../api/routes/index.ts'
 import { serveSerf } from '../../api/serf/serve.ts'
 import { serveWeb } from '../../api/web/index.ts'
 import { startPeriodicGc } from '../../base/periodic-gc.ts'
@@ -42,6 +42,7 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
     metrics: async () => (await import('../../api/metrics.ts')).createMetrics(deps, gc),
     access,
     deployers: createDeployers(deps),
+    openTunnel: runTunnel(deps),
   })
   for (const address of apiAddresses(node)) await api.listen(address)
   const web = await serveWeb({ address: node.config.web, access: node.config.webAccess, api, log })

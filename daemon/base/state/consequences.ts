@@ -16,7 +16,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^state\/tags/, 'the configured tags apply; repeat any "fleetctl tags"'],
   [/^state\/pins/, 'no image is pinned; repeat any "fleetctl image pin"'],
   [/^state\/consent/, 'repeat any "fleetctl node consent"'],
-  [/^state\/mark-orders/, 'orders for this node that were signed before it started are refused'],
+  [/^state\/(mark|run)-orders/, 'orders for this node that were signed before it started are refused'],
   [/^state\/handlers/, 'event handlers resume with the next user event'],
   [/^state\/drain/, 'the host stays drained if the ledger holds its permit'],
   [/^state\/(reboot|boot|intent\/)/, 'the undrain hooks run, and the host returns to service'],

@@ -89,6 +89,7 @@ export interface DriverRunner {
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
+  readonly tasks?: Driver['tasks']
   /** Cleans up after an incomplete flip, returning to what is still current. */
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is sealed. */
@@ -240,6 +241,7 @@ export function createBaseDriver(
       }),
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
     system: runner.system,
+    tasks: runner.tasks,
     settings: active,
     restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),

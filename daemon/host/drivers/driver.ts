@@ -9,6 +9,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { Donor, SlotMark, SwitchReport } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
+import type { Tasks } from './tasks/tasks.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
 export interface HookAnswer {
@@ -147,6 +148,8 @@ export interface DriverSteps {
   readonly surge?: Surge
   /** Present only if a flip may reboot the host. Then `stage` and `flip` also take `INSTALLED_SYSTEM`. */
   readonly system?: SystemSteps | undefined
+  /** Present only if the layer runs releases. */
+  readonly tasks?: Tasks | undefined
 }
 
 export interface SystemSteps {

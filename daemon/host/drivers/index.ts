@@ -2,8 +2,8 @@
 // then run and check the new program. The replacement machine decides when; every step is idempotent.
 // Drivers do not use the fleet's network or the ledger.
 //
-// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/, logs/ and
-// variables/.
+// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/, logs/,
+// tasks/ and variables/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'
@@ -37,6 +37,8 @@ export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
+export type { TaskStreams } from './tasks/task.ts'
+export { type JobTask, jobLogOf, type Task, type Tasks, type Terminal } from './tasks/tasks.ts'
 export { releaseWorkload } from './workload.ts'
 
 /** Without `config` the layer runs releases, which bring their own settings. */

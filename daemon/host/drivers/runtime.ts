@@ -46,6 +46,19 @@ export interface RuntimeInit {
   readonly log: Logger
 }
 
+/** A command that runs to its end in a release, beside the program and without disturbing it. */
+export interface OneOff {
+  /** Runs `instance.run.command`, also in a slot that is not current. `stopCommand` stops it in place of a signal. */
+  invocation(
+    instance: ProgramInstance,
+    streams: { readonly hasInput: boolean; readonly hasTerminal: boolean },
+  ): Promise<Invocation & { readonly stopCommand?: readonly string[] }>
+  /** Never rejects. */
+  exitCause(): Promise<'out-of-memory' | undefined>
+  /** Ends and deletes what it has left, also after a restart of the daemon. */
+  remove(): Promise<void>
+}
+
 /** Turns the content of a slot into a process: directly, or through a container engine. Every step may be repeated. */
 export interface Runtime {
   /**
@@ -61,6 +74,8 @@ export interface Runtime {
   activate(instance: ProgramInstance): Promise<void>
   /** Called before each start of the program, while none of it runs. */
   invocation(instance: ProgramInstance): Promise<Invocation>
+  /** `id` is unique, and `directory` is for this command alone. */
+  oneOff(id: string, directory: string): OneOff
   /** How its hooks and `exec` checks run. Must not disturb a running program. */
   shell(instance: ProgramInstance): Promise<Shell>
   /** The checks that the image brings. They run besides those of the release. Must not disturb a running program. */

@@ -7,7 +7,7 @@ import { expandRun, missingTags, type Workload } from './workload.ts'
 /** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
 export interface Runtimes {
   /** Undefined for an undeployed app. */
-  of(workload: Workload): Runtime | undefined
+  of(workload: Pick<Workload, 'runtime'>): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
   verify(workload: Workload): Promise<void>
   instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>

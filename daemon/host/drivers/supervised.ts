@@ -19,6 +19,7 @@ import type { ProgramHost, ProgramInstance, Variables } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
 import type { Sharing } from './slots/slot-writer.ts'
+import { type TaskSource, Tasks } from './tasks/tasks.ts'
 import { VariableFollower } from './variables/follower.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
@@ -49,6 +50,7 @@ interface Started {
 
 class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
+  readonly tasks: Tasks | undefined
   private readonly pins
   private readonly program: Program
   private readonly runtimes: Runtimes
@@ -69,11 +71,13 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     this.program = createProgram({ directory, files, random, now, log, onChange: context.changed })
     this.runtimes = createRuntimes(init)
     this.follower = new VariableFollower(init.host, now)
+    this.tasks = configured === undefined ? new Tasks(directory, this.taskSource(), log) : undefined
   }
 
   async start(): Promise<void> {
     await this.pins.load()
     await this.pinMissing()
+    await this.tasks?.load()
     this.following = setTimeout(() => void this.pollVariables(), VARIABLES_POLL_MS).unref()
     if (existsSync(join(this.init.directory, REMOVAL_FILE))) {
       await this.program.endLeftover(this.active().stopTimeout, this.spec())
@@ -97,11 +101,11 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     clearTimeout(this.proving)
     clearTimeout(this.following)
     this.following = undefined
-    await (leaveRunning ? this.program.release() : this.stopProgram())
+    await (leaveRunning ? Promise.all([this.program.release(), this.tasks?.release()]) : this.halt())
   }
 
-  halt(): Promise<void> {
-    return this.stopProgram()
+  async halt(): Promise<void> {
+    await Promise.all([this.stopProgram(), this.tasks?.stopAll()])
   }
 
   async restart(): Promise<void> {
@@ -113,6 +117,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const workload = this.desired(image)
     await this.runtimes.verify(workload)
     await this.init.host.secrets.resolve(workload.secrets, signal)
+    const { slots } = this.context
+    await this.tasks?.vacate([slots.current().directory, slots.directoryOf(image)], signal)
   }
 
   async sharing(image: Digest): Promise<Sharing | undefined> {
@@ -159,7 +165,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { digest } = this.context.slots.current()
     if (digest === undefined) return
     const workload = this.current()
-    if (workload?.runtime === 'nothing') await this.context.slots.clearOthers()
+    if (workload?.runtime === 'nothing') {
+      await this.tasks?.stopAll()
+      await this.context.slots.clearOthers()
+    }
     if (workload?.purge === true) {
       await erase(this.init.host.dataDirectory(this.init.layer))
       // Only once: the operator may restore a backup before the next deploy.
@@ -306,6 +315,30 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
   }
 
+  private taskSource(): TaskSource {
+    const { slots } = this.context
+    const workloadOf = (image: Digest): Workload => this.pinned(image) ?? this.desired(image)
+    return {
+      release(image) {
+        try {
+          const [slot, { runtime, run }] = [slots.directoryOf(image), workloadOf(image)]
+          return slot === undefined || runtime === 'nothing' ? undefined : { slot, runtime, run }
+        } catch {
+          // The slot holds what this layer ran while it was in the host's configuration.
+          return undefined
+        }
+      },
+      instance: async (image, command) => {
+        const workload = workloadOf(image)
+        const slot = slots.directoryOf(image)!
+        const instance = await this.instanceOf({ ...workload, run: { ...workload.run, command } }, image, slot)
+        if (slot !== slots.current().directory) await this.runtimes.of(workload)!.activate(instance)
+        return instance
+      },
+      oneOff: (runtime, id, directory) => this.runtimes.of({ runtime })!.oneOff(id, directory),
+    }
+  }
+
   private async resolve(recorded?: Variables): Promise<ProgramInstance> {
     const { digest, directory } = this.context.slots.current()
     const workload = this.current()!
@@ -355,7 +388,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
 
   private async empty(): Promise<void> {
     const { slots } = this.context
-    await this.stopProgram()
+    await this.halt()
     await slots.correct(null)
     this.context.changed()
     const held = slots.list().flatMap(({ digest }) => digest ?? [])

@@ -4,7 +4,8 @@ import type { LogPage, PageRequest } from './page.ts'
 
 const RETRY_MS = 2_000
 
-export type LogHost = Pick<MemberSnapshot, 'id' | 'name' | 'status' | 'features' | 'version'>
+/** With `job`, it stands for that job's log on the host. */
+export type LogHost = Pick<MemberSnapshot, 'id' | 'name' | 'status' | 'features' | 'version'> & Pick<PageRequest, 'job'>
 export type LogSelection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
 
 export interface ReaderInit {
@@ -45,11 +46,11 @@ export class HostReader {
   }
 
   async fill(maxBytes: number): Promise<void> {
-    const { id: node, name } = this.host
+    const { id: node, name, job } = this.host
     try {
       const page = await this.fetch(maxBytes)
       this.reportLosses(page)
-      this.lines = page.lines.map(({ at, text }) => ({ node, name, at, text }))
+      this.lines = page.lines.map(({ at, text }) => ({ node, name, ...(job && { job }), at, text }))
       this.until ??= page.end
       this.hasMore = page.next < Math.min(page.end, this.until) && page.next !== this.cursor
       this.cursor = page.next
@@ -82,7 +83,8 @@ export class HostReader {
 
   private fetch(maxBytes: number): Promise<LogPage> {
     const { selection, cursor, line, until } = this
-    return this.init.fetch(this.host.id, { ...selection, cursor, line, until, maxBytes })
+    const { id, job } = this.host
+    return this.init.fetch(id, { ...selection, ...(job && { job }), cursor, line, until, maxBytes })
   }
 
   /** Retries a failed host in the background, so that it does not hold up the others again. */

@@ -17,7 +17,7 @@ import {
 } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import { type Driver, LOG_FILE, withLog } from '../drivers/index.ts'
+import { type Driver, jobLogOf, LOG_FILE, withLog } from '../drivers/index.ts'
 import type { LogHost, LogSelection } from './host-reader.ts'
 import { mergeLogs } from './merge.ts'
 import { type LogPage, MIN_PAGE_BYTES, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
@@ -59,7 +59,10 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
   async function readLocal(request: PageRequest): Promise<LogPage> {
     const layer = layerOf(request.layer)
     if (layer === undefined) throw new FleetError('not-found', `it has no layer ${request.layer}`)
-    return withLog(join(layer.directory, LOG_FILE), view => {
+    const { job } = request
+    return withLog(job === undefined ? join(layer.directory, LOG_FILE) : jobLogOf(layer.directory, job), view => {
+      // The ledger names a run before its log exists.
+      if (view === undefined && job !== undefined) return { lines: [], next: 0, end: 0, skipped: false }
       if (view === undefined) throw new FleetError('not-found', whyNoLog(layer.driver))
       return readPage(view, request, { redact, now: now() })
     })

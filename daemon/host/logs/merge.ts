@@ -28,7 +28,7 @@ export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
 /** Sends the lines of all hosts in the order of their times. A follower repeats that until the signal aborts. */
 export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
   const { selection, signal, send } = init
-  const readers = new Map<NodeId, HostReader>()
+  const readers = new Map<string, HostReader>()
   const notices: LogUpdate[] = []
   const notice = (node: NodeId | null, message: string, lostLines?: number): void =>
     void notices.push({ type: 'notice', node, message, ...(lostLines === undefined ? {} : { lostLines }) })
@@ -45,24 +45,27 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
     const isLate = !isFirst && selection.tail !== null
     const wanted = isLate ? { ...selection, tail: null, since: Math.max(selection.since ?? 0, init.now) } : selection
     const active = hosts.map(host => {
-      const reader = readers.get(host.id) ?? new HostReader(host, wanted, { fetch: init.fetch, notice })
+      const key = `${host.id}/${host.job ?? ''}`
+      const reader = readers.get(key) ?? new HostReader(host, wanted, { fetch: init.fetch, notice })
       // Keep a lost host's reader for a while, so that it resumes at the same position if the host returns.
-      readers.delete(host.id)
-      readers.set(host.id, reader)
+      readers.delete(key)
+      readers.set(key, reader)
       reader.begin(host, wanted, pageBytes)
       return reader
     })
-    for (const node of readers.keys()) if (readers.size > 2 * MAX_HOSTS) readers.delete(node)
+    for (const key of readers.keys()) if (readers.size > 2 * MAX_HOSTS) readers.delete(key)
     await sendNotices()
     for await (const lines of mergeRound(active, pageBytes, signal)) {
       await sendNotices()
       for (const batch of batchesOf(lines)) await send({ type: 'lines', lines: batch })
     }
     if (!selection.follow || signal.aborted)
-      return { hosts: all.length, answered: active.filter(reader => reader.hasAnswered).length }
+      return { hosts: countNodes(all), answered: countNodes(hosts.filter((_, at) => active[at]!.hasAnswered)) }
     await pause(Math.max(POLL_MS, hosts.length * POLL_MS_PER_HOST), signal)
   }
 }
+
+const countNodes = (hosts: readonly LogHost[]): number => new Set(hosts.map(({ id }) => id)).size
 
 async function* mergeRound(readers: HostReader[], pageBytes: number, signal: AbortSignal): AsyncGenerator<LogLine[]> {
   const limit = pLimit(CONCURRENCY)

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { fields, MAX_LOG_LINE, millis } from '../../../protocol/index.ts'
+import { fields, MAX_LOG_LINE, millis, settings } from '../../../protocol/index.ts'
 import { type Redact, redactExcerpt, SECRET_CONTEXT_BYTES } from '../../base/redaction.ts'
 import { countLines, type LogView } from '../drivers/index.ts'
 
@@ -13,6 +13,8 @@ const NEWLINE = 0x0a
 /** Hosts keep no state for a reader: each request says where to go on. */
 export const pageRequestSchema = z.object({
   layer: fields.label,
+  /** The log of this job, instead of the program's. */
+  job: settings.jobName.optional(),
   /** The previous page's `next`. Null for the first page, whose start is set by `since` and `tail`. */
   cursor: fields.counter.nullable(),
   /** The previous page's `line`. Absent from version 0.2, which gets no counts. */

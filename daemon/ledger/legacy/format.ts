@@ -39,17 +39,17 @@ export const mayConvert = (value: LedgerValue, layer: string, members: readonly 
   layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0 && !mayBeReplacingSystem(value, members)
 
 /** Throws unless the ledger has the per-app format, or can get it with the next plan. */
-export function assertCanPlace(value: LedgerValue, members: readonly Member[]): void {
+export function assertPerApp(feature: string, value: LedgerValue, members: readonly Member[]): void {
   if (isPerApp(value)) return
   const old = hostsTooOld(value, members)
   if (old.length > 0)
     throw new FleetError(
       'refused',
-      `placement needs a newer fleetd on ${old.slice(0, MAX_NAMED).join(', ')}${old.length > MAX_NAMED ? ' and others' : ''}; upgrade those hosts first`,
+      `${feature} needs a newer fleetd on ${old.slice(0, MAX_NAMED).join(', ')}${old.length > MAX_NAMED ? ' and others' : ''}; upgrade those hosts first`,
     )
   if (mayBeReplacingSystem(value, members))
     throw new FleetError(
       'conflict',
-      `placement needs the ledger's per-app format, which waits for a permit to be released; see "fleetctl ledger show ${value.group}", and write off a holder that is gone`,
+      `${feature} needs the ledger's per-app format, which waits for a permit to be released; see "fleetctl ledger show ${value.group}", and write off a holder that is gone`,
     )
 }

@@ -33,6 +33,8 @@ export interface LayerView {
   isRebooting(): boolean
   /** It keeps a local permit only because its image cannot be judged offline, and gives it up for a newer plan. */
   awaitsContact(): boolean
+  /** Set while it has unpacked its plan's image, and waits for nothing but the pre-deploy command. */
+  awaitsPreDeploy(): ({ generation: number; image: Digest } & SharedLayerState['position']) | undefined
   /** The image being staged, which must not be garbage-collected. */
   wanted(): Digest | null
 }
@@ -81,6 +83,10 @@ export function createLayerView(
     holdsPermit: () => machine.view().token !== null,
     isRebooting: () => machine.view().isRebooting,
     awaitsContact: () => machine.view().awaitsContact,
+    awaitsPreDeploy() {
+      const { awaitsPreDeploy: generation, wanted: image } = machine.view()
+      return generation === undefined || image === null ? undefined : { generation, image, ...shared.position }
+    },
     explain() {
       const now = progress.report(missingImage()).problem ?? machine.view().waitingFor
       const left = driver.system?.fellBackFrom()

@@ -31,7 +31,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../../ledger/audit-entries.ts'
-import { assertCanPlace, refusalError } from '../../ledger/index.ts'
+import { assertPerApp, refusalError } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
@@ -110,7 +110,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 
   const place: Rollouts['place'] = async (value, layer, placement) => {
     const all = members.all()
-    if (placement != null) assertCanPlace(value, all)
+    if (placement != null) assertPerApp('placement', value, all)
     const now = node.now()
     return draftPlacement(
       { value, members: all, labelsOf, now, watchingSince: now },

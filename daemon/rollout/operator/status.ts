@@ -24,10 +24,12 @@ import {
   isForward,
   type Permit,
   type PlanLookup,
+  preDeployOf,
   remedyForHeld,
   stageStart,
   stagesOf,
 } from '../../../rollout/index.ts'
+import { runView } from '../jobs/views.ts'
 
 /** An app's rollout as the API shows it. `plan` is its plan, if this node has it. */
 export function statusOf(
@@ -40,6 +42,7 @@ export function statusOf(
   const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
   const writtenOff = skipped.filter(node => isFenced(value, node)).length
   const passedOver = skipped.length - writtenOff
+  const preDeploy = preDeployOf(value)
   const { code, node, detail } = causeOf(value, plan?.body)
   return {
     group: value.group,
@@ -59,6 +62,7 @@ export function statusOf(
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
     reason: describePhase(value, plan?.body, nameOf),
     cause: { code, detail, ...(node === undefined ? {} : { node, name: nameOf(node) }) },
+    ...(preDeploy && { preDeploy: runView(preDeploy, nameOf) }),
     ...(value.stopped ? { stopped: true } : {}),
   }
 }

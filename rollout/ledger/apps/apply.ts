@@ -1,5 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type Digest, encode, isUndeployment, LIMITS, type Millis, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  encode,
+  isUndeployment,
+  LIMITS,
+  type Millis,
+  type Plan,
+  PRE_DEPLOY,
+} from '../../../protocol/index.ts'
 import { fence, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
@@ -27,7 +35,10 @@ import { APPS_BYTES, start } from './start.ts'
 // The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
 
 /** The actions that concern one rollout, which they name by its generation. */
-type RolloutAction = Exclude<FormatAction, { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'claim' | 'finish' }>
+type RolloutAction = Exclude<
+  FormatAction,
+  { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'claim' | 'finish' }
+>
 
 /**
  * Permits are refused beyond the first size. The rest is room for what must never be refused: results, orders and

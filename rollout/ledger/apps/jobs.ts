@@ -1,4 +1,4 @@
-import { hasSucceeded, LIMITS, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
+import { hasSucceeded, LIMITS, type Plan, PRE_DEPLOY } from '../../../protocol/index.ts'
 import { isFenced } from '../exclusions.ts'
 import { WRITTEN_OFF } from '../readmit.ts'
 import { refuse } from '../refusal.ts'

@@ -1,4 +1,4 @@
-import { hasSucceeded, PRE_DEPLOY, type Plan } from '../../../protocol/index.ts'
+import { hasSucceeded, type Plan, PRE_DEPLOY } from '../../../protocol/index.ts'
 import type { App, Job, JobRun } from '../state.ts'
 
 // Reads the runs of an app's jobs. jobs.ts changes them.

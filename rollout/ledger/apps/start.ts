@@ -76,7 +76,10 @@ function compacted(before: AppLedger, layer: string): AppLedger {
   let ledger = withoutUndeployed(before, layer, KEPT_UNDEPLOYED)
   for (let length = MAX_APP_HISTORY / 2; encode(ledger.apps).byteLength > APPS_BYTES; length /= 2) {
     if (length < 2) return withoutUndeployed(ledger, layer, { any: 0, pinned: 0 })
-    ledger = { ...ledger, apps: ledger.apps.map(app => ({ ...withoutOldRuns(app), history: trimmed(app.history, length) })) }
+    ledger = {
+      ...ledger,
+      apps: ledger.apps.map(app => ({ ...withoutOldRuns(app), history: trimmed(app.history, length) })),
+    }
   }
   return ledger
 }

@@ -50,6 +50,11 @@ export class LogWriter {
     if (unwritten !== this.losses.unwritten) await this.setLosses({ unwritten })
   }
 
+  close(): void {
+    if (this.file !== undefined) closeSync(this.file)
+    this.file = undefined
+  }
+
   private lossNotice(count: number): Buffer {
     const lines = count === 1 ? '1 line was' : `${count} lines were`
     const start = this.fileEndsMidLine ? '\n' : ''
@@ -104,8 +109,7 @@ export class LogWriter {
   }
 
   private openFile(): void {
-    if (this.file !== undefined) closeSync(this.file)
-    this.file = undefined
+    this.close()
     this.file = openSync(this.path, 'a', LOG_MODE)
     const { size, uid } = fstatSync(this.file)
     this.size = size

@@ -1,20 +1,10 @@
-import { once } from 'node:events'
 import { closeSync, openSync, realpathSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
 import type { Logger } from 'pino'
-import { environmentWith } from '../../../base/environment.ts'
-import { prepareSpawn } from '../../../base/spawn.ts'
 import { identify, isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
 import { pause, timeLimit } from '../../../base/time-limit.ts'
+import { spawnHelper } from '../process/helper.ts'
 import { findByEnvironment } from '../process/process-group.ts'
 
-/** The bundle of ./log-writer-main.ts. It lies beside the daemon's; the source uses that of the last build. */
-const PROGRAM = fileURLToPath(
-  new URL(`${import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'}/fleetd-log-writer.js`, import.meta.url),
-)
-/** These keep the process small. */
-const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
-const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
 /** In the writer's environment, where the next daemon finds it without a record on disk. */
 const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
 
@@ -83,16 +73,14 @@ export class WriterProcess {
   }
 
   private async start(pipe: string, isNewRun: boolean): Promise<ProcessIdentity | undefined> {
-    const spawn = await prepareSpawn({
-      command: [process.execPath, ...NODE_FLAGS, PROGRAM, this.logFile, ...(isNewRun ? ['--new-run'] : [])],
-      env: environmentWith({ ...NODE_VARIABLES, [PIPE_VARIABLE]: pipe }),
-      cwd: '/',
-    })
     const input = openSync(pipe, 'r')
     try {
-      const child = spawn([input, 'ignore', 'ignore'])
-      child.unref()
-      await once(child, 'spawn')
+      const args = [this.logFile, ...(isNewRun ? ['--new-run'] : [])]
+      const child = await spawnHelper('fleetd-log-writer.js', args, { [PIPE_VARIABLE]: pipe }, [
+        input,
+        'ignore',
+        'ignore',
+      ])
       return await identify(child.pid!)
     } finally {
       closeSync(input)

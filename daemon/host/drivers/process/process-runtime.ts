@@ -70,6 +70,19 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
       return { ...context, command: argv, lowPorts: instance.fromRelease }
     },
+    oneOff: () => ({
+      async invocation(instance) {
+        const { command = [], writable, drift } = instance.run
+        const { cwd: _cwd, ...context } = await shell(instance)
+        const { account } = context
+        await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
+        // The program of another user may still be using its data.
+        if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
+        return { ...context, command: typeof command === 'string' ? ['/bin/sh', '-c', command] : command }
+      },
+      exitCause: async () => undefined,
+      remove: async () => undefined,
+    }),
     shell,
     stopped: async () => undefined,
     unload: async () => undefined,

@@ -1,0 +1,28 @@
+import type { RolloutStatusView } from '../../../protocol/api/index.ts'
+import { describeResult, PRE_DEPLOY } from '../../../protocol/jobs.ts'
+import type { Context } from '../../context.ts'
+import { printable } from '../logs.ts'
+
+const OUTPUT_LINES = 20
+
+/** Reports when a rollout's pre-deploy command starts, and its last lines when it ends. Never rejects. */
+export function followPreDeploy(
+  { client }: Context,
+  print: (line: string) => void,
+): (status: RolloutStatusView) => Promise<void> {
+  let seen: 'nothing' | 'start' | 'end' = 'nothing'
+  return async ({ group, app, preDeploy: run }) => {
+    if (run === undefined || app === undefined || seen === 'end') return
+    const host = printable(run.name)
+    if (seen === 'nothing') print(`${host}: running ${PRE_DEPLOY}`)
+    seen = run.end === null ? 'start' : 'end'
+    if (run.end === null || run.end.outcome === 'lost') return
+    const query = { node: run.node, job: PRE_DEPLOY, since: `${run.since}`, tail: `${OUTPUT_LINES}` }
+    await client
+      .stream('GET /v1/logs/:group/:app', { params: { group, app }, query }, update => {
+        if (update.type === 'lines') for (const { text } of update.lines) print(`  | ${printable(text)}`)
+      })
+      .catch(() => undefined)
+    print(`${host}: ${PRE_DEPLOY} ${describeResult(run.end)}`)
+  }
+}

@@ -1,0 +1,124 @@
+import { once } from 'node:events'
+import { connect, type TLSSocket } from 'node:tls'
+import {
+  FleetError,
+  type KeyPair,
+  proveKey,
+  provenKey,
+  publicKeyOf,
+  type RunOrder,
+  type RunResult,
+  type Statement,
+} from '../../../protocol/index.ts'
+import {
+  RUN_HEARTBEAT_MS,
+  RUN_PSK,
+  RUN_TLS,
+  type RunReply,
+  type RunRequest,
+  runData,
+  runFrame,
+  runMessages,
+  runReplySchema,
+} from '../../../protocol/run-session.ts'
+import type { Context, Terminal } from '../../context.ts'
+
+const SILENCE_MS = 4 * RUN_HEARTBEAT_MS
+
+type Send = (request: RunRequest) => boolean
+
+/** Runs an order on its host, with this process's standard streams. Closing the connection stops the command. */
+export async function runSession(
+  { client, terminal, signal }: Context,
+  key: KeyPair,
+  order: Statement<RunOrder>,
+  wantsTerminal: boolean,
+): Promise<RunResult> {
+  const stream = await client.tunnel(order.body.node)
+  const socket = connect({
+    ...RUN_TLS,
+    socket: stream,
+    pskCallback: () => RUN_PSK,
+    checkServerIdentity: () => undefined,
+  })
+  const send: Send = request => socket.write(runFrame(request))
+  const hasTerminal = wantsTerminal && terminal.stdin.isTTY === true && terminal.stdout.isTTY === true
+  const close = (): void => void socket.destroy()
+  signal.addEventListener('abort', close, { once: true })
+  let detach: (() => void) | undefined
+  let isSent = false
+  try {
+    for await (const reply of repliesFrom(socket)) {
+      if (!isSent) {
+        if (reply.type !== 'hello' || provenKey(reply.proof, socket) !== publicKeyOf(order.body.node))
+          throw new FleetError('unauthorized', 'the other end of the connection is not the host; nothing was run')
+        const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
+        send({ type: 'start', order: order.bytes, proof: proveKey(key, socket), terminal: size })
+        isSent = true
+      } else if (reply.type === 'started') detach ??= attachInput(terminal, hasTerminal, socket, send)
+      else if (reply.type === 'ended') return reply.result
+      else if (reply.type === 'problem') throw new FleetError(reply.problem.code, reply.problem.detail)
+      else if ('data' in reply && !terminal[reply.type].write(reply.data))
+        await once(terminal[reply.type], 'drain', { signal })
+    }
+  } finally {
+    signal.removeEventListener('abort', close)
+    detach?.()
+    close()
+    stream.destroy()
+  }
+  throw new FleetError(
+    'unavailable',
+    isSent
+      ? 'the connection to the host was lost; the host stops the command, and its audit log has the outcome'
+      : 'the host closed the connection, and nothing was run; it may have too many sessions',
+  )
+}
+
+/** Ends when the connection breaks, or the host has been silent while this was waiting for it. */
+async function* repliesFrom(socket: TLSSocket): AsyncGenerator<RunReply> {
+  const watch = (): NodeJS.Timeout => setTimeout(() => socket.destroy(), SILENCE_MS)
+  let timer = watch()
+  try {
+    for await (const reply of runMessages(socket, runReplySchema)) {
+      clearTimeout(timer)
+      yield reply
+      timer = watch()
+    }
+  } catch (error) {
+    if (error instanceof FleetError) throw error
+  } finally {
+    clearTimeout(timer)
+  }
+}
+
+const sizeOf = ({ stdout }: Terminal): { rows: number; columns: number } => ({
+  rows: stdout.rows || 24,
+  columns: stdout.columns || 80,
+})
+
+const terminalName = ({ env }: Terminal): string => /^[\w.+-]{1,64}$/.exec(env.TERM ?? '')?.[0] ?? 'xterm'
+
+/** Sends standard input and the terminal's size. Returns the function that ends that, and restores the terminal. */
+function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket, send: Send): () => void {
+  const { stdin, stdout } = terminal
+  const onData = (piece: Buffer): void => {
+    for (const data of runData(piece)) if (!send({ type: 'stdin', data })) stdin.pause()
+  }
+  const onDrain = (): void => void stdin.resume()
+  const onEnd = (): void => void send({ type: 'end-of-input' })
+  const onResize = (): void => void send({ type: 'resize', ...sizeOf(terminal) })
+  if (hasTerminal) {
+    stdin.setRawMode(true)
+    stdout.on('resize', onResize)
+  }
+  socket.on('drain', onDrain)
+  stdin.on('data', onData).once('end', onEnd).once('error', onEnd)
+  return () => {
+    socket.off('drain', onDrain)
+    stdout.off('resize', onResize)
+    if (hasTerminal) stdin.setRawMode(false)
+    // An open pipe would keep this process alive.
+    stdin.off('data', onData).off('end', onEnd).destroy()
+  }
+}

@@ -1,0 +1,44 @@
+import { FleetError, grantsOf, isReachable, type JOB_ROUTES, runSettingsOf } from '../../../protocol/index.ts'
+import { appState } from '../../../rollout/index.ts'
+import { wallClock } from '../../base/clock.ts'
+import { readOrThrow } from '../../rollout/index.ts'
+import { jobViews } from '../../rollout/jobs/index.ts'
+import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
+import type { Handlers, OpenTunnel } from '../http/index.ts'
+import { memberFinder } from './member-finder.ts'
+
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
+  readonly host: Pick<HostDeps, 'oneOffs'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
+}
+
+export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof JOB_ROUTES> {
+  const { members, nameOf } = memberFinder(cluster)
+  return {
+    async 'GET /v1/jobs/:group/:app'({ params: { group, app } }, signal) {
+      const known = members().members()
+      if (!known.some(member => member.group === group))
+        throw new FleetError('not-found', `no host is in group ${group}; see "fleetctl members"`)
+      const state = appState(await readOrThrow(rollouts.groups, group, signal), app)
+      const manifest = state.target === null ? undefined : await rollouts.appPeers.manifest(state.target.image, signal)
+      const jobs = manifest?.release && runSettingsOf(manifest.release).jobs
+      return { group, app, jobs: jobViews(state, jobs, nameOf, wallClock()) }
+    },
+  }
+}
+
+/** The host at the other end checks the command and its signatures. This daemon cannot read them. */
+export function runTunnel({ cluster, host }: Deps): OpenTunnel {
+  const { find } = memberFinder(cluster)
+  return async (reference, deployer) => {
+    const member = find(reference)
+    const grants = deployer && grantsOf(cluster.trust.demand().policy, [deployer])
+    if (grants?.some(({ groups }) => groups.includes(member.group)) === false)
+      throw new FleetError('unauthorized', `this deployer key may not run commands in group ${member.group}`)
+    if (!isReachable(member)) throw new FleetError('unavailable', `${member.name} is ${member.status}`)
+    if (!member.features.includes('jobs'))
+      throw new FleetError('refused', `fleetd ${member.version} on ${member.name} cannot run commands; upgrade it`)
+    return host.oneOffs.connect(member.id)
+  }
+}

@@ -1,0 +1,30 @@
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { fileURLToPath } from 'node:url'
+import { environmentWith } from '../../../base/environment.ts'
+import { prepareSpawn, type Stdio } from '../../../base/spawn.ts'
+
+/** The helpers' bundles lie beside the daemon's. The source uses those of the last build. */
+const DIRECTORY = import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'
+/** These keep the process small. */
+const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
+const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
+
+/** Starts one of fleetd's own programs that outlive the daemon. */
+export async function spawnHelper(
+  file: string,
+  args: readonly string[],
+  env: Readonly<Record<string, string>>,
+  stdio: Stdio,
+): Promise<ChildProcess> {
+  const program = fileURLToPath(new URL(`${DIRECTORY}/${file}`, import.meta.url))
+  const spawn = await prepareSpawn({
+    command: [process.execPath, ...NODE_FLAGS, program, ...args],
+    env: environmentWith({ ...NODE_VARIABLES, ...env }),
+    cwd: '/',
+  })
+  const child = spawn(stdio)
+  child.unref()
+  await once(child, 'spawn')
+  return child
+}

@@ -1,0 +1,42 @@
+// Gives a task's command the standard streams that it would have in a shell. Both wrappers run as the command's user.
+import { existsSync } from 'node:fs'
+import { FleetError } from '../../../../protocol/index.ts'
+
+const BASH = '/bin/bash'
+const SCRIPT = '/usr/bin/script'
+/** It outlives the signal to the process group, and ends when the last writer has. */
+const COPY = "trap '' TERM INT HUP; exec /bin/cat"
+
+export interface TerminalSize {
+  readonly rows: number
+  readonly columns: number
+}
+
+/**
+ * Node gives a child sockets, on which opening /dev/stdin or /dev/stdout fails, so this puts pipes in between.
+ * `isMerged` sends standard error to standard output, and leaves standard input alone.
+ */
+export function withPipes(command: readonly string[], isMerged: boolean): readonly string[] {
+  if (!existsSync(BASH)) return isMerged ? ['/bin/sh', '-c', 'exec "$@" 2>&1', 'fleetd', ...command] : command
+  const redirections = isMerged ? `> >(${COPY}) 2>&1` : `3<&- < <(exec /bin/cat 2>&-) > >(${COPY}) 2> >(${COPY} >&2)`
+  // With -p, bash reads no start-up file and imports no function.
+  return [BASH, '--norc', '-p', '-c', `exec ${redirections}; exec -- "$@"`, 'fleetd', ...command]
+}
+
+const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
+
+/** Runs the command in a pseudo-terminal. Each line `ROWS COLUMNS` on descriptor 3 resizes that. */
+export function withTerminal(command: readonly string[], size: TerminalSize, shell = ''): readonly string[] {
+  if (!existsSync(SCRIPT))
+    throw new FleetError(
+      'refused',
+      `this host has no ${SCRIPT} to open a terminal; install util-linux, or use --no-tty`,
+    )
+  const line = [
+    `/bin/stty rows ${size.rows} cols ${size.columns}`,
+    `(trap '' TTOU INT QUIT TSTP; while read -r r c; do /bin/stty -F /dev/tty rows "$r" cols "$c"; done <&3 2>&- &)`,
+    shell === '' ? 'unset SHELL' : `SHELL=${quoted(shell)}`,
+    `exec ${command.map(quoted).join(' ')} 3<&-`,
+  ].join('; ')
+  return ['/usr/bin/env', 'SHELL=/bin/sh', SCRIPT, '--quiet', '--return', '--command', line, '/dev/null']
+}

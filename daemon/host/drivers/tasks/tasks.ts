@@ -1,0 +1,266 @@
+import type { ChildProcess } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { mkdir, readdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { finished } from 'node:stream/promises'
+import type { Logger } from 'pino'
+import { type Digest, FleetError, PRE_DEPLOY, type RunResult, type RunSettings } from '../../../../protocol/index.ts'
+import type { LocalRun } from '../../../../rollout/index.ts'
+import { environmentWith } from '../../../base/environment.ts'
+import { bootId, identify, writeDurably } from '../../../base/state/index.ts'
+import { unlessAborted } from '../../../base/time-limit.ts'
+import { LogWriter } from '../logs/log-writer.ts'
+import type { OneOff, ProgramInstance } from '../runtime.ts'
+import { TASK_VARIABLE, type TaskSpec } from './spec.ts'
+import { type TerminalSize, withPipes, withTerminal } from './streams.ts'
+import {
+  cleanUp,
+  deleteTask,
+  exitOf,
+  RECORD_FILE,
+  readRecord,
+  startRunner,
+  stopRunner,
+  streamsOf,
+  type TaskRecord,
+  type TaskStreams,
+  untilGone,
+} from './task.ts'
+
+/** The log of a job in the directory of its layer. Each has its own, since a log has one writer. */
+export const jobLogOf = (directory: string, job: string): string => join(directory, 'jobs', `${job}.log`)
+
+export type Terminal = TerminalSize & { readonly name: string }
+
+/** The releases in a layer's slots, as its tasks need them. */
+export interface TaskSource {
+  /** Undefined unless a slot holds this image, and it is a release with a program. */
+  release(image: Digest): { slot: string; runtime: TaskRecord['runtime']; run: RunSettings } | undefined
+  /** With this host's variables and the secrets. `command` replaces the release's. */
+  instance(image: Digest, command: RunSettings['command']): Promise<ProgramInstance>
+  oneOff(runtime: TaskRecord['runtime'], id: string, directory: string): OneOff
+}
+
+export interface Task {
+  /** Resolves when none of its processes is left. Never rejects. Undefined if the daemon has let go of it. */
+  readonly result: Promise<RunResult | undefined>
+  stop(): void
+}
+
+export interface JobTask extends Task {
+  readonly run: LocalRun
+  /** Deletes its record, once the ledger has its result. */
+  forget(): Promise<void>
+}
+
+interface Entry extends Task {
+  readonly slot: string
+  readonly run: LocalRun | undefined
+}
+
+interface Request {
+  readonly image: Digest
+  readonly instance: () => Promise<ProgramInstance>
+  readonly job?: { readonly run: LocalRun; readonly timeoutMs: number }
+  readonly terminal?: Terminal | undefined
+}
+
+const NOT_STARTED: RunResult = { outcome: 'not-started', code: null }
+
+/** The commands that run to their end in a layer's releases: its pre-deploy command, jobs and one-off commands. */
+export class Tasks {
+  private readonly root: string
+  private readonly active = new Set<Entry>()
+  private readonly released = new AbortController()
+  private recovered: JobTask[] = []
+
+  constructor(
+    private readonly directory: string,
+    private readonly source: TaskSource,
+    private readonly log: Logger,
+  ) {
+    this.root = join(directory, 'tasks')
+  }
+
+  /** Takes over the tasks that an earlier daemon started. */
+  async load(): Promise<void> {
+    for (const id of await readdir(this.root).catch(() => [])) {
+      const record = await readRecord(join(this.root, id))
+      if (record === undefined) await this.discard(id)
+      else this.adopt(id, record)
+    }
+  }
+
+  /** The jobs that `load` found, running or not. */
+  takeRecovered(): JobTask[] {
+    return this.recovered.splice(0)
+  }
+
+  settingsOf(image: Digest): RunSettings | undefined {
+    return this.source.release(image)?.run
+  }
+
+  /** Runs a job or the pre-deploy command. It outlives the daemon, and its output and errors go to its log. */
+  startJob(image: Digest, run: LocalRun): JobTask {
+    const settings = this.settingsOf(image)
+    const job = run.job === PRE_DEPLOY ? settings?.preDeploy : settings?.jobs?.[run.job]
+    const id = newId()
+    const instance = (): Promise<ProgramInstance> => this.source.instance(image, job!.command)
+    const { task, started } = this.begin(id, { image, instance, job: { run, timeoutMs: job?.timeout ?? 0 } })
+    const logged = started.catch((error: Error) => this.logFailure(run.job, error))
+    return { run, stop: task.stop, result: logged.then(() => task.result), forget: () => this.discard(id) }
+  }
+
+  /** Runs a one-off command, which ends with the daemon. The caller must read its output, or stop it. */
+  async attach(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
+    const instance = async (): Promise<ProgramInstance> => {
+      const { run, env, ...rest } = await this.source.instance(image, undefined)
+      return { ...rest, run: { ...run, command }, env: terminal === undefined ? env : { ...env, TERM: terminal.name } }
+    }
+    const { task, started } = this.begin(newId(), { image, instance, terminal })
+    return { ...task, ...streamsOf(await started) }
+  }
+
+  /** Ends the tasks in other slots than these, before one is overwritten. A migration is waited for, never cut off. */
+  async vacate(kept: readonly (string | undefined)[], signal: AbortSignal): Promise<void> {
+    const others = [...this.active].filter(({ slot }) => !kept.includes(slot))
+    for (const task of others) if (task.run?.job !== PRE_DEPLOY) task.stop()
+    await unlessAborted(Promise.all(others.map(({ result }) => result)), signal)
+    signal.throwIfAborted()
+  }
+
+  stopAll(): Promise<void> {
+    return this.stop([...this.active])
+  }
+
+  /** Leaves the jobs to the next daemon. */
+  async release(): Promise<void> {
+    await this.stop([...this.active].filter(({ run }) => run === undefined))
+    this.released.abort()
+  }
+
+  private async stop(tasks: readonly Task[]): Promise<void> {
+    for (const task of tasks) task.stop()
+    await Promise.all(tasks.map(({ result }) => result))
+  }
+
+  private track(entry: Entry): Entry {
+    this.active.add(entry)
+    void entry.result.then(() => this.active.delete(entry))
+    return entry
+  }
+
+  private adopt(id: string, record: TaskRecord): void {
+    const { slot, run, runtime } = record
+    const oneOff = this.source.oneOff(runtime, id, join(this.root, id))
+    const result = this.finish(id, record, oneOff, untilGone(record, this.released.signal))
+    const task = this.track({ slot, run, result, stop: () => void stopRunner(record) })
+    if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
+  }
+
+  /** The task counts as active at once, so that its slot is not overwritten while it starts. */
+  private begin(id: string, request: Request): { task: Task; started: Promise<ChildProcess> } {
+    const release = this.source.release(request.image)
+    const stopping = new AbortController()
+    const launched = this.launch(id, request, stopping.signal)
+    const result = launched.then(
+      ({ record, oneOff, child }) => this.finish(id, record, oneOff, endOf(child, record, stopping.signal)),
+      () => this.discard(id).then(() => NOT_STARTED),
+    )
+    const task = this.track({ slot: release?.slot ?? '', run: request.job?.run, result, stop: () => stopping.abort() })
+    return { task, started: launched.then(({ child }) => child) }
+  }
+
+  private async launch(
+    id: string,
+    request: Request,
+    stopping: AbortSignal,
+  ): Promise<{ record: TaskRecord; oneOff: OneOff; child: ChildProcess }> {
+    const release = this.source.release(request.image)
+    if (release === undefined) throw new FleetError('conflict', 'this host no longer has the release')
+    const { slot, runtime } = release
+    const directory = join(this.root, id)
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    const oneOff = this.source.oneOff(runtime, id, directory)
+    let child: ChildProcess | undefined
+    try {
+      const spec = await this.specOf(id, request, oneOff)
+      if (stopping.aborted) throw new FleetError('unavailable', 'its release is being stopped')
+      child = await startRunner(request.job === undefined)
+      const runner = await identify(child.pid!)
+      if (runner === undefined) throw new FleetError('unavailable', 'the task runner ended at once')
+      const record = { slot, runtime, run: request.job?.run, runner, boot: await bootId() }
+      await writeDurably(join(directory, RECORD_FILE), JSON.stringify(record))
+      child.stdin![request.job === undefined ? 'write' : 'end'](`${JSON.stringify(spec)}\n`)
+      return { record, oneOff, child }
+    } catch (error) {
+      for (const stream of child?.stdio ?? []) stream?.destroy()
+      await oneOff.remove().catch(() => undefined)
+      throw error
+    }
+  }
+
+  private async specOf(id: string, { job, terminal, ...request }: Request, oneOff: OneOff): Promise<TaskSpec> {
+    const resolved = await request.instance()
+    const jobVariables = job === undefined ? {} : { FLEET_JOB: job.run.job }
+    const instance = { ...resolved, env: { ...resolved.env, ...jobVariables } }
+    const streams = { hasInput: job === undefined, hasTerminal: terminal !== undefined }
+    const { env: own, isolated, stopCommand, ...launch } = await oneOff.invocation(instance, streams)
+    const env = environmentWith({ ...own, [TASK_VARIABLE]: id }, isolated)
+    const command =
+      terminal === undefined
+        ? withPipes(launch.command, job !== undefined)
+        : withTerminal(launch.command, terminal, env.SHELL)
+    return {
+      directory: join(this.root, id),
+      launch: { ...launch, command, env, cwd: instance.slot },
+      stopCommand,
+      stopTimeoutMs: instance.run.stopTimeout,
+      detached: job && { log: await this.logOf(job.run.job), timeoutMs: job.timeoutMs },
+    }
+  }
+
+  private async finish(id: string, record: TaskRecord, oneOff: OneOff, ended: Promise<unknown>): Task['result'] {
+    await unlessAborted(ended, this.released.signal)
+    if (this.released.signal.aborted) return undefined
+    const result = await cleanUp(id, join(this.root, id), record, oneOff)
+    await oneOff.remove().catch(error => this.log.warn({ err: error }, 'cannot clean up after a command'))
+    if (record.run === undefined) await this.discard(id)
+    return result
+  }
+
+  private async logOf(job: string): Promise<string> {
+    const path = jobLogOf(this.directory, job)
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    return path
+  }
+
+  private async logFailure(job: string, error: Error): Promise<void> {
+    this.log.error({ err: error, job }, `cannot start ${job}`)
+    await this.logOf(job)
+      .then(path => LogWriter.open(path, true))
+      .then(writer =>
+        writer.write(Buffer.from(`fleetd: cannot start the command: ${error.message}\n`)).finally(() => writer.close()),
+      )
+      .catch(() => undefined)
+  }
+
+  private discard(id: string): Promise<void> {
+    return deleteTask(join(this.root, id)).catch(error => this.log.warn({ err: error }, 'cannot delete a task'))
+  }
+}
+
+const newId = (): string => randomBytes(8).toString('hex')
+
+/** An attached task has ended when its output was read too, unless it is being stopped. */
+async function endOf(child: ChildProcess, record: TaskRecord, stopping: AbortSignal): Promise<void> {
+  const stop = (): void => void child.kill('SIGTERM')
+  if (stopping.aborted) stop()
+  else stopping.addEventListener('abort', stop)
+  if (record.run !== undefined) return void (await exitOf(child))
+  const { stdout, stderr } = streamsOf(child)
+  const read = Promise.allSettled([stdout, stderr].map(stream => finished(stream, { writable: false })))
+  await exitOf(child)
+  await unlessAborted(read, stopping)
+  for (const stream of child.stdio) stream?.destroy()
+}

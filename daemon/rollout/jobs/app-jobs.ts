@@ -1,0 +1,103 @@
+import type { Logger } from 'pino'
+import { describeResult, hasSucceeded, type NodeId, PRE_DEPLOY, type Random } from '../../../protocol/index.ts'
+import {
+  type AppState,
+  appState,
+  createJobScheduler,
+  type JobEffect,
+  type JobHost,
+  type JobInput,
+  type LedgerAction,
+  type ProposerOutcome,
+} from '../../../rollout/index.ts'
+import { wallClock } from '../../base/clock.ts'
+import { pause, unlessAborted, withDeadline } from '../../base/time-limit.ts'
+import { createWakeTimer } from '../../base/wake-timer.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { JobTask, Tasks } from '../../host/drivers/index.ts'
+import { createEffectRunner } from '../effect-runner.ts'
+
+const PROPOSE_TIMEOUT_MS = 10_000
+const POLL_MS = 50
+
+/** Runs the scheduler of one app, and performs its effects. */
+export interface AppJobs {
+  observe(app: AppState, host: JobHost): void
+  /** Resolves when no run is in progress here and the ledger has every result, or when the signal aborts. */
+  untilIdle(signal: AbortSignal): Promise<void>
+  stop(): Promise<void>
+}
+
+export interface AppJobsInit {
+  readonly node: NodeId
+  readonly layer: string
+  readonly tasks: Tasks
+  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
+  readonly note: AuditWriter
+  readonly random: Random
+  readonly log: Logger
+}
+
+export function createAppJobs({ node, layer, tasks, propose, note, random, log }: AppJobsInit): AppJobs {
+  const started = new Map(tasks.takeRecovered().map(task => [task.run.id, task]))
+  const machine = createJobScheduler({ node, layer, random, runs: [...started.values()].map(({ run }) => run) })
+  const { signal, spawn, stop } = createEffectRunner(input, err => log.error({ err }, 'unexpected error in a job'))
+  const timer = createWakeTimer(wallClock, () => input({ type: 'wake' }))
+
+  function input(next: JobInput): void {
+    if (signal.aborted) return
+    for (const effect of machine.step(wallClock(), next)) perform(effect)
+  }
+
+  async function awaitEnd({ run: { job, due, id }, result: ended }: JobTask): Promise<JobInput | undefined> {
+    const result = await unlessAborted(ended, signal)
+    if (result === undefined) return undefined
+    const text = `${job} of ${layer} ${describeResult(result)}`
+    log[hasSucceeded(result) ? 'info' : 'warn']({ job, ...result, event: 'job-ended' }, text)
+    // Scheduled jobs would crowd everything else out of the audit log.
+    if (job === PRE_DEPLOY) note({ kind: 'run', subject: layer, text, detail: { layer, generation: `${due}` } })
+    return { type: 'ended', id, result }
+  }
+
+  function perform(effect: JobEffect): void {
+    switch (effect.type) {
+      case 'wakeAt':
+        return timer.set(effect.at)
+      case 'propose':
+        return spawn(async () => {
+          const { action } = effect
+          const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => propose(action, limit)).catch(
+            () => undefined,
+          )
+          if (outcome?.type === 'refused') log.debug({ job: action.job }, `${action.type}: ${outcome.refusal.reason}`)
+          const app = outcome === undefined || outcome.type === 'no-quorum' ? null : appState(outcome.value, layer)
+          return { type: 'answered', action, app }
+        })
+      case 'start': {
+        const task = tasks.startJob(effect.image, effect.run)
+        started.set(task.run.id, task)
+        log.info({ job: task.run.job, event: 'job-started' }, `started ${task.run.job} of ${layer}`)
+        return spawn(() => awaitEnd(task))
+      }
+      case 'forget': {
+        const task = started.get(effect.run.id)
+        started.delete(effect.run.id)
+        return spawn(async () => void (await task?.forget()))
+      }
+      default:
+        return effect satisfies never
+    }
+  }
+
+  for (const task of started.values()) spawn(() => awaitEnd(task))
+  return {
+    observe: (app, host) => input({ type: 'situation', app, host }),
+    async untilIdle(until) {
+      while (machine.isBusy() && !until.aborted) await pause(POLL_MS, until)
+    },
+    stop() {
+      timer.cancel()
+      return stop()
+    },
+  }
+}

@@ -1,0 +1,119 @@
+import { isReachable, type RunSettings } from '../../../protocol/index.ts'
+import { type AppState, appState, isPlaced, type JobHost } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { failingLayers } from '../../cluster/members/directory.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Tasks } from '../../host/drivers/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import type { ObservedLedger } from '../layer/init.ts'
+import type { Layer } from '../layer/layer.ts'
+import type { LayerSet } from '../layer/layer-set.ts'
+import { type AppJobs, createAppJobs } from './app-jobs.ts'
+
+/** Layers change in bursts. */
+const COALESCE_MS = 20
+/** Each host leaves a scheduled time this much longer to the others than the one before it. */
+const TURN_MS = 2_000
+const MAX_DELAY_MS = 60_000
+const REPORT_TIMEOUT_MS = 5_000
+
+/** The pre-deploy commands and scheduled jobs of all apps on this host. */
+export interface Jobs {
+  /** Call when a layer has changed, or whether the host is in service. */
+  changed(): void
+  /** Stops the runs in progress and reports them, so that their jobs need not wait for a host that is gone. */
+  endAll(): Promise<void>
+  /** Leaves the runs in progress to the next daemon. */
+  stop(): Promise<void>
+}
+
+export interface JobsInit {
+  readonly layers: Pick<LayerSet, 'all' | 'drivers' | 'subscribe'>
+  readonly ledger: Pick<Ledger, 'propose'>
+  readonly isOutOfService: () => boolean
+}
+
+export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }: JobsInit): Jobs {
+  const { network, directory, audit, random } = node
+  const apps = new Map<string, AppJobs>()
+  let observed: ObservedLedger | undefined
+  let timer: NodeJS.Timeout | undefined
+  let isEnding = false
+  let isStopped = false
+
+  /** The hosts that serve an app take turns in an order that differs by job, so that its jobs spread over them. */
+  function delaysOf({ group, layer }: AppState, jobs: readonly string[]): JobHost['delayOf'] {
+    const serving = (jobs.length === 0 ? [] : directory.all())
+      .filter(each => each.group === group && isReachable(each) && each.drained === null)
+      .filter(each => each.layers.some(status => status.layer === layer) && !failingLayers(each).includes(layer))
+      .map(({ id }) => id)
+      .sort()
+    const at = serving.indexOf(network.self)
+    return job =>
+      Math.min(MAX_DELAY_MS, TURN_MS * (at < 0 ? serving.length : (at + jobs.indexOf(job)) % serving.length))
+  }
+
+  function hostOf(layer: Layer, tasks: Tasks, app: AppState, labels: ObservedLedger['host']): JobHost {
+    const { digest: image } = layer.status()
+    const current = image === null ? undefined : tasks.settingsOf(image)
+    const timeoutOf = ({ stopTimeout }: RunSettings, { timeout }: { timeout: number }): number => timeout + stopTimeout
+    const jobs = Object.entries(current?.jobs ?? {}).map(
+      ([name, job]) => [name, { ...job, timeout: timeoutOf(current!, job) }] as const,
+    )
+    const isAvailable = !isEnding && !isOutOfService()
+    const staged = isAvailable ? layer.awaitsPreDeploy() : undefined
+    const next = staged && tasks.settingsOf(staged.image)
+    return {
+      image,
+      isInService: isAvailable && !layer.holdsPermit() && labels !== undefined && isPlaced(app, network.self, labels),
+      jobs: Object.fromEntries(jobs),
+      preDeploy: staged && next?.preDeploy && { ...staged, timeout: timeoutOf(next, next.preDeploy) },
+      delayOf: delaysOf(app, Object.keys(current?.jobs ?? {}).sort()),
+    }
+  }
+
+  function open(layer: string, tasks: Tasks): AppJobs {
+    const jobs = createAppJobs({
+      ...{ node: network.self, layer, tasks, note: audit.note, random, log: node.log.child({ layer }) },
+      propose: (action, signal) => ledger.propose(node.labels().group, action, signal),
+    })
+    apps.set(layer, jobs)
+    return jobs
+  }
+
+  function update(): void {
+    clearTimeout(timer)
+    timer = undefined
+    if (observed === undefined || isStopped) return
+    for (const layer of layers.all) {
+      const tasks = layers.drivers.get(layer.name)?.tasks
+      if (tasks === undefined) continue
+      const app = appState(observed.value, layer.name, observed.plans)
+      const jobs = apps.get(layer.name) ?? open(layer.name, tasks)
+      jobs.observe(app, hostOf(layer, tasks, app, observed.host))
+    }
+  }
+
+  const changed = (): void => {
+    timer ??= setTimeout(update, COALESCE_MS).unref()
+  }
+  layers.subscribe(({ all }) => {
+    // A local ledger cannot keep another host from running the same job.
+    observed = all.find(({ host }) => host !== undefined)
+    changed()
+  })
+  return {
+    changed,
+    async endAll() {
+      isEnding = true
+      update()
+      await Promise.all([...layers.drivers.values()].map(({ tasks }) => tasks?.stopAll()))
+      const limit = timeLimit(REPORT_TIMEOUT_MS)
+      await Promise.all([...apps.values()].map(jobs => jobs.untilIdle(limit)))
+    },
+    async stop() {
+      isStopped = true
+      await Promise.all([...apps.values()].map(jobs => jobs.stop()))
+    },
+  }
+}

@@ -1,0 +1,168 @@
+import { Duplex } from 'node:stream'
+import {
+  assertMayStartRun,
+  assertNotFromTheFuture,
+  type Digest,
+  describeResult,
+  FleetError,
+  LIMITS,
+  type Manifest,
+  type NodeId,
+  open,
+  type PublicKey,
+  RUN_ORDER,
+  type RunOrder,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { wallClock } from '../../base/clock.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Tasks } from '../../host/drivers/index.ts'
+import type { Channel, Network } from '../../network/index.ts'
+import type { Consents } from '../layer/consents.ts'
+import type { LayerSet } from '../layer/layer-set.ts'
+import { type StartCommand, serveSession } from './session.ts'
+import { openUsedOrders } from './used-orders.ts'
+
+const SERVICE = 'run'
+const CONNECT_TIMEOUT_MS = 10_000
+const MAX_SESSIONS = 32
+/** One member must not use up all sessions with handshakes. */
+const MAX_SESSIONS_PER_PEER = 16
+
+/** The sessions of `fleetctl run`: served by this host, or relayed to another. */
+export interface OneOffs {
+  /** Reaches a host, and returns what joins a client's stream to it. Throws `unavailable` or `timeout`. */
+  connect(node: NodeId): Promise<(client: Duplex) => void>
+}
+
+export interface OneOffsInit {
+  /** Reaches members that are not neighbours. */
+  readonly network: Network
+  readonly layers: Pick<LayerSet, 'drivers'>
+  readonly consents: Pick<Consents, 'current'>
+  readonly manifestOf: (image: Digest) => Manifest | undefined
+  readonly redact: (text: string) => string
+}
+
+export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promise<OneOffs> {
+  const { dataDir, trust, audit, latest, log } = node
+  const { network, layers, consents } = init
+  const use = await openUsedOrders(dataDir, wallClock)
+  const sessions: NodeId[] = []
+
+  /** Throws unless this host may carry out the order now. */
+  function tasksFor(order: Statement<RunOrder>, caller: PublicKey | undefined): Tasks {
+    const { app, group, image, notAfter } = order.body
+    if (order.body.node !== network.self || group !== node.labels().group)
+      throw new FleetError('refused', 'this request is for another host')
+    const driver = layers.drivers.get(app)
+    const manifest = driver?.current().digest === image ? init.manifestOf(image) : undefined
+    if (manifest === undefined)
+      throw new FleetError('conflict', `the host does not run release ${image.slice(0, 12)} of ${app}; try again`)
+    assertMayStartRun(trust.demand().policy, order, caller, manifest)
+    if (driver?.tasks?.settingsOf(image) === undefined)
+      throw new FleetError('refused', `layer ${app} does not run a release on this host, so it takes no commands`)
+    assertNotFromTheFuture(order, wallClock())
+    if (latest() > notAfter)
+      throw new FleetError(
+        'refused',
+        `this request expired on ${new Date(notAfter).toISOString()}; check the clocks, or sign it again`,
+      )
+    const consent = consents.current()
+    if (consent !== null && consent.until <= latest())
+      throw new FleetError('refused', `group ${group} is protected; an operator must first run: ${consent.ask}`)
+    return driver.tasks
+  }
+
+  async function accept(bytes: Uint8Array, caller: PublicKey | undefined): Promise<[Statement<RunOrder>, Tasks]> {
+    try {
+      const order = open(RUN_ORDER, trust.demand().fleet, bytes)
+      const tasks = tasksFor(order, caller)
+      await use(order)
+      return [order, tasks]
+    } catch (error) {
+      const { code, message } = toFleetError(error)
+      const text = `a one-off command was refused: ${message}`
+      audit.note({ kind: 'run-refused', subject: 'run', by: caller ?? '', text, detail: { code }, outsider: true })
+      throw error
+    }
+  }
+
+  const start: StartCommand = async (bytes, caller, terminal) => {
+    const [{ id, signers, body }, tasks] = await accept(bytes, caller)
+    const { app, image, command } = body
+    const note = (text: string): void =>
+      audit.note({
+        ...{ kind: 'run', subject: app, by: signers.join(' '), text: text.slice(0, LIMITS.reason) },
+        detail: { layer: app, image, order: id },
+      })
+    note(`a one-off command starts in ${app}: ${JSON.stringify(command.map(init.redact))}`)
+    const task = await tasks.attach(image, command, terminal).catch(error => {
+      note(`the one-off command in ${app} could not start`)
+      throw error
+    })
+    void task.result.then(result => result && note(`the one-off command in ${app} ${describeResult(result)}`))
+    return task
+  }
+
+  function serve(peer: NodeId, stream: Duplex): void {
+    const isFull =
+      sessions.length >= MAX_SESSIONS || sessions.filter(each => each === peer).length >= MAX_SESSIONS_PER_PEER
+    if (isFull) {
+      log.warn({ peer }, `refused a one-off command: this host has ${sessions.length} sessions already`)
+      return void stream.destroy()
+    }
+    sessions.push(peer)
+    serveSession(stream, dataDir.key, start)
+      .catch(error => log.debug({ err: error, peer }, 'a session of a one-off command broke off'))
+      .finally(() => sessions.splice(sessions.indexOf(peer), 1))
+  }
+
+  network.acceptChannels(SERVICE, channel => serve(channel.peer, streamOf(channel)))
+  return {
+    async connect(peer) {
+      if (peer === network.self) return client => serve(peer, client)
+      const host = streamOf(await network.openChannel(peer, SERVICE, { signal: timeLimit(CONNECT_TIMEOUT_MS) }))
+      return client => relay(client, host)
+    },
+  }
+}
+
+function relay(client: Duplex, host: Duplex): void {
+  if (client.destroyed) return void host.destroy()
+  client.pipe(host).pipe(client)
+  client.once('close', () => host.destroy())
+  // The client may still be writing, and must get the host's last message all the same.
+  host.once('close', () => client.end().resume())
+}
+
+function streamOf(channel: Channel): Duplex {
+  const frames = channel.frames[Symbol.asyncIterator]()
+  const stream = new Duplex({
+    allowHalfOpen: false,
+    read() {
+      frames.next().then(
+        ({ done, value }) => this.push(done === true || value.byteLength === 0 ? null : value),
+        error => this.destroy(error),
+      )
+    },
+    // A closed channel ends the reading side, after the frames that have arrived.
+    write: (chunk: Buffer, _encoding, done) =>
+      void channel.send(chunk).then(
+        () => done(),
+        () => done(),
+      ),
+    destroy(error, done) {
+      channel.close()
+      done(error)
+    },
+    final(done) {
+      channel.close()
+      done()
+    },
+  })
+  // Its users see `close`.
+  return stream.on('error', () => undefined)
+}

@@ -1,0 +1,118 @@
+import { once } from 'node:events'
+import type { Duplex, Readable } from 'node:stream'
+import { createServer, type TLSSocket } from 'node:tls'
+import {
+  FleetError,
+  type KeyPair,
+  type PublicKey,
+  proveKey,
+  provenKey,
+  toFleetError,
+  toProblem,
+} from '../../../protocol/index.ts'
+import {
+  RUN_HEARTBEAT_MS,
+  RUN_PSK,
+  RUN_TLS,
+  type RunReply,
+  type RunRequest,
+  runData,
+  runFrame,
+  runMessages,
+  runRequestSchema,
+} from '../../../protocol/run-session.ts'
+import { pause } from '../../base/time-limit.ts'
+import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
+
+/** For the handshake and the request. */
+const START_TIMEOUT_MS = 15_000
+/** How long the client has to read the last message and close. */
+const LINGER_MS = 60_000
+
+/** Checks an order, and starts its command. `caller` is the key that the client has proved. */
+export type StartCommand = (
+  order: Uint8Array,
+  caller: PublicKey | undefined,
+  terminal: Terminal | undefined,
+) => Promise<Task & TaskStreams>
+
+type Send = (reply: RunReply) => Promise<void>
+
+/** The host's end of one session of `fleetctl run`. The command is stopped when the stream closes. */
+export async function serveSession(stream: Duplex, key: KeyPair, start: StartCommand): Promise<void> {
+  const closed = new AbortController()
+  const { signal } = closed
+  stream.once('close', () => closed.abort())
+  const late = setTimeout(() => stream.destroy(), START_TIMEOUT_MS)
+  let heartbeat: NodeJS.Timeout | undefined
+  try {
+    const socket = await handshake(stream, signal)
+    socket.on('error', () => undefined).once('close', () => closed.abort())
+    const send: Send = async reply => {
+      if (!socket.write(runFrame(reply))) await once(socket, 'drain', { signal })
+    }
+    const requests = runMessages(socket.iterator({ destroyOnReturn: false }), runRequestSchema)
+    await send({ type: 'hello', proof: proveKey(key, socket) })
+    const { value: first } = await requests.next()
+    clearTimeout(late)
+    heartbeat = setInterval(
+      () => socket.writableNeedDrain || socket.write(runFrame({ type: 'heartbeat' })),
+      RUN_HEARTBEAT_MS,
+    )
+    const run = async (): Promise<RunReply> => {
+      if (first?.type !== 'start') throw new FleetError('corrupt', 'the session does not begin with a command')
+      const task = await start(first.order, provenKey(first.proof, socket), first.terminal ?? undefined)
+      return converse(task, requests, send, closed)
+    }
+    const last = await run().catch((error): RunReply => ({ type: 'problem', problem: toProblem(toFleetError(error)) }))
+    clearInterval(heartbeat)
+    // The client closes first. Closing a socket with unread input would discard what it has not read yet.
+    await send(last)
+    void requests.next().then(
+      ({ done }) => done && closed.abort(),
+      () => closed.abort(),
+    )
+    await pause(LINGER_MS, signal)
+  } finally {
+    clearTimeout(late)
+    clearInterval(heartbeat)
+    stream.destroy()
+  }
+}
+
+function handshake(stream: Duplex, signal: AbortSignal): Promise<TLSSocket> {
+  return new Promise((resolve, reject) => {
+    signal.addEventListener('abort', () => reject(new FleetError('unavailable', 'the client has gone')))
+    createServer({ ...RUN_TLS, pskCallback: () => RUN_PSK.psk })
+      .once('secureConnection', resolve)
+      .once('tlsClientError', reject)
+      .emit('connection', stream)
+  })
+}
+
+async function converse(
+  task: Task & TaskStreams,
+  requests: AsyncIterable<RunRequest>,
+  send: Send,
+  closed: AbortController,
+): Promise<RunReply> {
+  if (closed.signal.aborted) task.stop()
+  else closed.signal.addEventListener('abort', task.stop)
+  void passInput(task, requests)
+    .catch(() => undefined)
+    .then(() => closed.abort())
+  const copy = async (type: 'stdout' | 'stderr', from: Readable): Promise<void> => {
+    for await (const piece of from) for (const data of runData(piece)) await send({ type, data })
+  }
+  await Promise.allSettled([send({ type: 'started' }), copy('stdout', task.stdout), copy('stderr', task.stderr)])
+  return { type: 'ended', result: (await task.result) ?? { outcome: 'stopped', code: null } }
+}
+
+/** Resolves when the client has closed. Input that the command no longer reads is dropped. */
+async function passInput({ stdin, resize }: TaskStreams, requests: AsyncIterable<RunRequest>): Promise<void> {
+  for await (const request of requests) {
+    if (request.type === 'resize') resize(request)
+    else if (request.type === 'end-of-input') stdin.end()
+    else if (request.type === 'stdin' && stdin.writable) await new Promise(done => stdin.write(request.data, done))
+  }
+}

@@ -1,0 +1,42 @@
+import * as z from 'zod'
+import { decode, encode, FleetError, fields, LIMITS, type Millis, type Statement } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { DataDir } from '../../base/state/index.ts'
+
+const FILE = 'run-orders'
+const MAX_REMEMBERED = 1024
+
+const usedSchema = z.object({
+  /** An order that was signed up to this time counts as used. */
+  forgottenUntil: fields.counter,
+  orders: z.array(z.tuple([fields.digest, fields.counter])),
+})
+
+/** Records that an order is carried out, on disk when it resolves. Throws `refused` if it may have been before. */
+export type UseOrder = (order: Pick<Statement<unknown>, 'id' | 'clock'>) => Promise<void>
+
+export async function openUsedOrders(
+  store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>,
+  now: () => Millis,
+): Promise<UseOrder> {
+  const bytes = await store.readFile(FILE)
+  const isLost = store.damage?.hasLost(`state/${FILE}`) === true
+  let used: z.infer<typeof usedSchema> =
+    bytes === undefined
+      ? { forgottenUntil: isLost ? now() : 0, orders: [] }
+      : usedSchema.parse(decode(bytes, LIMITS.rpcMessage))
+  // The next start would not know of the loss.
+  if (isLost) await store.writeDurably(FILE, encode(used)).catch(() => undefined)
+  const inTurn = createSerialQueue()
+  return ({ id, clock }) =>
+    inTurn(async () => {
+      if (used.orders.some(([each]) => each === id))
+        throw new FleetError('refused', 'this request has been carried out already, and cannot be replayed')
+      if (clock <= used.forgottenUntil)
+        throw new FleetError('refused', 'this host cannot tell whether so old a request was carried out; sign it again')
+      const orders = [...used.orders, [id, clock] satisfies [unknown, unknown]].sort(([, a], [, b]) => a - b)
+      const forgottenUntil = orders.splice(0, orders.length - MAX_REMEMBERED).at(-1)?.[1] ?? used.forgottenUntil
+      await store.writeDurably(FILE, encode({ forgottenUntil, orders }))
+      used = { forgottenUntil, orders }
+    })
+}

@@ -1,0 +1,36 @@
+import {
+  type JobRunView,
+  type JobView,
+  type Millis,
+  type NodeId,
+  nextTime,
+  PRE_DEPLOY,
+  type RunSettings,
+} from '../../../protocol/index.ts'
+import { type AppState, type JobRun, jobOf, missedTimes } from '../../../rollout/index.ts'
+
+type NameOf = (node: NodeId) => string
+
+export const runView = ({ node, since, end }: JobRun, nameOf: NameOf): JobRunView => ({
+  ...{ node, name: nameOf(node), since },
+  end: end && { outcome: end.outcome, code: end.code, at: end.at },
+})
+
+/** The jobs of an app's target, and the others that the ledger remembers. */
+export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: NameOf, now: Millis): JobView[] {
+  const names = [...new Set([...Object.keys(jobs), ...(app.jobs ?? []).map(({ name }) => name)])].sort()
+  return names.map(job => {
+    const settings = Object.hasOwn(jobs, job) ? jobs[job] : undefined
+    const runs = (jobOf(app, job)?.runs ?? []).map(run => ({
+      ...runView(run, nameOf),
+      ...(job === PRE_DEPLOY ? { generation: run.due } : { scheduled: run.due as Millis }),
+    }))
+    if (settings === undefined) return { job, schedule: null, runs, missed: [] }
+    const schedule = { cron: settings.schedule, timezone: settings.timezone, next: nextTime(settings, now) ?? null }
+    return { job, schedule, runs, missed: missedTimes(app, job, settings, now) }
+  })
+}
+
+/** The hosts that have the output of the runs that the ledger remembers. */
+export const jobLogsOf = ({ jobs = [] }: AppState): { node: NodeId; job: string }[] =>
+  jobs.flatMap(({ name: job, runs }) => [...new Set(runs.map(({ node }) => node))].map(node => ({ node, job })))

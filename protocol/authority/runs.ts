@@ -1,0 +1,44 @@
+import { FleetError } from '../errors.ts'
+import type { PublicKey } from '../ids.ts'
+import type { Manifest } from '../manifest.ts'
+import type { Statement } from '../statement.ts'
+import type { Policy } from '../statements/policy.ts'
+import type { RunOrder } from '../statements/run.ts'
+import { signaturesMissing } from './checks.ts'
+import { covers, grantsOf, useOf } from './grants.ts'
+
+// A one-off command needs the signatures that a deploy of its release needs, because it gets that release's secrets.
+
+const isDeployerOfRun = (policy: Policy, keys: readonly PublicKey[], order: RunOrder, manifest: Manifest): boolean =>
+  grantsOf(policy, keys).some(grant => covers(grant, { ...useOf(manifest), layer: order.app, group: order.group }))
+
+/** How many more operators must sign. A deployer's signature is enough by itself. */
+export const runApprovalsMissing = (policy: Policy, order: Statement<RunOrder>, manifest: Manifest): number =>
+  isDeployerOfRun(policy, order.signers, order.body, manifest) ? 0 : signaturesMissing(policy, order)
+
+/** Throws `unauthorized` unless the key is an operator's, or may deploy this release. */
+export function assertMaySignRun(policy: Policy, key: PublicKey, order: RunOrder, manifest: Manifest): void {
+  if (policy.operators.includes(key) || isDeployerOfRun(policy, [key], order, manifest)) return
+  throw new FleetError(
+    'unauthorized',
+    `key ${key.slice(0, 12)} may not deploy ${order.app} with its secrets to group ${order.group}, so it may not run commands there; see "fleetctl policy show", or ask an operator`,
+  )
+}
+
+/** Throws `unauthorized` unless the order has its signatures, and the caller is one of the signers that count. */
+export function assertMayStartRun(
+  policy: Policy,
+  order: Statement<RunOrder>,
+  caller: PublicKey | undefined,
+  manifest: Manifest,
+): void {
+  if (caller === undefined || !order.signers.includes(caller))
+    throw new FleetError('unauthorized', 'the request does not come from a key that signed it; it may be a replay')
+  assertMaySignRun(policy, caller, order.body, manifest)
+  const missing = runApprovalsMissing(policy, order, manifest)
+  if (missing > 0)
+    throw new FleetError(
+      'unauthorized',
+      `the command has ${policy.threshold - missing} of the ${policy.threshold} operators' signatures that policy ${policy.version} requires; save it with --sign FILE, and have others run: fleetctl run --approve FILE`,
+    )
+}
