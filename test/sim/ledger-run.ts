@@ -1,5 +1,6 @@
 // Runs many schedules of the ledger simulator:
-// `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--broken NAME]`.
+// `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--jobs]
+// [--broken NAME]`.
 // It prints the seed of each violation; `--schedules 1 --seed THAT` replays it exactly.
 // An interrupted run reports on the schedules that it has finished.
 import { setImmediate } from 'node:timers/promises'
@@ -15,6 +16,7 @@ const { values } = parseArgs({
     broken: { type: 'string' },
     churn: { type: 'boolean' },
     rogue: { type: 'boolean', default: false },
+    jobs: { type: 'boolean', default: false },
   },
 })
 if (values.rogue && values.churn) throw new Error('--rogue schedules have no churn; give only one of the two')
@@ -22,6 +24,7 @@ let schedules = Number(values.schedules)
 const first = Number(values.seed)
 const options = {
   rogue: values.rogue,
+  jobs: values.jobs,
   ...(values.churn === undefined ? {} : { churn: values.churn }),
   ...(values.voters === undefined ? {} : { voters: Number(values.voters) }),
   ...(values.broken === undefined ? {} : { broken: values.broken as Broken }),
@@ -59,7 +62,7 @@ for (let index = 0; index < schedules; index++) {
     )
 }
 process.stdout.write(describeTally(tally, schedules))
-const checked = values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I12, P1'
+const checked = `${values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I12, P1'}${values.jobs ? ', J1' : ''}`
 const verdict = violations === 0 ? 'no violation' : `${violations} with a violation`
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(

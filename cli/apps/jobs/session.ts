@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { connect, type TLSSocket } from 'node:tls'
 import {
@@ -110,6 +111,8 @@ function attachInput(terminal: Terminal, hasTerminal: boolean, socket: TLSSocket
   const onResize = (): void => void send({ type: 'resize', ...sizeOf(terminal) })
   if (hasTerminal) {
     stdin.setRawMode(true)
+    // Node's raw mode still turns LF into CR LF, which breaks full-screen programs. Leaving the mode undoes this too.
+    spawnSync('stty', ['-opost'], { stdio: ['inherit', 'ignore', 'ignore'] })
     stdout.on('resize', onResize)
   }
   socket.on('drain', onDrain)

@@ -48,6 +48,7 @@ export function startPlan(world: World): void {
     canary: roster.length > 1 ? schedule.canary : 0,
     ...{ image: onlyScales ? previous : random.pick(imagesOf(layer))!, previous, force: random.int(4) === 0 },
     ...(!isRelease && random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
+    ...(schedule.jobs && !onlyScales && random.int(4) > 0 ? { preDeploy: true } : {}),
     ...(isRelease ? { onFailure: 'stop', ...change } : {}),
   })
   spread(world, plan)

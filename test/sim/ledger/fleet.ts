@@ -67,7 +67,7 @@ const policy = sign(
 export const AUTHORITY = authorityFrom([policy.bytes])
 
 /** What differs between the plans of schedules. */
-export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure'> {
+export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy'> {
   readonly hosts: number
   readonly k: number
   readonly canary: number

@@ -18,6 +18,7 @@ import {
 import { adopt, discover } from './claims.ts'
 import { bootDrain, drainInput } from './drains.ts'
 import { keepReplicas } from './failover.ts'
+import { endLostRuns } from './jobs.ts'
 import { bootLayer, input } from './layers.ts'
 import { createMemberView } from './member-view.ts'
 import { reclaimPermits } from './outages.ts'
@@ -98,6 +99,7 @@ export function boot(world: World, host: Host): void {
   beat(world, host)
   if (world.schedule.churn !== undefined) keepVoters(world, host)
   if (host.layers.some(({ isRelease }) => isRelease)) keepReplicas(world, host)
+  if (world.schedule.jobs) world.at(host, 0, () => endLostRuns(world, host))
   if (world.schedule.reclaimAfterMs !== undefined) world.at(host, 0, () => reclaimPermits(world, host))
 }
 

@@ -41,6 +41,8 @@ export interface Options {
   readonly churn?: boolean
   /** A short schedule with a compromised member and voters that lose their files, instead of churn. */
   readonly rogue?: boolean
+  /** Adds scheduled jobs and pre-deploy commands, in a ledger that has the per-app format from its first plan. */
+  readonly jobs?: boolean
   readonly broken?: Broken
   /** See `Schedule`. Each of these two makes a race common that is otherwise too rare for a quick test. */
   readonly harshReleases?: boolean
@@ -68,12 +70,13 @@ export function runSchedule(
     seek = '',
     harshReleases = false,
     rogue = false,
+    jobs = false,
     churn = !rogue && seed % 4 !== 0,
   }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
-  const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always }
+  const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always, ...(jobs && { jobs, upgradedAt: EPOCH_START }) }
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withAbsences(drawn, apart) : drawn
   const world = createWorld(schedule, random, broken)
@@ -146,6 +149,7 @@ export function runSchedule(
 function whyNotEnded({ schedule, checks, watch }: World): string {
   const phases = rolloutsOf(watch.newest()).map(({ phase }) => phase)
   return (
+    checks.jobs.unsettled() ??
     (schedule.churn && checks.unsettled()) ??
     `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phases}, permits ${watch.newest().permits.length}`
   )
@@ -175,6 +179,7 @@ function hasEnded(world: World): boolean {
   const { faulty, watch, all, now, schedule, plan } = world
   const value = watch.newest()
   if (faulty || value.permits.length > 0 || rolloutsOf(value).some(isActive)) return false
+  if (schedule.jobs && world.checks.jobs.unsettled() !== undefined) return false
   if (schedule.churn !== undefined) return isAtRest(world) && world.checks.unsettled() === undefined
   if (!all.every(host => host.gone || (host.alive && host.pausedUntil <= now))) return false
   for (const app of rolloutsIn(value, plan)) {

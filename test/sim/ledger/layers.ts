@@ -10,6 +10,7 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../../rollout/index.ts'
+import { bootJobs, observeJobs } from './jobs.ts'
 import { reportedLayers, unavailableTo } from './member-view.ts'
 import { findsItselfCutOff, mayLoseNetwork } from './outages.ts'
 import { ownPermit, waitsForOtherApp } from './planted.ts'
@@ -76,6 +77,7 @@ export function bootLayer(world: World, host: Host, layer: Layer): void {
     intent,
     random: world.random,
   })
+  bootJobs(world, host, layer)
   reportHealth(world, host, layer)
   input(world, host, layer, { type: 'wake' })
 }
@@ -93,6 +95,7 @@ export function input(world: World, host: Host, layer: Layer, next: ReplacementI
   if (next.type === 'granted' || next.type === 'not-granted') layer.asking = false
   for (const effect of layer.machine.step(host.clock(), next)) perform(world, host, layer, effect)
   if (!layer.asking && layer.machine.view().token === null) host.lock.end(layer.name)
+  observeJobs(world, host, layer)
 }
 
 function tallyFlip({ tally }: World, { current, intent }: Layer): void {
@@ -182,6 +185,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'busy', reason: '' }))
       if (effect.actBy !== null) watch.flips(host, intent, planOf(world, intent), world.now)
       if (effect.actBy !== null) world.checks.targets.flips(host, layer)
+      if (effect.actBy !== null) world.checks.jobs.flips(layer)
       return later(random.int(200), () => {
         tallyFlip(world, layer)
         layer.current = effect.image

@@ -85,6 +85,7 @@ export function submit(world: World, version: 'second' | 'other', until: number)
     image: version === 'other' && running === second ? first! : second!,
     previous: running,
     force: random.int(3) === 0,
+    ...(schedule.jobs && random.int(4) > 0 ? { preDeploy: true } : {}),
     ...(generation > 0 || schedule.notAfter === undefined ? {} : { notAfter: schedule.notAfter }),
   }
   const plan = planOf(shape)

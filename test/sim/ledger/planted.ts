@@ -13,12 +13,15 @@ export const withoutExpired = (value: LedgerValue, now: number): LedgerValue => 
 /** The plan as the rules see it: the true one, unless this schedule's rules are broken. */
 export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Plan> {
   if (broken === 'denied-forgotten') return { ...plan, body: { ...plan.body, force: true } }
+  if (broken === 'pre-deploy-ignored') return { ...plan, body: { ...plan.body, preDeploy: undefined } }
   if (broken === 'limit-ignored') return { ...plan, body: { ...plan.body, maxFailed: 99 } }
   return plan
 }
 
 /** The plan as a host is told of it. */
-export function asHeard({ broken }: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
+export function asHeard(world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
+  const { broken } = world
+  if (broken === 'pre-deploy-ignored') return plan && asJudged(world, plan)
   if (broken !== 'expiry-ignored' || plan === undefined) return plan
   return { ...plan, body: { ...plan.body, notAfter: millis(Number.MAX_SAFE_INTEGER) } }
 }

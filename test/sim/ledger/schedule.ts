@@ -65,6 +65,8 @@ export interface Schedule {
   readonly rogue?: { readonly posesAsOld: boolean }
   /** Hosts lose their network during their turn, and their checks may need it. */
   readonly outages?: { readonly failChecks: boolean } | undefined
+  /** Every app has a job, and most plans a pre-deploy command. */
+  readonly jobs?: boolean
   /** The policy's `reclaimAfter`. */
   readonly reclaimAfterMs?: number | undefined
   /** Whether a host is healthy with an image. */

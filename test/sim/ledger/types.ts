@@ -1,6 +1,6 @@
 import type { MemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
-import type { Digest, Millis, NodeId, Order, Plan, Random, Statement } from '../../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Order, Plan, Random, RunResult, Statement } from '../../../protocol/index.ts'
 import type {
   Attempts,
   Drain,
@@ -9,7 +9,9 @@ import type {
   GroupRules,
   HostLabels,
   Intent,
+  JobScheduler,
   LedgerAction,
+  LocalRun,
   LedgerValue,
   Presence,
   Replacement,
@@ -23,7 +25,17 @@ import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
 
+/** A job's command, and its record on disk. */
+export interface Task {
+  readonly run: LocalRun
+  readonly result: RunResult
+  endsAt: number
+}
+
 export interface Layer {
+  scheduler?: JobScheduler
+  tasks: Task[]
+  jobWakes: number
   readonly name: string
   readonly isRelease: boolean
   readonly isSystem: boolean
@@ -234,6 +246,7 @@ export interface Checks {
   readonly budget: BudgetCheck
   readonly leaves: LeaveCheck
   readonly denials: DenialCheck
+  readonly jobs: JobCheck
   /** Call with each committed value that is newer than all before it. */
   committed(before: LedgerValue, value: LedgerValue): void
   /** With churn: the violation that there would be if the schedule ended now, apart from the neglected app. */
@@ -315,4 +328,13 @@ export type Rollout = Progress & { readonly layer: string; readonly stopped?: bo
 export interface DenialCheck {
   blame(image: Digest): void
   committed(value: LedgerValue): void
+}
+
+/** J1: a pre-deploy command starts at most once for a deploy and before any flip, and a job once for a time, alone. */
+export interface JobCheck {
+  started(host: Host, layer: Layer, task: Task): void
+  /** A layer begins to flip under its permit. */
+  flips(layer: Layer): void
+  /** The violation that there would be if the schedule ended now. */
+  unsettled(): string | undefined
 }

@@ -132,6 +132,8 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
     system: undefined,
     current,
     machine: undefined as never,
+    tasks: [],
+    jobWakes: 0,
     intent: null,
     asking: false,
     wakes: 0,

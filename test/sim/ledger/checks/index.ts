@@ -2,6 +2,7 @@ import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
 import { createDenialCheck } from './denials.ts'
 import { createDisruptionCheck } from './disruption.ts'
+import { createJobCheck } from './jobs.ts'
 import { createLeaveCheck } from './leaves.ts'
 import { isActive, rolloutOf } from './read.ts'
 import { checkPlacements, misplaced } from './replicas.ts'
@@ -14,7 +15,7 @@ export function createChecks(world: () => World): Checks {
   const leaves = createLeaveCheck(world)
   const denials = createDenialCheck(world)
   return {
-    ...{ disruption, targets, budget, leaves, denials },
+    ...{ disruption, targets, budget, leaves, denials, jobs: createJobCheck(world) },
     committed(before, value) {
       disruption.committed(before, value)
       if (world().schedule.churn === undefined) return

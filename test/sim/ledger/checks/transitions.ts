@@ -42,9 +42,17 @@ export function* violationsBetween(before: LedgerValue, value: LedgerValue, sign
 }
 
 const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean =>
-  plan.onFailure === 'stop' &&
   plan.previous === null &&
-  (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)
+  (failedItsPreDeploy(value, plan) ||
+    (plan.onFailure === 'stop' &&
+      (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)))
+
+/** The run may show a success later, if its host was given up and returns. */
+function failedItsPreDeploy(value: LedgerValue, { layer, generation, preDeploy }: Plan): boolean {
+  const app = appOf(value, layer)
+  const hasEnded = app?.jobs?.some(({ runs }) => runs.some(({ due, end }) => due === generation && end !== null))
+  return preDeploy === true && hasEnded === true && app?.reason.code === 'pre-deploy-failed'
+}
 
 /** In the old format, a voter aborts a rollout without a way back when it loses a host during that host's turn. */
 export function abortsInsteadOfDenying(before: LedgerValue, value: LedgerValue, signed: Signed): boolean {

@@ -1,0 +1,118 @@
+import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, test, vi } from 'vitest'
+import type { JobView } from '../../../protocol/index.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { gate, POLL } from './support.ts'
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+let box: Sandbox
+let hosts: [Daemon, ...Daemon[]]
+beforeAll(async () => {
+  box = await sandbox()
+  hosts = await webFleet(box, 3)
+  const value = writeFiles(join(box.dir, 'secret'), { value: 'hunter2hunter2' })
+  expectExit(await hosts[0].ctl('secret', 'set', 'DB_PASSWORD', '--from-file', join(value, 'value'), '--allow-host', 'n1', '--allow-host', 'n2'), 0)
+})
+afterAll(() => box?.close())
+
+/** What all hosts have appended to a file in an app's data, sorted. */
+const linesOf = (app: string, file: string): string[] =>
+  hosts
+    .map(({ dir }) => join(dir, 'data', app, file))
+    .flatMap(path => (existsSync(path) ? readFileSync(path, 'utf8').trim().split('\n') : []))
+    .sort()
+
+const record = (file: string): string => `cat version >> "$FLEET_DATA/${file}"`
+
+const release = (name: string, version: string, file: object, ...flags: string[]) =>
+  deploy(
+    hosts[0],
+    writeFiles(join(box.dir, `${name}-${version}`), { version: `${version}\n` }),
+    { name, run: { command: `${record('starts')}; exec sleep 3600`, secrets: ['DB_PASSWORD'] }, ...file },
+    ...['--version', version, ...flags],
+  )
+
+const jobsOf = async (app: string): Promise<JobView[]> => (await hosts[0].json('jobs', app)).jobs
+
+test.concurrent('preDeploy runs once before any host flips, and not in a rollback or restart', async ({ expect }) => {
+  const migration = gate(box, 'migration')
+  const migrate = `${record('migrations')}; echo "migrating with $DB_PASSWORD as $(id -un)" > /dev/stderr`
+  expectExit(await release('shop', 'v1', { preDeploy: migrate }), 0)
+
+  const second = release('shop', 'v2', { preDeploy: `${migrate}; until ${migration.isOpen}; do sleep 0.1; done` })
+  await second.prints('running preDeploy')
+  await expect.poll(() => linesOf('shop', 'migrations'), POLL).toEqual(['v1', 'v2'])
+  expect(linesOf('shop', 'starts')).toEqual(['v1', 'v1', 'v1'])
+  migration.open()
+  expectExit(await second, 0)
+  const user = process.getuid?.() === 0 ? 'nobody' : '\\w+'
+  expect((await second).stdout).toMatch(new RegExp(`\\| migrating with \\[redacted\\] as ${user}\nn\\d: preDeploy succeeded\n`))
+
+  expectExit(await hosts[0].ctl('rollback', 'shop'), 0)
+  expectExit(await hosts[0].ctl('restart', 'shop'), 0)
+  expect(linesOf('shop', 'migrations')).toEqual(['v1', 'v2'])
+})
+
+test.concurrent('if preDeploy fails nothing flips, and the same release may be deployed again', async ({ expect }) => {
+  const database = gate(box, 'database')
+  const preDeploy = `${database.isOpen} || { echo cannot connect; exit 7; }`
+  const first = await release('cart', 'v1', { preDeploy })
+  expectExit(first, 1)
+  expect(first.stdout).toContain('| cannot connect')
+  expect(linesOf('cart', 'starts')).toEqual([])
+
+  expectExit(await release('cart', 'v2', {}), 0)
+  const failed = await release('cart', 'v1', { preDeploy })
+  expectExit(failed, 3)
+  expect(failed.stderr).toMatch(/preDeploy on n\d failed with exit code 7/)
+  const slow = await release('cart', 'v3', { preDeploy: { command: ['sleep', '3600'], timeout: '300ms' } })
+  expectExit(slow, 3)
+  expect(slow.stderr).toMatch(/preDeploy on n\d timed out/)
+  expect(linesOf('cart', 'starts')).toEqual(['v2', 'v2', 'v2'])
+
+  database.open()
+  expectExit(await release('cart', 'v1', { preDeploy }), 0)
+})
+
+test.concurrent('a job runs on one host for each time, and a time during its run is missed', async ({ expect }) => {
+  const done = gate(box, 'done')
+  const schedule = '*/5 * * * * *'
+  const jobs = {
+    tick: { command: `${record('ticks')}; echo "$FLEET_JOB says hello"; exit 3`, schedule },
+    slow: { command: `${record('slow')}; until ${done.isOpen}; do sleep 0.2; done`, schedule },
+  }
+  expectExit(await release('report', 'v1', { jobs }), 0)
+  await expect.poll(async () => (await jobsOf('report'))[0]?.missed.at(-1)?.count, POLL).toBeGreaterThanOrEqual(2)
+  expect(linesOf('report', 'slow')).toEqual(['v1'])
+  done.open()
+  await expect.poll(() => linesOf('report', 'slow').length, POLL).toBeGreaterThan(1)
+
+  const listed = await hosts[0].ctl('jobs', 'report')
+  expect(listed.stdout).toMatch(/slow .* succeeded\nslow .* missed \d+ times/)
+  expect(listed.stdout).toMatch(/tick .* n\d .* failed with exit code 3/)
+  expect((await hosts[1]!.ctl('logs', 'report')).stdout).toMatch(/^n\d tick +\| tick says hello$/m)
+
+  const started = linesOf('report', 'ticks').length
+  const [first, ...later] = (await jobsOf('report'))[1]!.runs.map(({ scheduled }) => scheduled!)
+  const deployed = (await hosts[0].json('rollout', 'history', '--app', 'report')).generations[0].since
+  expect(first! % 5_000).toBe(0)
+  expect(started).toBeLessThanOrEqual(Math.ceil((later.at(-1)! - deployed) / 5_000))
+  expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
+})
+
+test('preDeploy goes on while its daemon is killed, and the deploy completes', async ({ expect }) => {
+  const migration = gate(box, 'interrupted')
+  const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
+  const deployed = release('db', 'v1', { preDeploy, placement: { hosts: ['n2'] } })
+  await expect.poll(() => linesOf('db', 'migrations'), POLL).toEqual(['v1'])
+  hosts[2]!.kill('SIGKILL')
+  await hosts[2]!.exited()
+  migration.open()
+  hosts[2] = await hosts[2]!.restart()
+  expectExit(await deployed, 0)
+  expect((await deployed).stdout).toContain('| migrated')
+  expect(linesOf('db', 'migrations')).toEqual(['v1'])
+})

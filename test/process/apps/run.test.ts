@@ -1,0 +1,167 @@
+import { spawn } from 'node:child_process'
+import { createHash, randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { buffer, text } from 'node:stream/consumers'
+import { afterAll, beforeAll, test, vi } from 'vitest'
+import { parse, stringify } from 'yaml'
+import { runSession } from '../../../cli/apps/jobs/session.ts'
+import { createContext } from '../../../cli/context.ts'
+import { formatKeyFile, generateKeyPair, type KeyPair, open, RUN_ORDER, sign } from '../../../protocol/index.ts'
+import { isRunning } from '../../compat/support.ts'
+import { type Daemon, FLEETCTL, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { openPty } from '../../support/pty.ts'
+import { type DeployerFleet, deployerFleet } from '../deploy/deployer-fleet.ts'
+import { deploy, expectExit, writeFiles } from '../deploy/fleet.ts'
+import { POLL } from './support.ts'
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+const SECRET = 'hunter2hunter2'
+let box: Sandbox
+let fleet: DeployerFleet
+/** A member of another group, through which every command goes. */
+let relay: Daemon
+let host: Daemon
+let deployerKey: string
+
+beforeAll(async () => {
+  box = await sandbox()
+  fleet = await deployerFleet(box, ['office', 'web'])
+  ;[relay, host] = fleet.daemons as [Daemon, Daemon]
+  deployerKey = join(box.dir, 'deployer.key')
+  writeFileSync(deployerKey, formatKeyFile(fleet.key), { mode: 0o600 })
+  const value = join(writeFiles(join(box.dir, 'secret'), { value: SECRET }), 'value')
+  expectExit(await host.ctl('secret', 'set', 'SHOP_TOKEN', '--group', 'web', '--from-file', value, '--allow-host', 'n1'), 0)
+  const run = { command: 'exec sleep 3600', env: { MODE: 'live' }, secrets: ['SHOP_TOKEN'] }
+  for (const name of ['shop', 'admin'])
+    expectExit(await deploy(host, writeFiles(join(box.dir, name), { name }), { name, group: 'web', run }), 0)
+})
+afterAll(() => box?.close())
+
+const argv = (...args: string[]): string[] => [FLEETCTL, '--api', `unix:${relay.socket}`, '--key', box.operatorKey, ...args]
+
+function start(...command: string[]) {
+  const child = spawn(process.execPath, argv('run', 'shop', '--', ...command))
+  child.stdin.on('error', () => undefined)
+  return child
+}
+
+test.concurrent('a command runs in the release, and its output and exit code come back', async ({ expect }) => {
+  const script = 'cat name; echo " $MODE $SHOP_TOKEN $1"; id -un > /dev/stderr; exit 42'
+  const result = await relay.ctl('run', 'shop', '--', 'sh', '-c', script, 'sh', "--format json '${FLEET_DATA}")
+  expect(result).toMatchObject({ code: 42, stdout: `shop live ${SECRET} --format json '\${FLEET_DATA}\n` })
+  if (process.getuid?.() === 0) expect(result.stderr).toBe('nobody\n')
+  expect(await host.ctl('run', 'shop', '--', 'no-such-program')).toMatchObject({ code: 127 })
+
+  await host.ctl('run', 'shop', '--', 'echo', SECRET)
+  const { stdout: audit } = await host.ctl('audit', 'list')
+  expect(audit).toContain('["echo","[redacted]"]')
+  expect(audit).toContain('failed with exit code 42')
+})
+
+test.concurrent('binary input and output pass unchanged, also when the reader is slow', async ({ expect }) => {
+  const input = randomBytes(8 * 1024 * 1024)
+  const child = start('cat', '/dev/stdin')
+  const closed = once(child, 'close')
+  child.stdin.end(input)
+  await once(child.stdout, 'readable')
+  const hashOf = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex')
+  expect(hashOf(await buffer(child.stdout))).toBe(hashOf(input))
+  expect(await closed).toEqual([0, null])
+})
+
+test.concurrent('a command that does not read its input still ends the session', async ({ expect }) => {
+  const child = start('sh', '-c', 'head -c 5; exit 4')
+  const closed = once(child, 'close')
+  child.stdin.write(Buffer.alloc(8 * 1024 * 1024, 'a'))
+  expect(await text(child.stdout)).toBe('aaaaa')
+  expect(await closed).toEqual([4, null])
+})
+
+test.concurrent('killing fleetctl stops the command and what it has started', async ({ expect }) => {
+  const child = start('sh', '-c', 'setsid sleep 3600 & echo $$ $!; exec sleep 3600')
+  const pids = `${(await once(child.stdout, 'data'))[0]}`.split(' ').map(Number)
+  expect(pids.map(isRunning)).toEqual([true, true])
+  child.kill('SIGKILL')
+  await expect.poll(() => pids.map(isRunning), POLL).toEqual([false, false])
+})
+
+test.concurrent('in a terminal the command has one, with its size and its Ctrl-C', async ({ expect }) => {
+  const run = [process.execPath, ...argv('run', 'shop', '--', 'sh', '-i')].join(' ')
+  const pty = openPty(`tty; ${run}; echo "exit $?"; stty -a`, { columns: 100 })
+  const [device] = /\/dev\/pts\/\d+/.exec(await pty.until(/\/dev\/pts\/\d+[\s\S]*[$#] $/))!
+  pty.type('stty size; echo $TERM\r')
+  await pty.until(/40 100\r\nxterm/)
+  await once(spawn('stty', ['-F', device, 'rows', '30', 'cols', '77']), 'close')
+  pty.type('until [ "$(stty size)" = "30 77" ]; do sleep 0.1; done; sh -c "echo re\'\'sized; exec sleep 3600"\r')
+  await pty.until(/resized/)
+  pty.type('\x03')
+  await pty.until(/[$#] $/)
+  pty.type('exit 5\r')
+  await pty.ended()
+  expect(pty.text()).toMatch(/exit 5\r?\nspeed[\s\S]* opost[\s\S]* icanon/)
+})
+
+test.concurrent("a deployer's key runs commands in its own app only", async ({ expect }) => {
+  const remote = ['--api', fleet.address, '--api-fingerprint', fleet.fingerprint, '--key', deployerKey]
+  expect(await fleetctl([...remote, 'run', 'shop', '--', 'cat', 'name'])).toMatchObject({ code: 0, stdout: 'shop' })
+  const refused = await relay.ctl('--key', deployerKey, 'run', 'admin', '--', 'cat', 'name')
+  expect(refused).toMatchObject({ code: 5, stdout: '', stderr: expect.stringContaining('may not deploy admin') })
+})
+
+test.concurrent('the host refuses a key without the right, a replay and a stolen request', async ({ expect }) => {
+  const { fleet: id } = await host.json('info')
+  const file = join(box.dir, 'saved.run')
+  const touch = ['sh', '-c', 'echo ran >> "$FLEET_DATA/replays"']
+  expectExit(await relay.ctl('--key', deployerKey, 'run', 'shop', '--sign', file, '--', ...touch), 0)
+  const order = open(RUN_ORDER, id, Buffer.from(readFileSync(file, 'utf8').trim(), 'base64url'))
+  const options = { api: `unix:${relay.socket}`, format: 'text', color: false } as const
+  const context = createContext(options, { ...process, env: {} } as never, new AbortController().signal)
+  const send = (key: KeyPair, signed = order) => runSession(context, key, signed, false)
+
+  const stranger = generateKeyPair()
+  await expect(send(stranger)).rejects.toThrow('does not come from a key that signed it')
+  await expect(send(stranger, sign(RUN_ORDER, id, order.clock, order.body, [stranger]))).rejects.toThrow('may not deploy shop')
+  const admin = { ...order.body, app: 'admin', image: (await host.json('status', 'admin')).apps[0].target.digest }
+  await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, admin, [fleet.key]))).rejects.toThrow('may not deploy admin')
+  const expired = { ...order.body, notAfter: order.clock }
+  await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, expired, [fleet.key]))).rejects.toThrow('expired')
+
+  expectExit(await relay.ctl('--key', deployerKey, 'run', '--approve', file), 0)
+  await expect(send(fleet.key)).rejects.toThrow('cannot be replayed')
+  expect(readFileSync(join(host.dir, 'data/shop/replays'), 'utf8')).toBe('ran\n')
+})
+
+test('a daemon that is killed takes its commands along, and still refuses a replay', async ({ expect }) => {
+  const child = start('sh', '-c', 'echo $$; exec sleep 3600')
+  const [closed, errors] = [once(child, 'close'), text(child.stderr)]
+  const pid = Number((await once(child.stdout, 'data'))[0])
+  host.kill('SIGKILL')
+  await expect.poll(() => isRunning(pid), POLL).toBe(false)
+  expect(await closed).toEqual([8, null])
+  expect(await errors).toContain('the connection to the host was lost')
+
+  host = await host.restart()
+  await expect.poll(() => readdirSync(join(host.dir, 'layers/shop/tasks')), POLL).toEqual([])
+  const again = await host.ctl('--key', deployerKey, 'run', '--approve', join(box.dir, 'saved.run'))
+  expect(again).toMatchObject({ code: 5, stderr: expect.stringContaining('cannot be replayed') })
+})
+
+test('under a threshold of two, a command needs a second operator', async ({ expect }) => {
+  const second = generateKeyPair()
+  const [secondKey, policy, file] = ['second.key', 'policy', 'two.run'].map(name => join(box.dir, name)) as [string, string, string]
+  writeFileSync(secondKey, formatKeyFile(second), { mode: 0o600 })
+  const current = parse((await host.ctl('policy', 'show', '--yaml')).stdout)
+  const next = { ...current, threshold: 2, operators: [...current.operators, second.publicKey] }
+  writeFileSync(`${policy}.yaml`, stringify(next))
+  expectExit(await host.ctl('policy', 'apply', `${policy}.yaml`, '--sign', policy), 0)
+  expectExit(await host.ctl('--key', secondKey, 'policy', 'approve', policy), 0)
+
+  const alone = await host.ctl('run', 'shop', '--', 'cat', 'name')
+  expect(alone).toMatchObject({ code: 5, stdout: '', stderr: expect.stringContaining("1 of the 2 operators' signatures") })
+  expect((await host.ctl('run', 'shop', '--sign', file, '--', 'cat', 'name')).stdout).toContain('1 of 2 signatures')
+  const approved = await host.ctl('--key', secondKey, 'run', '--approve', file)
+  expect(approved).toMatchObject({ code: 0, stdout: 'shop', stderr: expect.stringContaining('["cat","name"]') })
+})

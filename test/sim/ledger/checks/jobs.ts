@@ -1,0 +1,44 @@
+import { eraOf, PRE_DEPLOY } from '../../../../protocol/index.ts'
+import type { Host, JobCheck, Task, World } from '../types.ts'
+import { appOf } from './read.ts'
+
+export function createJobCheck(world: () => World): JobCheck {
+  const started: { readonly host: Host; readonly app: string; readonly task: Task; readonly era: number }[] = []
+  const found = (text: string): void => void world().watch.violations.push(`J1: ${text}`)
+  return {
+    started(host, { name: app }, task) {
+      const { now, watch, plans, recovery } = world()
+      const { job, due } = task.run
+      const earlier = started.filter(each => each.app === app && each.task.run.job === job)
+      if (earlier.some(each => each.task.run.due === due)) found(`${job} of ${app} started twice for ${due}`)
+      const isAsked = [...plans.values()].some(({ body }) => body.generation === due && body.preDeploy === true)
+      if (job === PRE_DEPLOY && !isAsked) found(`a pre-deploy command started for generation ${due}, which has none`)
+      // A write-off or a recovery declares a host gone that may not be, and a deploy does not wait for a lost one.
+      const era = eraOf(host.first.epoch)
+      const isRunning = (other: (typeof started)[number]): boolean =>
+        other.task.endsAt > now && !other.host.gone && !watch.newest().fenced.includes(other.host.node)
+      if (job !== PRE_DEPLOY && earlier.some(other => isRunning(other) && (!recovery || other.era === era)))
+        found(`${job} of ${app} overlaps itself`)
+      started.push({ host, app, task, era })
+    },
+    flips({ name: app, intent }) {
+      if (intent?.act !== 'replace' || intent.kind !== 'replace') return
+      const { body } = world().plan(intent.plan)!
+      const hasPassed = started.some(
+        ({ app: of, task: { run, result, endsAt } }) =>
+          of === app && run.job === PRE_DEPLOY && run.due === body.generation && result.code === 0 && endsAt <= world().now,
+      )
+      // A plan whose hosts all ran the image already completes without the command.
+      if (body.preDeploy === true && !hasPassed && !world().checks.targets.wasDonePerApp(body))
+        found(`a host took generation ${body.generation} before its pre-deploy command had succeeded`)
+    },
+    unsettled() {
+      const { schedule, watch } = world()
+      for (const { name } of schedule.apps) {
+        const open = appOf(watch.newest(), name)?.jobs?.find(({ runs }) => runs.at(-1)?.end === null)
+        if (open !== undefined) return `J1: a run of ${open.name} of ${name} never ends, so the job cannot run again`
+      }
+      return undefined
+    },
+  }
+}

@@ -1,0 +1,118 @@
+import { millis, type NodeId, PRE_DEPLOY, type RunResult } from '../../../protocol/index.ts'
+import {
+  type Absences,
+  apply,
+  appState,
+  createJobScheduler,
+  isPlaced,
+  isRefusal,
+  type JobEffect,
+  type JobHost,
+  type JobInput,
+  type LocalRun,
+  lostRuns,
+  trackUnreachable,
+} from '../../../rollout/index.ts'
+import { appOf } from './checks/read.ts'
+import { propose } from './proposals.ts'
+import type { Host, Layer, Task, World } from './types.ts'
+import { seesAlive } from './world.ts'
+
+// Runs a layer's real job scheduler as daemon/rollout/jobs does. A command outlives its daemon, and dies with its host.
+
+const TIMEOUT_MS = 4_000
+const JOBS = { tick: { schedule: '* * * * * *', timezone: 'UTC', timeout: TIMEOUT_MS } }
+/** Shorter than in the daemon, so that hosts compete for each time. */
+const TURN_MS = 30
+const CHECK_MS = 1_000
+
+export function bootJobs(world: World, host: Host, layer: Layer): void {
+  if (!world.schedule.jobs) return
+  // A disk that was restored from a snapshot has no record of the runs.
+  if (world.faulty && layer.tasks.length > 0 && world.random.int(4) === 0) {
+    world.tally['job-record-lost'] += 1
+    for (const task of layer.tasks.splice(0)) task.endsAt = Math.min(task.endsAt, world.now)
+  }
+  const runs = layer.tasks.map(({ run }) => run)
+  layer.scheduler = createJobScheduler({ node: host.node, layer: layer.name, runs, random: world.random })
+  for (const task of layer.tasks) {
+    world.tally['job-adopted'] += 1
+    awaitEnd(world, host, layer, task)
+    if (world.broken === 'job-restarted') start(world, host, layer, task.run)
+  }
+}
+
+/** Tells the scheduler what the host knows and runs now. */
+export function observeJobs(world: World, host: Host, layer: Layer): void {
+  if (!world.schedule.jobs || host.heard === undefined) return
+  const app = appState(host.heard, layer.name, world.plan)
+  const { awaitsPreDeploy: generation, wanted, token } = layer.machine.view()
+  const isWanted = world.faulty && isPlaced(app, host.node, host.member.view.labels)
+  const state: JobHost = {
+    image: layer.current,
+    isInService: isWanted && token === null && !host.drained,
+    jobs: world.faulty ? JOBS : {},
+    preDeploy: generation === undefined ? undefined : { generation, image: wanted!, timeout: TIMEOUT_MS, ...layer.position },
+    delayOf: () => TURN_MS * world.all.indexOf(host),
+  }
+  input(world, host, layer, { type: 'situation', app, host: state })
+}
+
+function input(world: World, host: Host, layer: Layer, next: JobInput): void {
+  for (const effect of layer.scheduler!.step(host.clock(), next)) perform(world, host, layer, effect)
+}
+
+function perform(world: World, host: Host, layer: Layer, effect: JobEffect): void {
+  if (effect.type === 'start') return start(world, host, layer, effect.run)
+  if (effect.type === 'forget') return void (layer.tasks = layer.tasks.filter(({ run }) => run.id !== effect.run.id))
+  if (effect.type === 'wakeAt') {
+    const mine = ++layer.jobWakes
+    return world.at(host, Math.max(0, effect.at - host.clock()), () => {
+      if (mine === layer.jobWakes) input(world, host, layer, { type: 'wake' })
+    })
+  }
+  const { action } = effect
+  const own = world.broken === 'claim-by-gossip' && action.type === 'claim' && apply(host.heard!, action, world.plan)
+  if (own && !isRefusal(own))
+    return world.at(host, 1, () => input(world, host, layer, { type: 'answered', action, app: appState(own, layer.name) }))
+  // The worst moment to be killed: the claim may be committed, and nothing is on disk.
+  if (world.faulty && action.type === 'claim' && world.random.int(30) === 0) world.at(host, world.random.int(60), host.kill)
+  propose(world, host, action, outcome => {
+    const app = outcome.type === 'no-quorum' ? null : appState(outcome.value, layer.name)
+    input(world, host, layer, { type: 'answered', action, app })
+  })
+}
+
+function start(world: World, host: Host, layer: Layer, run: LocalRun): void {
+  const { random } = world
+  const result: RunResult = { outcome: 'exited', code: world.faulty && random.int(6) === 0 ? 1 : 0 }
+  const task = { run, result, endsAt: world.now + random.int(random.int(4) === 0 ? TIMEOUT_MS : 300) }
+  world.tally[run.job !== PRE_DEPLOY ? 'job-started' : result.code === 0 ? 'pre-deploy-passed' : 'pre-deploy-failed'] += 1
+  world.checks.jobs.started(host, layer, task)
+  layer.tasks.push(task)
+  awaitEnd(world, host, layer, task)
+}
+
+const awaitEnd = (world: World, host: Host, layer: Layer, { run, result, endsAt }: Task): void =>
+  world.at(host, Math.max(0, endsAt - world.now), () => input(world, host, layer, { type: 'ended', id: run.id, result }))
+
+/** A voter ends the runs of hosts that are gone, as daemon/rollout/jobs/lost-runs.ts does. */
+export function endLostRuns(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {
+  const value = host.heard ?? host.first
+  const isVoter = value.voters.includes(host.node)
+  const find = (node: NodeId) => ({ status: seesAlive(world, host, node) ? 'alive' : 'failed' })
+  const absences = (isVoter && trackUnreachable(before, value, find, watchedMs)) || new Map()
+  const patience = world.broken === 'lost-at-once' ? Number.POSITIVE_INFINITY : watchedMs
+  const [action] = lostRuns(value, absences, patience, millis(host.clock()))
+  const again = (): void => world.at(host, CHECK_MS, () => endLostRuns(world, host, absences, watchedMs + CHECK_MS))
+  // A rollout is not late while it waits for its pre-deploy command.
+  const isWaiting = world.schedule.apps.some(({ name }) =>
+    appOf(world.watch.newest(), name)?.jobs?.some(job => job.name === PRE_DEPLOY && job.runs.at(-1)?.end === null),
+  )
+  if (isWaiting) world.calmSince = Math.max(world.calmSince, world.now)
+  if (action === undefined) return again()
+  propose(world, host, action, ({ type }) => {
+    if (type === 'committed') world.tally['job-lost'] += 1
+    again()
+  })
+}
