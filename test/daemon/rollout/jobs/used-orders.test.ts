@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { openUsedOrders } from '../../../../daemon/rollout/jobs/used-orders.ts'
+import { millis, sha256 } from '../../../../protocol/index.ts'
+
+const order = (clock: number) => ({ id: sha256(Buffer.from(`${clock}`)), clock: millis(clock) })
+
+function disk() {
+  let file: Uint8Array | undefined
+  return { readFile: async () => file, writeDurably: async (_: string, bytes: Uint8Array) => void (file = bytes) }
+}
+
+test('an order is refused after its id was dropped from the list', async () => {
+  const use = await openUsedOrders(disk() as never, () => millis(0))
+  for (let clock = 1; clock <= 1_026; clock++) await use(order(clock))
+  for (const clock of [1, 2, 3, 1_026]) await expect(use(order(clock))).rejects.toMatchObject({ code: 'refused' })
+})
+
+test('after the list was lost, earlier orders are refused, also after another restart', async () => {
+  const store = disk()
+  await openUsedOrders({ ...store, damage: { hasLost: () => true } } as never, () => millis(100))
+  const use = await openUsedOrders(store as never, () => millis(200))
+  await expect(use(order(99))).rejects.toThrow('sign it again')
+  await use(order(101))
+})

@@ -1,0 +1,100 @@
+import { expect, test } from 'vitest'
+import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import {
+  apply,
+  createJobScheduler,
+  isRefusal,
+  type JobEffect,
+  type JobHost,
+  type JobInput,
+  missedTimes,
+} from '../../../rollout/index.ts'
+import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
+import { group } from '../ledger/group.ts'
+
+const MINUTE = 60_000
+const HOUR = 60 * MINUTE
+const FIRST = Math.ceil(NOW / HOUR) * HOUR
+const HOURLY = { schedule: '0 * * * *', timezone: 'UTC', timeout: 3 * HOUR }
+
+function hostOf(ledger = group().roll('v1'), state: Partial<JobHost> = {}, seed = 1) {
+  const node = NODES[0] as NodeId
+  const machine = createJobScheduler({ node, layer: 'app', runs: [], random: seededRandom(seed) })
+  const host = { image: image('v1'), isInService: true, jobs: { report: HOURLY }, delayOf: () => 0, ...state }
+  const self = {
+    ledger,
+    /** Whether the voters' answers arrive. They commit the proposal either way. */
+    hears: true,
+    started: [] as Extract<JobEffect, { type: 'start' }>['run'][],
+    step(now: number, input: JobInput = { type: 'situation', app: ledger.app(), host }): void {
+      for (const effect of machine.step(millis(now), input)) {
+        if (effect.type === 'start') self.started.push(effect.run)
+        if (effect.type !== 'propose') continue
+        const result = apply(ledger.value, effect.action, knownPlans)
+        if (!isRefusal(result)) ledger.value = result
+        self.step(now, { type: 'answered', action: effect.action, app: self.hears ? ledger.app() : null })
+      }
+    },
+    end: (now: number) =>
+      self.step(now, { type: 'ended', id: self.started.at(-1)!.id, result: { outcome: 'exited', code: 0 } }),
+    hours: () => self.started.map(({ due }) => (due - FIRST) / HOUR),
+    missed: (now: number) =>
+      missedTimes(ledger.app(), 'report', HOURLY, millis(now)).map(({ from, count }) => [(from - FIRST) / HOUR, count]),
+  }
+  return self
+}
+
+test('a job starts at its time, up to five minutes late, and is missed after that', () => {
+  const host = hostOf()
+  for (const now of [FIRST - 1, FIRST, FIRST + HOUR + 4 * MINUTE, FIRST + 2 * HOUR + 6 * MINUTE]) {
+    host.step(now)
+    if (host.started.length > 0) host.end(now)
+  }
+  expect(host.hours()).toEqual([0, 1])
+  expect(host.missed(FIRST + 2 * HOUR + MINUTE)).toEqual([])
+  expect(host.missed(FIRST + 3 * HOUR + 6 * MINUTE)).toEqual([[2, 2]])
+  expect(host.missed(FIRST + 500 * HOUR)).toEqual([[2, null]])
+})
+
+test('a time during a run is missed, and not started when that ends', () => {
+  const host = hostOf()
+  host.step(FIRST)
+  host.step(FIRST + HOUR)
+  host.end(FIRST + HOUR + MINUTE)
+  host.step(FIRST + HOUR + 2 * MINUTE)
+  host.step(FIRST + 2 * HOUR)
+  expect(host.hours()).toEqual([0, 2])
+  expect(host.missed(FIRST + 2 * HOUR)).toEqual([[1, 1]])
+})
+
+test('a claim whose answer was lost starts once a quorum confirms it', () => {
+  const host = hostOf()
+  host.hears = false
+  host.step(FIRST)
+  host.step(FIRST + 5_000)
+  expect(host.started).toEqual([])
+  host.hears = true
+  host.step(FIRST + 10_000)
+  host.step(FIRST + 15_000)
+  expect(host.hours()).toEqual([0])
+})
+
+test('a claim from before a restart is reported as lost, and not started', () => {
+  const before = hostOf()
+  before.hears = false
+  before.step(FIRST)
+  const after = hostOf(before.ledger, {}, 2)
+  after.step(FIRST + 1_000)
+  expect(after.started).toEqual([])
+  expect(after.ledger.app().jobs![0]!.runs).toMatchObject([{ due: FIRST, end: { outcome: 'lost' } }])
+})
+
+test.each([
+  ['is out of service', { isInService: false }],
+  ['runs an old release', { image: image('v0') }],
+  ['waits for its turn', { delayOf: () => 2_000 }],
+])('a host that %s starts no job', (_, state) => {
+  const host = hostOf(undefined, state)
+  host.step(FIRST + 1_000)
+  expect(host.started).toEqual([])
+})

@@ -1,0 +1,156 @@
+import { describe, expect, test } from 'vitest'
+import { type NodeId, PRE_DEPLOY } from '../../../../protocol/index.ts'
+import {
+  apply,
+  decodeProposal,
+  decodeValue,
+  draftRecovery,
+  encodeProposal,
+  encodeValue,
+  forbidden,
+  isDenied,
+  isRefusal,
+  lostRuns,
+  recovered,
+  stalled,
+} from '../../../../rollout/index.ts'
+import { image, knownPlans, later, NODES, NOW } from '../fixtures.ts'
+import { refused } from '../formats.ts'
+import { type Group, grant, group, placedOn } from '../group.ts'
+
+const [a, b, , outsider] = NODES as [NodeId, NodeId, NodeId, NodeId]
+const MINUTE = 60_000
+
+const claim = (node: NodeId, due: number, job = 'report') =>
+  ({ type: 'claim', app: 'app', job, due, node, id: 7, timeout: MINUTE, schedule: '', now: NOW }) as const
+const finish = (node: NodeId, due: number, job = 'report', code: number | null = 0) =>
+  ({ ...claim(node, due, job), type: 'finish', outcome: code === null ? 'lost' : 'exited', code }) as const
+
+/** Claims and finishes a run at a time when every clock shows its due time. */
+function runAt(ledger: Group, due: number, job?: string): string {
+  for (const action of [claim(a, due, job), finish(a, due, job)]) {
+    const result = apply(ledger.value, { ...action, now: due as never }, knownPlans)
+    if (isRefusal(result)) return result.refused
+    ledger.value = result
+  }
+  return 'ran'
+}
+
+describe('a scheduled job', () => {
+  test('is granted once for each time, and not while it runs', () => {
+    const ledger = group().roll('v1').act(claim(a, NOW))
+    expect(refused(ledger.value, claim(b, NOW))).toBe('unchanged')
+    expect(refused(ledger.value, claim(b, NOW + MINUTE))).toBe('turn')
+    expect(refused(ledger.value, claim(b, NOW, 'other'))).toBe('allowed')
+    ledger.act(finish(a, NOW))
+    expect([NOW, NOW + MINUTE].map(due => refused(ledger.value, claim(b, due)))).toEqual(['unchanged', 'allowed'])
+  })
+
+  test('is not granted again for a time whose run has been forgotten', () => {
+    const ledger = group().roll('v1')
+    const times = Array.from({ length: 30 }, (_, at) => NOW + at * MINUTE)
+    expect(new Set(times.map(due => runAt(ledger, due)))).toEqual(new Set(['ran']))
+    expect(new Set(times.map(due => runAt(ledger, due)))).toEqual(new Set(['unchanged']))
+    expect(decodeValue(encodeValue(ledger.value))).toEqual(ledger.value)
+  })
+
+  test('goes on after a voter has run it with its clock a year ahead', () => {
+    const ledger = group().roll('v1')
+    const ahead = Array.from({ length: 20 }, (_, at) => NOW + 525_600 * MINUTE + at * 120 * MINUTE)
+    const present = Array.from({ length: 20 }, (_, at) => NOW + (at + 1) * 120 * MINUTE)
+    expect(new Set([NOW, ...ahead, ...present].map(due => runAt(ledger, due)))).toEqual(new Set(['ran']))
+    expect(runAt(ledger, ahead[3]!)).toBe('unchanged')
+  })
+
+  test('is refused to a host without a replica, and for a time that is far from the clock', () => {
+    const { value } = group().roll('v1', placedOn(a))
+    expect(refused(value, claim(b, NOW))).toBe('turn')
+    expect(refused(value, claim(a, NOW + 60 * MINUTE))).toBe('expired')
+  })
+
+  test('is claimed and finished by a member only for itself', () => {
+    const asker = { node: b, isInGroup: true } as never
+    for (const action of [claim(a, NOW), finish(a, NOW)]) expect(forbidden('web', action, asker)).toBeDefined()
+    for (const action of [claim(b, NOW), finish(b, NOW)]) expect(forbidden('web', action, asker)).toBeUndefined()
+    expect(refused(group().roll('v1').act(claim(a, NOW)).value, finish(b, NOW))).toBe('stale')
+    expect(decodeProposal(encodeProposal('web', claim(a, NOW)), undefined as never).action).toEqual(claim(a, NOW))
+  })
+
+  test('made-up names do not grow the ledger without bound', () => {
+    const ledger = group().roll('v1')
+    for (let at = 0; at < 100; at++) runAt(ledger, NOW, `job${at}`)
+    expect(ledger.app().jobs).toHaveLength(33)
+  })
+
+  test('is not granted after a recovery for a time that the lost voters may have granted', () => {
+    const found = { voters: [a], lost: [], members: [], planned: 1, now: later(MINUTE), chance: 0 }
+    const ledger = group().roll('v1')
+    ledger.value = recovered(draftRecovery(ledger.value, found))
+    expect([NOW, NOW + 7 * MINUTE].map(due => runAt(ledger, due))).toEqual(['stale', 'ran'])
+  })
+
+  test('of a host that is gone is given up only after its timeout, or its write-off', () => {
+    const ledger = group().roll('v1').act(claim(b, NOW))
+    const lostAfter = (ms: number) => lostRuns(ledger.value, new Map([[b, 0]]), ms, NOW).length
+    expect([MINUTE, 2 * MINUTE].map(lostAfter)).toEqual([0, 1])
+    ledger.act({ type: 'write-off', node: b, reason: '' })
+    expect(lostAfter(0)).toBe(1)
+  })
+})
+
+describe('a pre-deploy command', () => {
+  const deploying = (rest = {}) =>
+    group()
+      .roll('v1')
+      .start('v2', { preDeploy: true, ...rest })
+
+  test('holds back every permit until it has succeeded', () => {
+    const ledger = deploying()
+    expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
+    ledger.act(claim(a, 2, PRE_DEPLOY))
+    expect(refused(ledger.value, grant(a, { app: 'app', failing: true }))).toBe('turn')
+    expect(stalled(ledger.app(), ledger.plan().body, later(600 * MINUTE))).toBeUndefined()
+    expect(ledger.act(finish(a, 2, PRE_DEPLOY)).finish().app().phase).toBe('done')
+    expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
+  })
+
+  test('is refused outside the roster, during a pause, and for a plan without one', () => {
+    expect(refused(deploying().value, claim(outsider, 2, PRE_DEPLOY))).toBe('not-in-roster')
+    expect(refused(deploying().order('pause').value, claim(a, 2, PRE_DEPLOY))).toBe('phase')
+    expect(refused(group().roll('v1').start('v2').value, claim(a, 2, PRE_DEPLOY))).toBe('stale')
+  })
+
+  test.each([
+    ['rolled-back', {}],
+    ['aborted', { reversible: false }],
+  ])('that fails leaves the rollout %s, and denies no image', (phase, rest) => {
+    const ledger = deploying(rest)
+      .act(claim(a, 2, PRE_DEPLOY))
+      .act(finish(a, 2, PRE_DEPLOY, 1))
+    expect(ledger.app()).toMatchObject({ phase, reason: { code: 'pre-deploy-failed' }, target: { image: image('v1') } })
+    expect(isDenied(ledger.value, image('v2'))).toBe(false)
+  })
+
+  test('whose host returns after it was given up has its result recorded, and the deploy stays failed', () => {
+    const ledger = deploying()
+      .act(claim(a, 2, PRE_DEPLOY))
+      .act(finish(a, 2, PRE_DEPLOY, null))
+      .act(finish(a, 2, PRE_DEPLOY))
+    expect(ledger.app()).toMatchObject({ phase: 'rolled-back', jobs: [{ runs: [{ end: { code: 0 } }] }] })
+  })
+
+  test('of an aborted deploy must end before the next starts, and does not count for it', () => {
+    const ledger = deploying()
+      .act(claim(a, 2, PRE_DEPLOY))
+      .order('abort')
+      .start('v3', { preDeploy: true })
+    expect(refused(ledger.value, claim(b, 3, PRE_DEPLOY))).toBe('turn')
+    ledger.act(finish(a, 2, PRE_DEPLOY))
+    expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
+    expect(refused(ledger.value, claim(b, 3, PRE_DEPLOY))).toBe('allowed')
+  })
+
+  test('is refused by a ledger of 0.2, which would ignore it', () => {
+    expect(() => group('legacy').start('v1', { preDeploy: true })).toThrow(/upgraded/)
+  })
+})
