@@ -61,6 +61,9 @@ export const manifestSchema = z.object({
 })
 export type Manifest = z.infer<typeof manifestSchema>
 
+/** Whether two images have the same content, whatever their names and run settings. */
+export const hasSameFiles = (a: Manifest, b: Manifest): boolean => a.kind === b.kind && a.index === b.index
+
 /** A publisher's signed statement that this image may run in the fleet. */
 export const endorsementSchema = z.object({ image: digest })
 export type Endorsement = z.infer<typeof endorsementSchema>

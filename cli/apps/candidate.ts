@@ -1,7 +1,6 @@
 // Makes a release from a deploy file, and compares it with what the group has.
 import {
   type AppView,
-  type Digest,
   FleetError,
   type Manifest,
   type Plan,
@@ -12,7 +11,6 @@ import {
 import type { Context } from '../context.ts'
 import type { Measured } from '../images/build/index.ts'
 import { checked } from '../input/checked.ts'
-import { short } from '../output/text.ts'
 import type { RolloutStartOptions } from '../rollouts/start.ts'
 import type { Signer } from '../trust/signer.ts'
 import type { DeployFile } from './file.ts'
@@ -89,31 +87,6 @@ export async function candidateOf(
     version === undefined && running !== undefined && digestOf(named(running.version)) === digestOf(running)
   const manifest = isSame ? running : named(version)
   return { group, manifest, measured, app, running, release, placement }
-}
-
-/** The images that have the release's name and version already. */
-export async function namesakesOf({ client }: Context, { group, manifest, app }: Candidate): Promise<Digest[]> {
-  const [{ images }, { generations }] = await Promise.all([
-    client.call('GET /v1/images'),
-    client.call('GET /v1/rollouts/:group/history', { params: { group } }),
-  ])
-  return [
-    ...images.map(({ digest, name, version }) => ({ digest, version: `${name}:${version}` })),
-    ...generations.map(({ image }) => image),
-    ...(app === undefined ? [] : [...app.earlier, ...(app.target === null ? [] : [app.target])]),
-  ]
-    .filter(({ version }) => version === labelOf(manifest))
-    .map(({ digest }) => digest)
-}
-
-/** A version that means two things could not be rolled back to. */
-export function assertVersionFree({ manifest }: Candidate, namesakes: readonly Digest[]): void {
-  const [other] = namesakes
-  if (other !== undefined && !namesakes.includes(digestOf(manifest)))
-    throw new FleetError(
-      'conflict',
-      `${labelOf(manifest)} exists with other files or settings (image ${short(other)}); give another --version, or leave it out to get a unique one`,
-    )
 }
 
 export const summaryOf = ({ group, manifest }: Candidate, changed: boolean): object => ({

@@ -7,16 +7,7 @@ import { requireQuorum } from '../rollouts/quorum-watch.ts'
 import type { RolloutStartOptions as PlanOptions } from '../rollouts/start.ts'
 import { assertMayDeploy } from '../trust/authority.ts'
 import { signerOf } from '../trust/signer.ts'
-import {
-  assertVersionFree,
-  type Candidate,
-  candidateOf,
-  type Deployment,
-  namesakesOf,
-  placementLines,
-  releaseOf,
-  summaryOf,
-} from './candidate.ts'
+import { type Candidate, candidateOf, type Deployment, placementLines, releaseOf, summaryOf } from './candidate.ts'
 import { groupFor } from './destination.ts'
 import { areDevicesWithSomeOffline, rolloutToSupersede } from './devices.ts'
 import { showPlan } from './dry-run.ts'
@@ -32,6 +23,7 @@ import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
 import { withSource } from './source.ts'
+import { assertVersionFree, namesakesOf } from './versions.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
   readonly version?: string

@@ -132,14 +132,18 @@ function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): I
   )
 }
 
-/** `text` is a version, `name:version`, or the start of a digest. */
+/** `text` is a version, `name:version`, or the start of a digest. A version means its newest release. */
 function releaseNamed({ app, group, target, earlier }: AppView, text: string): Image {
   const known = [...(target === null ? [] : [target]), ...earlier]
   const image =
     known.find(({ version }) => version === text || version?.endsWith(`:${text}`)) ??
     known.find(({ digest }) => text.length >= 6 && digest.startsWith(text))
   if (image !== undefined) return image
-  const versions = known.map(({ version, digest }) => version?.replace(/^.*:/, '') ?? short(digest))
+  const versions = known.map(({ version, digest }, at) =>
+    version === null || known.findIndex(each => each.version === version) < at
+      ? short(digest)
+      : version.replace(/^.*:/, ''),
+  )
   throw new FleetError(
     'not-found',
     `no rollout of ${app} ${text} has completed in group ${group}; choose one of: ${versions.join(', ') || 'none'}`,

@@ -1,6 +1,7 @@
 import { type Digest, FleetError, openManifest, sha256, toFleetError } from '../../protocol/index.ts'
 import { buildImage, bytesOnDisk, imageFilesOf, imageNotFound, unpackImage } from '../../rollout/index.ts'
 import { createImageFetcher } from './fetcher.ts'
+import { theImageMeant } from './reference.ts'
 import { type ImageServer, serveImages } from './server.ts'
 import { createTraffic } from './transfer/traffic.ts'
 import type { ImageContent, ImageFetcher, ImageIntake, ImageLookup, Images, ImagesInit } from './types.ts'
@@ -97,12 +98,7 @@ function createLookup(init: ImagesInit): ImageLookup {
           'not-found',
           `no image ${JSON.stringify(reference)} on this host; see "fleetctl image list"`,
         )
-      if (found.length > 1)
-        throw new FleetError(
-          'conflict',
-          `image reference ${JSON.stringify(reference)} is ambiguous: it matches ${found.map(({ digest }) => digest.slice(0, 12)).join(', ')}; give a digest`,
-        )
-      return found[0]!
+      return theImageMeant(reference, found)
     },
     tagged: init.tagged,
     heldChunks: image => image.index.reduce((sum, ref) => sum + Number(store.has(ref.digest)), 0),

@@ -1,4 +1,4 @@
-import type { Digest, Manifest } from '../../../protocol/index.ts'
+import type { Manifest } from '../../../protocol/index.ts'
 import { findEarlierImage } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { isContainerSource } from '../../images/build/container/index.ts'
@@ -7,6 +7,7 @@ import { selectionOf } from '../../images/build/selection.ts'
 import type { DeployFile } from '../file.ts'
 import { warn } from '../preflight.ts'
 import { isInFleet, locateTree } from '../source.ts'
+import type { Namesake } from '../versions.ts'
 
 const EXCLUDED_BY_0_2 = ['.git', '/.env', '/.env.*']
 
@@ -15,12 +16,14 @@ export async function deployedEarlier(
   context: Context,
   file: DeployFile,
   manifest: Manifest,
-  namesakes: readonly Digest[],
+  namesakes: readonly Namesake[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
   if (isInFleet(file.source) || isContainerSource(file.source)) return undefined
+  // The source is read a second time only if one of them may be another packing of it.
+  if (namesakes.every(({ hasOtherFiles }) => !hasOtherFiles)) return undefined
   const earlier = await findEarlierImage({
     manifest,
-    namesakes,
+    namesakes: namesakes.map(({ digest }) => digest),
     wasUpgradedFromFirst: false,
     async measure(packing) {
       const { root, exclude } = await locateTree(file)

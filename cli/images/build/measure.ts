@@ -7,6 +7,7 @@ import {
   FleetError,
   type Manifest,
   sha256,
+  toFleetError,
 } from '../../../protocol/index.ts'
 import { cutTree, type Tree } from '../../../protocol/tree/index.ts'
 import type { Context } from '../../context.ts'
@@ -96,7 +97,12 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
 
 /** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
-  const found = await findImage(context, reference)
+  const found = await findImage(context, reference).catch((error: unknown) => {
+    // A version has a release for each group, and any of them has its files.
+    const { sameFiles } = toFleetError(error).detail
+    if (typeof sameFiles !== 'string') throw error
+    return findImage(context, sameFiles)
+  })
   const { kind, size, chunks, index, blobs, labels } = found.manifest
   // A label that is named after a blob holds its sha512 digest, which is part of the content's layout.
   const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))

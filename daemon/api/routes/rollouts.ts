@@ -1,12 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
+  type Digest,
   explanationText,
   FleetError,
   planVersionOf,
   type RolloutStatusView,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { isOver } from '../../../rollout/index.ts'
+import { appState, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
@@ -39,12 +40,22 @@ export function rolloutHandlers(deps: Deps) {
   const { images, store } = deps.images
   const { rollouts } = deps.rollouts
   const { find } = memberFinder(deps.cluster)
+  /** Each group has its own release of a version. This is the newest one here, preferring one that completed. */
+  function releaseIn(group: string, layer: string, reference: string): Digest | undefined {
+    const value = deps.rollouts.groups.known(group)
+    const matches = images.list().filter(({ manifest }) => `${manifest.name}:${manifest.version}` === reference)
+    const areReleases = matches.length > 0 && matches.every(({ manifest }) => manifest.release !== undefined)
+    if (value === undefined || !areReleases || images.tagged(reference) !== undefined) return undefined
+    const { history, phase } = appState(value, layer)
+    const named = history.filter(({ version }) => version === reference)
+    return (named.findLast(({ end }) => (end?.phase ?? phase) === 'done') ?? named.at(-1))?.image
+  }
   return {
     async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { image, ...scope } }, signal) {
       const { fleet } = trust.demand()
       const repacked =
         images.tagged(image) === undefined ? await lastOfRepacked(store, fleet, image, signal) : undefined
-      const stored = repacked ?? (await findImage(images, image, signal))
+      const stored = repacked ?? (await findImage(images, releaseIn(group, scope.layer, image) ?? image, signal))
       if (stored.endorsement === undefined)
         throw new FleetError(
           'refused',

@@ -1,0 +1,68 @@
+// A version names an app's files. Each group runs them with its own settings and secrets, as a release of its own.
+import { type Digest, FleetError, hasSameFiles, type Manifest, toFleetError } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { short } from '../output/text.ts'
+import type { Candidate } from './candidate.ts'
+import { changesBetween } from './changes.ts'
+import { listed } from './preflight.ts'
+import { digestOf, labelOf, manifestOf } from './release.ts'
+
+/** An image that has a release's name and version already. */
+export interface Namesake {
+  readonly digest: Digest
+  /** Undefined if no reachable member has it, or the key may not read it. */
+  readonly manifest: Manifest | undefined
+  readonly hasOtherFiles: boolean
+  /** The same app has had it in the same group. */
+  readonly isOwn: boolean
+}
+
+/** Those on the daemon, and those in the group's history. */
+export async function namesakesOf(context: Context, { group, manifest, release, app }: Candidate): Promise<Namesake[]> {
+  const [{ images }, { generations }] = await Promise.all([
+    context.client.call('GET /v1/images'),
+    context.client.call('GET /v1/rollouts/:group/history', { params: { group } }),
+  ])
+  const own = [
+    ...generations.filter(({ layer }) => layer === release.layer).map(({ image }) => image),
+    ...(app === undefined ? [] : [...app.earlier, ...(app.target === null ? [] : [app.target])]),
+  ]
+  const stored = images.map(({ digest, name, version }) => ({ digest, version: `${name}:${version}` }))
+  const named = [...own, ...stored].filter(({ version }) => version === labelOf(manifest))
+  const describe = async (digest: Digest): Promise<Namesake> => {
+    const found = digest === digestOf(manifest) ? manifest : await readableManifest(context, digest)
+    // Without its manifest, only its size can be compared.
+    const size = images.find(image => image.digest === digest)?.size
+    const hasOtherFiles = found === undefined ? size !== manifest.size : !hasSameFiles(found, manifest)
+    return { digest, manifest: found, hasOtherFiles, isOwn: own.some(image => image.digest === digest) }
+  }
+  return Promise.all([...new Set(named.map(({ digest }) => digest))].map(describe))
+}
+
+const readableManifest = (context: Context, digest: Digest): Promise<Manifest | undefined> =>
+  manifestOf(context, digest).catch((error: unknown) => {
+    if (toFleetError(error).code !== 'unauthorized') throw error
+    return undefined
+  })
+
+/** Throws `conflict` if the version would mean two things to `rollback --to`. New values of secrets are allowed. */
+export function assertVersionFree({ manifest, group }: Candidate, namesakes: readonly Namesake[]): void {
+  if (namesakes.some(({ digest }) => digest === digestOf(manifest))) return
+  for (const other of namesakes) {
+    const difference = differenceTo(manifest, other, group)
+    if (difference !== undefined)
+      throw new FleetError(
+        'conflict',
+        `${labelOf(manifest)} exists with other files or settings (image ${short(other.digest)}): ${difference}; give another --version, or leave it out to get a unique one`,
+      )
+  }
+}
+
+function differenceTo(manifest: Manifest, other: Namesake, group: string): string | undefined {
+  if (other.isOwn && other.manifest === undefined) return `group ${group} has had it, and no reachable host still has`
+  if (other.hasOtherFiles) return 'its files differ, and a version has the same files in every group'
+  const changed = changesBetween(other.manifest, manifest)
+    .filter(({ setting, from, to }) => !setting.startsWith('run.secrets.') || from === null || to === null)
+    .map(({ setting }) => setting)
+  return other.isOwn && changed.length > 0 ? `in group ${group} it has another ${listed(changed)}` : undefined
+}
