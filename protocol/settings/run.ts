@@ -6,6 +6,7 @@ import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
+import { parseTemplate } from './templates.ts'
 import { commandLine, relativePath, text, variableName, writablePath } from './text.ts'
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */
@@ -79,12 +80,16 @@ export const serviceFields = {
   checks: checksSchema,
 }
 
+const template = text.refine(value => parseTemplate(value) !== undefined, 'expected ${NAME} or ${NAME:-default}')
+
 /** The `run` section of a release. Times are milliseconds after parsing. */
 export const runSchema = z.strictObject({
   /** Optional for a container, whose image has one. */
   command: command.optional(),
   ...programFields,
   ...containerFields,
+  /** Variables made of secrets and inherited values, which the host fills in. A fleetd without this key refuses it. */
+  envTemplates: z.record(variableName, template).optional(),
   services: z
     .record(serviceName, z.strictObject(serviceFields))
     .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)

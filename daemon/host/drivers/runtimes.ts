@@ -1,7 +1,8 @@
-import { type Digest, FleetError } from '../../../protocol/index.ts'
+import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
+import { fillTemplates, inheritedByContainer, inheritedByProgram } from './variables/env-templates.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 
 /** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
@@ -29,9 +30,11 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     ...(await host.variables()),
     FLEET_DATA: host.dataDirectory(layer),
   })
+  const inherited = async (runtime: Workload['runtime'], slot: string): Promise<NodeJS.ProcessEnv> =>
+    runtime === 'container' ? inheritedByContainer(slot) : inheritedByProgram(host.dataDirectory(layer))
   return {
     of: ({ runtime }) => runtimes[runtime],
-    async verify({ runtime, run, fromRelease }) {
+    async verify({ runtime, run, secrets, fromRelease }) {
       const variables = await hostVariables()
       const [missing] = fromRelease ? missingTags(run, variables) : []
       if (missing !== undefined)
@@ -39,12 +42,21 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
           'refused',
           `the release uses \${${missing}}, and this host has no such tag; set it with "fleetctl tags"`,
         )
+      if (runtime === 'process') {
+        // These have no values yet. A container's image is not here yet either, so it is checked before the flip.
+        const later = [...settings.HOST_VARIABLES, ...Object.keys(secrets)].map(name => [name, ''])
+        fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
+      }
       await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
     },
-    async instance({ run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
+    async instance({ runtime, run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
       const ofHost = { ...(await hostVariables()), ...given }
       const run = expandRun(template, { ...ofHost, ...variables })
-      const env = { ...ofHost, ...run.env, ...(await host.secrets.resolve(secrets, signal)), ...variables }
+      const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }
+      const filled =
+        run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
+      // They stay out of `run.env`, so that a container runtime treats them as secrets.
+      const env = { ...ofHost, ...run.env, ...filled, ...overriding }
       return { image, slot, run, fromRelease, env }
     },
   }

@@ -38,6 +38,8 @@ export interface LayoutImage {
   readonly layers: readonly string[]
   /** The image's USER. Empty: root. */
   readonly user: string
+  /** The image's ENV, as NAME=VALUE. */
+  readonly env: readonly string[]
 }
 
 const pathOf = ({ digest }: z.infer<typeof descriptor>): string => `blobs/${digest.replace(':', '/')}`
@@ -75,7 +77,12 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
     if (found === undefined || found.os === 'unknown') continue
     const isTooNew = architecture === 'arm' && found.variant > armVersion
     if (found.os === 'linux' && found.architecture === architecture && !isTooNew)
-      return { config, layers: document.layers.map(pathOf), user: found.config?.User ?? '' }
+      return {
+        config,
+        layers: document.layers.map(pathOf),
+        user: found.config?.User ?? '',
+        env: found.config?.Env ?? [],
+      }
     others.add([found.os, found.architecture, found.variant].filter(Boolean).join('/'))
   }
   throw new FleetError(

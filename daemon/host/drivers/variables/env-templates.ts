@@ -1,0 +1,43 @@
+import { FleetError, type RunSettings, settings } from '../../../../protocol/index.ts'
+import { environmentWith } from '../../../base/environment.ts'
+import { readLayout } from '../container/layout.ts'
+
+/** Linux starts no program with a longer variable. */
+const MAX_VALUE_BYTES = 128 * 1024
+/** What Docker and podman give a container whose image sets none. */
+const CONTAINER_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+
+type Values = Readonly<Record<string, string | undefined>>
+
+/** What a release's program has without `run.env`. */
+export const inheritedByProgram = (dataDirectory: string): Values => environmentWith({ HOME: dataDirectory }, true)
+
+/** The ENV of the image in a slot. */
+export async function inheritedByContainer(slot: string): Promise<Values> {
+  const pairs = (await readLayout(slot)).env.map(entry => entry.split(/=(.*)/s, 2))
+  return { PATH: CONTAINER_PATH, ...Object.fromEntries(pairs) }
+}
+
+/** The variables of `run.envTemplates`. They may hold secrets. Throws `refused`, and quotes no value. */
+export function fillTemplates({ envTemplates = {} }: RunSettings, values: Values): Record<string, string> {
+  return Object.fromEntries(Object.entries(envTemplates).map(([name, text]) => [name, fill(name, text, values)]))
+}
+
+function fill(variable: string, template: string, values: Values): string {
+  const refuse = (why: string): never => {
+    throw new FleetError('refused', `cannot set the variable ${variable}: ${why}`)
+  }
+  const lookUp = ({ name, fallback }: settings.Reference): string => {
+    const value = Object.hasOwn(values, name) ? values[name] : undefined
+    return (
+      (value || (fallback ?? value)) ??
+      refuse(`it uses \${${name}}, which is not set here; set that in run.env, or write \${${name}:-default}`)
+    )
+  }
+  let result = ''
+  for (const part of settings.parseTemplate(template)!) {
+    result += settings.isReference(part) ? lookUp(part) : part
+    if (result.length > MAX_VALUE_BYTES) refuse(`its value is longer than ${MAX_VALUE_BYTES / 1024} KiB`)
+  }
+  return result
+}

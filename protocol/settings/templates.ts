@@ -1,0 +1,36 @@
+// References to variables in the syntax of Compose: `$NAME`, `${NAME}`, `${NAME:-default}`, and `$$` for a dollar sign.
+
+export interface Reference {
+  readonly name: string
+  /** Used if the variable is unset or empty. */
+  readonly fallback?: string | undefined
+}
+
+export type TemplatePart = string | Reference
+
+/** The last alternative matches a `${` that starts no valid reference. */
+const TOKEN = /\$\$|\$([A-Za-z_]\w*)|\$\{([A-Za-z_]\w*)(?::-([^${}]*))?\}|\$\{/g
+
+/** What a program has without `run.env` and its secrets, apart from the FLEET_ variables. */
+export const INHERITED_VARIABLES: readonly string[] = ['PATH', 'HOME', 'LANG', 'TZ']
+
+export const isReference = (part: TemplatePart): part is Reference => typeof part !== 'string'
+
+/** Undefined if it has a `${` that starts no reference. */
+export function parseTemplate(template: string): TemplatePart[] | undefined {
+  const parts: TemplatePart[] = []
+  let end = 0
+  for (const { 0: token, 1: bare, 2: braced, 3: fallback, index } of template.matchAll(TOKEN)) {
+    if (token === '${') return undefined
+    const name = bare ?? braced
+    parts.push(template.slice(end, index), name === undefined ? '$' : { name, fallback })
+    end = index + token.length
+  }
+  return [...parts, template.slice(end)].filter(part => part !== '')
+}
+
+const formatReference = ({ name, fallback }: Reference): string =>
+  fallback === undefined ? `\${${name}}` : `\${${name}:-${fallback}}`
+
+export const formatTemplate = (parts: readonly TemplatePart[]): string =>
+  parts.map(part => (isReference(part) ? formatReference(part) : part.replaceAll('$', () => '$$'))).join('')
