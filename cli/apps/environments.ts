@@ -13,8 +13,10 @@ type Path = readonly PropertyKey[]
 export interface Variant {
   readonly environment: string | undefined
   readonly value: unknown
-  /** Mistakes in what the environment removes. */
+  /** Found before validation. Each stands for what the schema says about the same key. */
   readonly problems: readonly Finding[]
+  /** Warnings, or the cause if the schema refuses the same key. */
+  readonly literals?: readonly Finding[]
   /** Where in the file a key of `value` was written. */
   locate(path: Path): Path
 }
@@ -48,7 +50,11 @@ export function variantsOf(yaml: YamlFile, schema: z.ZodType): Variant[] {
 }
 
 /** Throws `bad-input` unless the file has that environment. */
-export function chooseVariant(file: string, variants: readonly Variant[], environment: string | undefined): Variant {
+export function chooseVariant<V extends Variant>(
+  file: string,
+  variants: readonly V[],
+  environment: string | undefined,
+): V {
   const chosen = variants.find(variant => variant.environment === environment)
   if (chosen !== undefined) return chosen
   const names = variants.flatMap(variant => variant.environment ?? [])
@@ -118,23 +124,31 @@ function without(value: unknown, [key, ...rest]: Path): unknown {
   return rest.length === 0 ? others : { ...value, [key]: without(inner, rest) }
 }
 
+/** A long form, such as that of a port, is refused as a whole. */
+const causeOf = (problem: Finding, { problems, literals = [] }: Variant): Finding =>
+  [...problems, ...literals].find(({ path }) =>
+    [path, ...(typeof path.at(-2) === 'number' ? [path.slice(0, -1)] : [])].some(
+      each => each.join('.') === problem.path.join('.'),
+    ),
+  ) ?? problem
+
 /**
  * Validates every variant, and throws `bad-input` with the problems of all. Returns the results. The file by itself
  * may leave required keys to its environments, unless it is `chosen`, and then has no result.
  */
-export function checkVariants<S extends z.ZodType>(
+export function checkVariants<S extends z.ZodType, V extends Variant>(
   yaml: YamlFile,
   schema: S,
-  variants: readonly Variant[],
-  chosen: Variant,
-): Map<Variant, z.output<S>> {
-  const results = new Map<Variant, z.output<S>>()
+  variants: readonly V[],
+  chosen: V,
+): Map<V, z.output<S>> {
+  const results = new Map<V, z.output<S>>()
   const problems = new Map<string, Finding>()
   for (const variant of variants) {
     const { environment, value, locate } = variant
     const attempt = yaml.attempt(schema, value, locate)
     if (attempt.data !== undefined) results.set(variant, attempt.data)
-    for (const problem of [...variant.problems, ...attempt.problems]) {
+    for (const problem of [...variant.problems, ...attempt.problems.map(each => causeOf(each, variant))]) {
       if (problem.isMissing && environment === undefined && variant !== chosen) continue
       const isInherited = environment !== undefined && problem.path[0] !== 'environments'
       const text = isInherited ? `${problem.text} (in environment ${environment})` : problem.text

@@ -16,6 +16,7 @@ import {
 import { openYaml, type YamlFile } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
+import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
 import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
@@ -33,7 +34,9 @@ const deployFileSchema = z
     source: z.string().min(1),
     exclude: patterns,
     include: patterns,
+    interpolate: z.boolean().optional(),
     run: settings.runSchema
+      .omit({ envTemplates: true })
       .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
     placement: placementSection.optional(),
@@ -115,17 +118,22 @@ async function openDeployFile(place: string): Promise<{ path: string; yaml: Yaml
 
 /** The file with `environment` merged over it. The other environments are checked too. */
 export async function readDeployFile(place: string, environment?: string): Promise<DeployFile> {
-  const { path, yaml, variants } = await openDeployFile(place)
+  const { path, yaml, variants: merged } = await openDeployFile(place)
+  const variants = merged.map(interpolated)
   const chosen = chooseVariant(path, variants, environment)
   const results = checkVariants(yaml, deployFileSchema, variants, chosen)
   for (const variant of results.keys()) assertFitsManifest(yaml, variant)
   const file = results.get(chosen)!
-  const [base, ...environments] = variants as [Variant, ...Variant[]]
+  const [base, ...environments] = variants as [Resolved, ...Resolved[]]
   const parsed = Object.fromEntries(environments.map(each => [each.environment, results.get(each)]))
   // What kind another source is, is known only once it has been opened.
   const ofSameSource = [...results]
     .filter(([variant, { source }]) => variant === chosen || (variant !== base && source === file.source))
-    .map(([variant, { run }]) => ({ ...variant, value: run }))
+    .map(([variant, { run }]) => ({
+      ...variant,
+      literals: [],
+      value: { ...run, envTemplates: writtenOf(variant).envTemplates },
+    }))
   return {
     ...file,
     path,
@@ -133,24 +141,39 @@ export async function readDeployFile(place: string, environment?: string): Promi
     environment,
     others: variants.filter(variant => variant !== chosen).map(destinationOf),
     inheritsDestination: inheritsDestination(chosen, base),
-    written: writtenOf(chosen.value),
-    warnings: yaml.warningsFor({ ...(results.get(base) ?? (base.value as object)), environments: parsed }),
+    written: writtenOf(chosen),
+    warnings: yaml.warningsFor(
+      { ...(results.get(base) ?? (base.value as object)), environments: parsed },
+      chosen.literals,
+    ),
     placeOf: (...keys) => yaml.placeOf(chosen.locate(keys)),
     assertRunnable: isContainer => void checkVariants(yaml, runnableSchema(isContainer), ofSameSource, chosen),
   }
 }
 
-function writtenOf(given: unknown): Record<string, unknown> {
-  const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
-  return written
+type Resolved = Variant & Interpolated
+
+function interpolated(variant: Variant): Resolved {
+  const result = interpolate(variant.value, variant.locate)
+  return { ...variant, ...result, problems: [...variant.problems, ...result.problems] }
+}
+
+function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
+  const { secrets: _, ...written } = (value as { run?: Record<string, unknown> }).run ?? {}
+  if (templates.length === 0) return written
+  const only = (isTemplate: boolean): object =>
+    Object.fromEntries(
+      Object.entries(written.env as object).filter(([name]) => templates.includes(name) === isTemplate),
+    )
+  return { ...written, env: only(false), envTemplates: only(true) }
 }
 
 /** The manifest is complete only after the source was read, which can take minutes. */
-function assertFitsManifest(yaml: YamlFile, { value, locate }: Variant): void {
-  if (encode(writtenOf(value)).byteLength > LIMITS.manifest)
+function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
+  if (encode(writtenOf(variant)).byteLength > LIMITS.manifest)
     throw new FleetError(
       'bad-input',
-      `${yaml.placeOf(locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
+      `${yaml.placeOf(variant.locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
     )
 }
 
@@ -198,7 +221,7 @@ export async function deployFileGroup(app?: string): Promise<string | undefined>
 }
 
 const runnableSchema = (isContainer: boolean): z.ZodType =>
-  z.custom<RunSettings>().superRefine((run, context) => {
+  z.custom<RunSettings & { secrets: string[] }>().superRefine((run, context) => {
     if (isContainer) return
     const report = (key: string, message: string): void =>
       context.addIssue({ code: 'custom', path: ['run', key], message })
@@ -207,6 +230,11 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
     for (const key of ['ports', 'volumes'] as const)
       if (run[key].length > 0)
         report(key, 'only a container has them; a program opens its ports itself, and keeps its data in $FLEET_DATA')
+    for (const [name, template] of Object.entries(run.envTemplates ?? {})) {
+      const unset = unsetForProgram(template, run.secrets)
+      const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')}; write \${${unset}:-default}, or $$ for a dollar sign`
+      if (unset !== undefined) context.addIssue({ code: 'custom', path: ['run', 'env', name], message })
+    }
   })
 
 function unknownVariables(value: unknown, path: PropertyKey[]): { path: PropertyKey[]; name: string }[] {

@@ -37,8 +37,8 @@ export interface YamlFile {
   attempt<S extends z.ZodType>(schema: S, value: unknown, locate?: Locate): { data?: z.output<S>; problems: Finding[] }
   /** The `bad-input` error that lists problems in the order of their lines. */
   refusal(problems: readonly Finding[]): FleetError
-  /** Where `result`, which `check` returned, lacks something that the file says. */
-  warningsFor(result: unknown): string[]
+  /** Where `result`, which `check` returned, lacks something that the file says; and `more`. */
+  warningsFor(result: unknown, more?: readonly Finding[]): string[]
 }
 
 /** `named` prefixes the file's name in a read error. Throws `bad-input`. */
@@ -65,8 +65,10 @@ export async function openYaml(file: string, named = ''): Promise<YamlFile> {
     content,
     attempt,
     refusal,
-    warningsFor(result) {
-      const losses = lossesIn(content, result, []).map(({ path, text }) => `${file}:${lineOf(path)}: ${text}`)
+    warningsFor(result, more = []) {
+      const losses = [...lossesIn(content, result, []), ...more.slice(0, MAX_PLACED)].map(
+        ({ path, text }) => `${file}:${lineOf(path)}: ${text}`,
+      )
       const all = [...warnings, ...losses].map(plain)
       const rest = all.length - MAX_PROBLEMS
       return rest > 0 ? [...all.slice(0, MAX_PROBLEMS), `${file}: ${rest} more warnings`] : all

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { chmodSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { stringify } from 'yaml'
@@ -7,7 +7,7 @@ import { APP_DATA } from '../../../daemon/base/state/index.ts'
 import { type AppView, formatKeyFile, type ImageView } from '../../../protocol/index.ts'
 import { type CtlResult, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { type DeployerFleet, deployerFleet } from './deployer-fleet.ts'
-import { expectExit, PATIENT, writeFiles } from './fleet.ts'
+import { deploy, expectExit, PATIENT, writeFiles } from './fleet.ts'
 
 // One host is staging and one is production (group web). Each test continues where the one before it ended.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
@@ -157,4 +157,23 @@ test('a command for one image asks for a digest, and removing one release keeps 
   await outputOf(operator('image', 'rm', unused.digest))
   await outputOf(operator('image', 'export', await targetIn('--env', 'staging'), '--output', bundle))
   expect(await outputOf(fleet.daemons[PRODUCTION]!.ctl('image', 'import', bundle))).toContain('shop:c1 is here')
+})
+
+test('a program finds its command through PATH, and gets a secret in a URL that no log or manifest shows', async () => {
+  const directory = writeFiles(join(box.dir, 'worker'), {
+    'bin/work': '#!/bin/sh\necho "$1 $URL" | tee "$FLEET_DATA/seen"\nexec sleep 600\n',
+  })
+  chmodSync(join(directory, 'bin/work'), 0o755)
+  const env = { PORT: 8080, PATH: './bin:${PATH}', URL: 'pg://shop:${SHOP_TOKEN}@db:$PORT' }
+  const run = { command: ['work', '${PORT}'], env, secrets: ['SHOP_TOKEN'] }
+  const host = fleet.daemons[STAGING]!
+  const file = { name: 'worker', group: 'staging', run }
+  expect((await deploy(host, directory, file, '--dry-run')).stderr).toContain('run.env.PATH: ${PATH} is not replaced')
+  await outputOf(deploy(host, directory, { ...file, interpolate: true }, '--version', 'w1'))
+  const logs = (): Promise<string> => outputOf(operator('logs', 'worker', '--env', 'staging'))
+  await expect.poll(logs, { timeout: 30_000 }).toContain('8080 pg://shop:')
+  expect(readFileSync(join(host.dir, APP_DATA, 'worker/seen'), 'utf8')).toBe('8080 pg://shop:test-token@db:8080\n')
+  const manifest = await outputOf(operator('image', 'inspect', 'worker:w1', '--format=json'))
+  expect(manifest).toContain('${SHOP_TOKEN}')
+  expect(manifest + (await logs()) + host.log()).not.toContain('test-token')
 })

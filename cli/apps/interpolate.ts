@@ -1,0 +1,195 @@
+// References to variables in a deploy file. With `interpolate: true`, those to `run.env` are replaced here, so that the
+// result can be validated. What only a host knows, such as a secret or PATH, stays a template for it to fill in.
+import { LIMITS, nearest, settings } from '../../protocol/index.ts'
+import type { Finding } from '../input/yaml-file.ts'
+
+const { isRecord, isReference } = settings
+
+type Path = readonly PropertyKey[]
+type Part = settings.TemplatePart
+
+const MAX_NESTING = 32
+
+/** The values that no shell reads. A command that is a string gets the variables from its environment instead. */
+const INTERPOLATED =
+  /^run\.(env|ports|volumes)\.|\.command\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
+const SHELL = /(^|\/)(a|ba|da|k|z)?sh$/
+
+export interface Interpolated {
+  readonly value: unknown
+  /** The keys of `run.env` whose values are templates for the host. */
+  readonly templates: readonly string[]
+  readonly problems: readonly Finding[]
+  /** References that stay as they are, because the file does not ask for interpolation. */
+  readonly literals: readonly Finding[]
+}
+
+/** A mistake in one value. */
+class BadReference extends Error {}
+
+/** `file` has not been validated. `locate` says where in the file a key was written. */
+export function interpolate(file: unknown, locate: (path: Path) => Path): Interpolated {
+  const found = { templates: [] as string[], problems: [] as Finding[], literals: [] as Finding[] }
+  if (!isRecord(file) || file.interpolate === false) return { value: file, ...found }
+  const scope = new Scope(file.run)
+  const finding = (path: Path, text: string): Finding => ({
+    path: locate(path),
+    text: `${locate(path).join('.')}: ${text}`,
+  })
+
+  function replace(text: string, path: Path): string | number {
+    if (path[1] !== 'env') return withoutTemplate(scope.resolve(text), path, scope)
+    const name = String(path[2])
+    const parts = scope.variable(name)
+    if (isPlain(parts)) return plainText(parts)
+    found.templates.push(name)
+    return settings.formatTemplate(parts)
+  }
+
+  const value = mapTexts(file, [], (text, path, isScript) => {
+    if (file.interpolate !== true) {
+      const reference = isScript ? undefined : literalReference(text, scope)
+      if (reference !== undefined) found.literals.push(finding(path, literalWarning(reference)))
+      return text
+    }
+    try {
+      return replace(text, path)
+    } catch (error) {
+      if (!(error instanceof BadReference)) throw error
+      found.problems.push(finding(path, error.message))
+      return text
+    }
+  })
+  return { value, ...found }
+}
+
+/** Applies `change` to each interpolated value. `isScript`: it is in a command such as `[sh, -c, SCRIPT]`. */
+function mapTexts(
+  value: unknown,
+  path: Path,
+  change: (text: string, path: Path, isScript: boolean) => unknown,
+  isScript = false,
+): unknown {
+  if (typeof value === 'string') return INTERPOLATED.test(path.join('.')) ? change(value, path, isScript) : value
+  if (Array.isArray(value)) {
+    const script = value.findIndex((item, at) => /^-\w*c$/.test(item) && SHELL.test(value[at - 1])) + 1
+    return value.map((item, at) => mapTexts(item, [...path, at], change, script > 0 && at === script))
+  }
+  if (!isRecord(value)) return value
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, mapTexts(item, [...path, key], change)]))
+}
+
+const isOfHost = (name: string): boolean => name.startsWith('FLEET_')
+
+/** The variables that a `run` section defines. */
+class Scope {
+  private readonly env: ReadonlyMap<string, unknown>
+  private readonly secrets: readonly unknown[]
+  private readonly resolved = new Map<string, Part[]>()
+  /** Of all that was resolved. A few lines that each repeat the one before could otherwise fill the memory. */
+  private size = 0
+
+  constructor(run: unknown) {
+    const { env, secrets } = isRecord(run) ? run : {}
+    this.env = new Map(isRecord(env) ? Object.entries(env) : [])
+    this.secrets = Array.isArray(secrets) ? secrets : []
+  }
+
+  defines(name: string): boolean {
+    return this.env.has(name) || this.isSecret(name)
+  }
+
+  isSecret(name: string): boolean {
+    return this.secrets.includes(name)
+  }
+
+  nearest(name: string): string | undefined {
+    return nearest(name, [...this.env.keys()])
+  }
+
+  /** The value of a key of `run.env`. `within` are the variables that are waiting for it. */
+  variable(name: string, within: readonly string[] = []): Part[] {
+    if (within.includes(name)) throw new BadReference(`variables refer to each other: ${[...within, name].join(', ')}`)
+    if (within.length > MAX_NESTING) throw new BadReference(`more than ${MAX_NESTING} variables are nested in it`)
+    const parts = this.resolved.get(name) ?? this.resolve(String(this.env.get(name)), [...within, name])
+    this.resolved.set(name, parts)
+    return parts
+  }
+
+  /** Replaces the references to `run.env`. A variable's reference to itself means the value that it inherits. */
+  resolve(text: string, within: readonly string[] = []): Part[] {
+    const parts = settings.parseTemplate(text)
+    if (parts === undefined)
+      throw new BadReference('expected ${NAME} or ${NAME:-default} after "${"; for a dollar sign, write $$')
+    return parts.flatMap(part => this.counted(isReference(part) ? this.lookUp(part, within) : [part]))
+  }
+
+  private lookUp(reference: settings.Reference, within: readonly string[]): Part[] {
+    const { name, fallback } = reference
+    if (isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
+    // Only a value of `run.env` can use what is inherited.
+    if (!this.env.has(name)) return [within.length === 0 ? (fallback ?? reference) : reference]
+    const parts = this.variable(name, within)
+    return parts.length === 0 && fallback !== undefined ? [fallback] : parts
+  }
+
+  private counted(parts: Part[]): Part[] {
+    if (this.size <= 2 * LIMITS.manifest) this.size += settings.formatTemplate(parts).length + parts.length
+    if (this.size <= 2 * LIMITS.manifest) return parts
+    throw new BadReference(`with their variables, the settings are larger than ${LIMITS.manifest / 1024} KiB`)
+  }
+}
+
+const plainText = (parts: readonly Part[]): string =>
+  parts.map(part => (isReference(part) ? `\${${part.name}}` : part)).join('')
+
+/** Whether every host makes the same of it without a template: they all replace `${FLEET_…}`, and nothing else. */
+function isPlain(parts: readonly Part[]): boolean {
+  const references = parts.filter(isReference)
+  return (
+    references.every(({ name, fallback }) => isOfHost(name) && fallback === undefined) &&
+    settings.variablesIn(plainText(parts)).length === references.length
+  )
+}
+
+/** Values other than those of `run.env` appear in process lists and messages, so they may hold no secret. */
+function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): string | number {
+  const text = plainText(parts)
+  if (isPlain(parts)) return path.at(-1) === 'port' && /^\d+$/.test(text) ? Number(text) : text
+  const name = parts.filter(isReference).find(part => !isOfHost(part.name))?.name
+  if (name === undefined) throw new BadReference('only in run.env can ${FLEET_…} have a default or be escaped')
+  if (scope.isSecret(name))
+    throw new BadReference(
+      `secret ${name} can only be used in run.env, because other settings show in process lists and messages`,
+    )
+  if (scope.defines(name) || settings.INHERITED_VARIABLES.includes(name))
+    throw new BadReference(`the inherited value of ${name} can only be used in run.env, or by a shell command line`)
+  const meant = scope.nearest(name)
+  const remedy = meant === undefined ? 'set it there, or write $$ for a dollar sign' : `did you mean ${meant}?`
+  throw new BadReference(`run.env has no variable ${name}; ${remedy}`)
+}
+
+/** The first text that is most likely meant as a reference. Password hashes and scripts have other dollar signs. */
+function literalReference(text: string, scope: Scope): string | undefined {
+  const hostVariables: readonly string[] = settings.HOST_VARIABLES
+  for (const [token, brace, name = '', closing] of text.matchAll(/\$(\{?)([A-Za-z_]\w*)(\}?)/g)) {
+    if (brace && closing && isOfHost(name)) continue
+    const isKnown =
+      scope.defines(name) ||
+      settings.INHERITED_VARIABLES.includes(name) ||
+      hostVariables.includes(name) ||
+      settings.isTagVariable(name)
+    if (isKnown || (brace && name === name.toUpperCase())) return brace ? `\${${name}}` : token.replace('}', '')
+  }
+  return undefined
+}
+
+const literalWarning = (reference: string): string =>
+  `${reference} is not replaced by its value; add "interpolate: true" to the file, or "interpolate: false" to keep the text`
+
+/** The first variable in a template for the host that a program would not have. A container's image may set any. */
+export const unsetForProgram = (template: string, secrets: readonly string[]): string | undefined =>
+  (settings.parseTemplate(template) ?? [])
+    .filter(isReference)
+    .filter(({ name, fallback }) => fallback === undefined && !isOfHost(name))
+    .find(({ name }) => !secrets.includes(name) && !settings.INHERITED_VARIABLES.includes(name))?.name
