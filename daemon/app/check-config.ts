@@ -120,6 +120,7 @@ function assertRecordFits(config: Config, invite: InviteToken | undefined): void
   const record: NodeRecord = {
     ...labelsUnder(token, configuredLabels(config)),
     ...{ node, name: config.name, epoch: now, seq: 1, presence: 'here', version: '0.0.0', features: [...FEATURES] },
+    memory: Number.MAX_SAFE_INTEGER,
     // The daemon leaves out those that do not fit.
     addresses: [],
     certificate: certify(token, node, now).bytes,

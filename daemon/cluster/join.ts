@@ -71,6 +71,8 @@ export interface JoinInit {
   readonly version: string
   /** What this host can do, beyond what every daemon of its version can. */
   readonly features: readonly string[]
+  /** The bytes that releases may declare on this host. */
+  readonly memory: number
   readonly profile: () => Profile
   /** Set if another host launched this one as its successor. */
   readonly launched: LaunchToken | undefined
@@ -120,6 +122,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       tags: labels.tags,
       version: init.version,
       features: [...FEATURES, ...init.features],
+      memory: init.memory,
       certificate: trust.credentials()!.certificate,
       ...(launched === undefined ? {} : { replaces: claimPredecessor(node, launched) }),
       ...(services === undefined ? {} : { services }),

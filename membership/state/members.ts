@@ -252,6 +252,8 @@ export interface MemberSnapshot {
   readonly epoch: number
   readonly version: string
   readonly features: readonly string[]
+  /** The bytes that releases may declare there, if its fleetd reports them. */
+  readonly memory?: number | undefined
   readonly layers: readonly LayerStatus[]
   readonly health: Health
   readonly reason: string
@@ -313,6 +315,7 @@ export function viewOf(member: Member): MemberSnapshot {
     epoch: record.body.epoch,
     version: record.body.version,
     features: record.body.features ?? NONE,
+    memory: record.body.memory,
     certificate: record.body.certificate,
     layers: vitals?.body.layers ?? NONE,
     health: vitals?.body.health ?? 'unknown',

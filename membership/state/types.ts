@@ -22,7 +22,7 @@ export type SelfRecord = Pick<
   NodeRecord,
   'name' | 'addresses' | 'class' | 'zone' | 'group' | 'tags' | 'version' | 'certificate'
 > &
-  Partial<Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'needsUpgrade'>>
+  Partial<Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade'>>
 export type SelfVitals = Pick<
   Vitals,
   | 'health'

@@ -86,6 +86,8 @@ export const memberSchema = z.object({
   version: z.string(),
   /** The features that its fleetd supports, such as `releases`. */
   features: list(z.string()).optional(),
+  /** The bytes that releases may declare on it with `run.resources.memory`. */
+  memory: counter.optional(),
   /** When this daemon saw it enter this status, by the daemon's own clock. */
   since: time,
 })

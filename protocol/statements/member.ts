@@ -55,6 +55,8 @@ export const recordSchema = z.object({
   version: z.string().max(64),
   /** What this fleetd can do (`FEATURES`). Names that the reader does not know are kept. */
   features: z.array(z.string().max(32)).max(32).optional(),
+  /** The bytes that releases may declare on this host. fleetd 0.1 and 0.2 report none. */
+  memory: counter.optional(),
   /** For class intermittent: how long the node may be offline before it is overdue, in milliseconds. */
   contactDeadline: counter.optional(),
   /** The CERTIFICATE envelope, so that the record can be trusted by nodes that never met its author. */

@@ -48,6 +48,7 @@ export function memberHandlers(deps: Deps) {
         estimatedRttMs: estimatedRtt(me, member),
         version: member.version,
         features: member.features,
+        ...(member.memory === undefined ? {} : { memory: member.memory }),
         since: millis(Math.max(0, member.since - lead)),
       }),
     )

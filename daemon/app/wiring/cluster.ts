@@ -6,6 +6,7 @@ import { createJoinLifecycle, type JoinLifecycle } from '../../cluster/join.ts'
 import { withNamesakeFilter } from '../../cluster/members/namesake-filter.ts'
 import { createQueries } from '../../cluster/queries/index.ts'
 import type { EventHandlers } from '../../host/handlers/index.ts'
+import { memoryForReleases } from '../../host/memory.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import type { DaemonContext } from './context.ts'
 import type { HostParts } from './host.ts'
@@ -59,6 +60,7 @@ export function createCluster(
     }),
     name: config.name,
     features: host.features,
+    memory: memoryForReleases(config.layers),
     profile: () => ({ ...PROFILES[config.profile](), reapAfter: config.reapAfter }),
     labels: live,
     plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },

@@ -1,0 +1,10 @@
+import { totalmem } from 'node:os'
+import type { LayerConfig } from './drivers/index.ts'
+
+/** The bytes that releases may declare on this host: its memory, less the limits of its configured layers. */
+export function memoryForReleases(layers: Readonly<Record<string, LayerConfig>>): number {
+  // In a container, or under a unit's MemoryMax, the cgroup has less than the machine.
+  const total = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY)
+  const limits = Object.values(layers).map(layer => ('resources' in layer ? (layer.resources?.memory ?? 0) : 0))
+  return limits.reduce((left, limit) => Math.max(0, left - limit), total)
+}
