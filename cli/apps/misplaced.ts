@@ -2,7 +2,7 @@
 
 import type { AppView, Release } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { plural, span } from '../output/text.ts'
+import { plural, size, span } from '../output/text.ts'
 import { listed } from './preflight.ts'
 
 export const USE_PLACEMENT = 'use "placement" instead of "rollout.select" in deploy.yaml'
@@ -22,16 +22,26 @@ export async function leftRunning(
   return names.length === 0 ? undefined : `${app} still runs on ${listed(names)}, which rollout.select does not match`
 }
 
-export function missingReplicas({ app, group, placement, assigned, hosts }: AppView): string | undefined {
+export function missingReplicas({ app, group, placement, assigned, hosts, memory }: AppView): string | undefined {
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} runs on no host`
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
-  if (assigned !== undefined && assigned < placement.replicas)
-    return `${shortfall}; too few hosts in service match its placement`
+  const isUnassigned = assigned !== undefined && assigned < placement.replicas
+  if (memory !== undefined && memory.full.length > 0 && (isUnassigned || placement.failover !== null))
+    return `${shortfall}; no other host has the ${size(memory.needed)} of memory that one needs: ${leftOn(memory.full)}`
+  if (isUnassigned) return `${shortfall}; too few hosts in service match its placement`
   const outlook =
     placement.failover === null
       ? 'with failover never, a replica does not move by itself'
       : `a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
   return `${shortfall}; ${outlook}`
 }
+
+export const overcommittedHosts = ({ app, group, memory }: AppView): string | undefined =>
+  memory === undefined || memory.overcommitted.length === 0
+    ? undefined
+    : `${app} in ${group} may use ${size(memory.needed)} of memory, which overcommits its hosts: ${leftOn(memory.overcommitted)}`
+
+const leftOn = (hosts: NonNullable<AppView['memory']>['full']): string =>
+  hosts.map(({ name, left }) => `${name} has ${size(left)} left`).join(', ')

@@ -5,7 +5,7 @@ import { plain, plural } from '../output/text.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
 import { readApps, requireApp, settledTarget } from './group.ts'
-import { leftRunning, missingReplicas, USE_PLACEMENT } from './misplaced.ts'
+import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
@@ -55,7 +55,7 @@ export async function status(
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
-      ...misplaced.filter(text => text !== undefined),
+      ...[...misplaced, ...apps.map(overcommittedHosts)].filter(text => text !== undefined),
       ...unreadable,
     ]
     return [

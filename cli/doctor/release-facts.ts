@@ -2,7 +2,7 @@ import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/member-status.ts'
-import { leftRunning, missingReplicas } from '../apps/misplaced.ts'
+import { leftRunning, missingReplicas, overcommittedHosts } from '../apps/misplaced.ts'
 import type { Context } from '../context.ts'
 import type { Facts, ReleaseFact } from './types.ts'
 
@@ -59,6 +59,7 @@ async function readReleases(context: Context, members: readonly MemberView[]): P
       group,
       leftRunning: await leftRunning(context, view, release),
       missingReplicas: missingReplicas(view),
+      overcommitted: overcommittedHosts(view),
       isContainer: kind === 'oci',
       runsOn: hosts.filter(({ digest }) => digest !== null).map(({ node }) => node),
       refusals: verdicts.flatMap(({ node, name, problem }) =>

@@ -18,7 +18,10 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
   })
 }
 
-function placementFindings({ app, group, leftRunning, missingReplicas }: ReleaseFact, { info }: Facts): Finding[] {
+function placementFindings(
+  { app, group, leftRunning, missingReplicas, overcommitted }: ReleaseFact,
+  { info }: Facts,
+): Finding[] {
   const finding = (severity: Finding['severity'], what: string | undefined, mend: string): Finding[] =>
     what === undefined ? [] : [{ severity, what, mend, on: info.name, run: `fleetctl ps ${app} --group ${group}` }]
   return [
@@ -26,6 +29,11 @@ function placementFindings({ app, group, leftRunning, missingReplicas }: Release
       'problem',
       missingReplicas,
       'Bring its hosts back, add a host that matches, or deploy another placement.',
+    ),
+    ...finding(
+      'warning',
+      overcommitted,
+      'Deploy an app of those hosts with a lower run.resources.memory, or move one.',
     ),
     ...finding('warning', leftRunning, `To stop it there, ${USE_PLACEMENT}.`),
   ]

@@ -53,6 +53,8 @@ export interface ReleaseFact {
   /** Set if it runs on more hosts than it should, or on fewer. */
   readonly leftRunning?: string | undefined
   readonly missingReplicas?: string | undefined
+  /** Set if its hosts' apps declare more memory than those have. */
+  readonly overcommitted?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]
   /** Hosts that should run it and cannot, each with its own reason. */

@@ -25,6 +25,7 @@ import type { HostLock } from './host-lock.ts'
 import type { ObservedLedger, ObservedLedgers } from './layer/init.ts'
 import type { LayerSet } from './layer/layer-set.ts'
 import type { Drains } from './maintenance/drains.ts'
+import type { MemoryLimits } from './placement/memory-limits.ts'
 import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 import { createVoterDuties } from './voter-duties.ts'
 
@@ -43,6 +44,7 @@ export interface LedgerObserverInit {
   readonly drains: Pick<Drains, 'observe' | 'report'>
   readonly hostLock: Pick<HostLock, 'reason'>
   readonly hostName: string
+  readonly memory: MemoryLimits
   /** By plan, the last phase in the audit log, so that a restart does not record it again. */
   readonly audited: ReadonlyMap<string, string>
 }
@@ -53,7 +55,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   const { host, plans } = ledger
   const localTimers = new Map<string, RolloutTimers>()
   const presence = createPresence(members, now)
-  const duties = createVoterDuties(node, ledger, presence)
+  const duties = createVoterDuties(node, ledger, presence, init.memory)
   const requestedPlans = new Set<Digest>()
   let audited = init.audited
   let last: { readonly value: LedgerValue; readonly plan: Digest | undefined } | undefined

@@ -7,6 +7,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
 import { blockerLookup } from './operator/blockers.ts'
 import { createFailover } from './placement/failover.ts'
+import type { MemoryLimits } from './placement/memory-limits.ts'
 import { createReclaimer } from './reclaimer.ts'
 import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 
@@ -20,10 +21,15 @@ export interface VoterDuties {
   stop(): void
 }
 
-export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (plan: Plan) => Presence): VoterDuties {
+export function createVoterDuties(
+  node: NodeContext,
+  ledger: Ledger,
+  presence: (plan: Plan) => Presence,
+  memory?: MemoryLimits,
+): VoterDuties {
   const { network, random, log } = node
   const members = blockerLookup(node)
-  const failover = createFailover(node, ledger)
+  const failover = createFailover(node, ledger, memory)
   const reclaimer = createReclaimer(node, ledger)
   /** By group and app, for each active rollout. */
   const timers = new Map<string, Map<string, RolloutTimers>>()

@@ -61,6 +61,9 @@ const appHostSchema = z.object({
 })
 export type AppHost = z.infer<typeof appHostSchema>
 
+/** A host, and the bytes of its memory that other apps have not declared. */
+const hostMemory = z.object({ name: label, left: counter })
+
 const appSchema = z.object({
   /** The name of its layer. */
   app: label,
@@ -93,6 +96,16 @@ const appSchema = z.object({
   placement: placementSchema.optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
+  /** Set if hosts have less than the `needed` bytes left for it. Each list names a few of them. */
+  memory: z
+    .object({
+      needed: counter,
+      /** They would otherwise get a replica that is missing. */
+      full: list(hostMemory),
+      /** They run it nevertheless. */
+      overcommitted: list(hostMemory),
+    })
+    .optional(),
 })
 export type AppView = z.infer<typeof appSchema>
 

@@ -15,6 +15,8 @@ export interface ReplicaHost {
   readonly replica: 'serving' | 'present' | 'none'
   /** How many other apps it has. */
   readonly load: number
+  /** Its other apps leave too little memory for a replica. */
+  readonly lacksMemory?: boolean
 }
 
 const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
@@ -22,7 +24,8 @@ const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
 /**
  * The hosts that should run an app, given those that are assigned now. It moves nothing without need, spreads replicas
  * over zones, and prefers hosts with few apps. A replica that is to move stays assigned until the others serve, or
- * if there is nowhere for it to go. A `pinned` one has data, and stays for as long as its host matches.
+ * if there is nowhere for it to go. A `pinned` one has data, and stays for as long as its host matches. A host
+ * that lacks memory gets no replica, and one that it has is to move.
  */
 export function assignReplicas(
   { replicas, pinned }: { readonly replicas: number; readonly pinned: boolean },
@@ -39,8 +42,10 @@ export function assignReplicas(
       left = left.filter(host => host !== best)
     }
   }
-  fillFrom(assigned.filter(({ state }) => pinned || state === 'up' || state === 'down'))
-  fillFrom(hosts.filter(({ state }) => state === 'up'))
+  fillFrom(
+    assigned.filter(({ state, lacksMemory }) => pinned || (!lacksMemory && (state === 'up' || state === 'down'))),
+  )
+  fillFrom(hosts.filter(({ state, lacksMemory }) => state === 'up' && !lacksMemory))
   fillFrom(assigned)
   const starting = pinned
     ? []
@@ -57,6 +62,7 @@ function bestOf(hosts: readonly ReplicaHost[], chosen: readonly ReplicaHost[]): 
   for (const { zone } of chosen) perZone.set(zone, (perZone.get(zone) ?? 0) + 1)
   const compare = (a: ReplicaHost, b: ReplicaHost): number =>
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
+    Number(a.lacksMemory === true) - Number(b.lacksMemory === true) ||
     (perZone.get(a.zone) ?? 0) - (perZone.get(b.zone) ?? 0) ||
     a.load - b.load ||
     (a.node < b.node ? -1 : 1)

@@ -151,6 +151,22 @@ test('the fleetctl and the deployer key of 0.2 deploy through the new daemon, an
   expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
+test('a host of 0.2 refuses a variable that it would leave literal, and takes one that deploy has replaced', async () => {
+  const dryRun = (env: object) => {
+    const file = { name: 'tool', group: 'web', source: '.', interpolate: true, run: { command: 'true', env } }
+    return newCtl().run(
+      'deploy',
+      writeFiles(join(box.dir, 'variables'), { 'deploy.yaml': stringify(file) }),
+      '--dry-run',
+    )
+  }
+  expect(await dryRun({ PORT: 80, URL: 'http://localhost:${PORT}' })).toMatchObject({ code: 0 })
+  expect(await dryRun({ PATH: './bin:${PATH}' })).toMatchObject({
+    code: 5,
+    stderr: expect.stringMatching(/n1: .*upgrade fleetd on this host/),
+  })
+})
+
 const READS = [
   ...['members', 'info', 'doctor', 'status', 'status shop', 'secret list', 'invites list', 'image list', 'policy show'],
   ...['rollout status', 'rollout history', 'ledger show', 'why n0', 'why n1', 'drift n0', 'drift n1', 'audit verify'],

@@ -79,6 +79,8 @@ const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['outage-unnoticed', 'I12: ', 81],
   ['failover-ignored', 'P1: api runs on', 11],
   ['pin-ignored', 'P1: a pinned replica', 26],
+  ['memory-ignored', 'P1: a replica of api is given to a host that lacks', 23],
+  ['memory-ignored', 'P1: api stays on an overcommitted host', 37],
 ]
 const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['members-write', 'S2: a voter stored', 1],

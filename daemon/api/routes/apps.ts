@@ -18,6 +18,7 @@ import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../.
 import { timeLimit } from '../../base/time-limit.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
+import { memoryLimitOf } from '../../rollout/index.ts'
 import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -35,7 +36,7 @@ type Verdict = Omit<CheckedHost, 'node' | 'name'>
 interface Deps {
   readonly node: Pick<NodeDeps, 'now'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'network'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts' | 'localLedgers'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts' | 'localLedgers' | 'memory'>
 }
 
 export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
@@ -101,7 +102,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     const read = await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
     const value = read ?? groups.known(group)
     const { self } = cluster.network
-    const common = { now: node.now, blockersOf: rollouts.rollouts.blockersOf }
+    const common = { now: node.now, memory: rollouts.memory, blockersOf: rollouts.rollouts.blockersOf }
     const local = [...(read === null ? rollouts.localLedgers() : [])].filter(
       ([app, own]) =>
         app === (filter.app ?? app) && own.value.group === group && own.value.generation > (value?.generation ?? 0),
@@ -158,7 +159,9 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const value =
         (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
         groups.known(params.group)
-      const placed = value && (await rollouts.rollouts.place(value, layer, isUndeploy ? null : query.placement)).hosts
+      const needs = release && selects && { selects, memory: memoryLimitOf(release) }
+      const wanted = isUndeploy ? null : query.placement
+      const placed = value && (await rollouts.rollouts.place(value, layer, wanted, needs)).hosts
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>
         value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)

@@ -11,7 +11,7 @@ import { appState, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
-import { findImage, lackingOf, lineageOf } from '../../rollout/index.ts'
+import { findImage, lackingOf, lineageOf, memoryLimitOf } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertDeployerMayRun } from './deployer-checks.ts'
@@ -63,7 +63,9 @@ export function rolloutHandlers(deps: Deps) {
         )
       const { reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
-      const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
+      const selection = createsLayer
+        ? { selects: await selectorOf(release), memory: memoryLimitOf(release) }
+        : undefined
       const { past, roster, ...draft } = await rollouts.draft(
         group,
         {

@@ -23,6 +23,7 @@ import {
   createHostLock,
   createHostPermits,
   createLayerFactory,
+  createMemoryLimits,
   createReboots,
   createReleaseLayers,
   type Downtime,
@@ -32,6 +33,7 @@ import {
   giveUpPermit,
   type HostLock,
   type LayerSet,
+  type MemoryLimits,
   openBootRecord,
   prepareLayerDirectories,
   type Reboots,
@@ -48,6 +50,7 @@ export interface HostParts {
   readonly shared: HostServices
   readonly logs: Logs
   readonly appPeers: AppPeers
+  readonly memory: MemoryLimits
   readonly consents: Consents
   readonly drains: Drains
   readonly evacuation: Evacuation
@@ -112,7 +115,12 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     usableAddresses: () => usableAddresses(config),
   }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
+  const memory: MemoryLimits = createMemoryLimits({
+    ...{ members: directory.all, plans: ledger.plans.get, now: node.now },
+    manifest: (image, signal) => appPeers.manifest(image, signal),
+  })
   const evacuation = createEvacuation(node, {
+    memory,
     value: () => ledger.known(node.labels().group),
     layers: layers.all,
     onChange,
@@ -181,7 +189,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
   return {
-    ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
+    ...{ shared, logs, appPeers, memory, consents, hostLock, ...maintenance },
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {

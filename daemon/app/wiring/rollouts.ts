@@ -31,6 +31,7 @@ export async function createRolloutServices(
     hostLock,
     hostName: host.name,
     holders,
+    memory: host.memory,
     audited: await lastAudited(audit),
   })
   documents.subscribe('plan', rollouts.acceptPlan)
@@ -42,6 +43,7 @@ export async function createRolloutServices(
     reboots: host.reboots,
     nodeOrders,
     appPeers: host.appPeers,
+    memory: host.memory,
     reportVoters: ledger.reportVoters,
     recoveries: ledger.recoveries,
   }

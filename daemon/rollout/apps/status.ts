@@ -19,6 +19,9 @@ import type { HistoryEntry } from '../../../rollout/index.ts'
 import { type AppState, appState, appsOf, isDenied, isFenced, isOver, settled } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
+import { labelsOf } from '../host-labels.ts'
+import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
+import { memoryShortage } from '../placement/memory-report.ts'
 import { isOffline, releasesBehind } from './devices.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
@@ -27,6 +30,7 @@ export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
   /** The clock of the members' times. */
   now(): Millis
+  readonly memory: MemoryLimits
 }
 
 /** The apps of one group: what its ledger wants, beside what its members run. */
@@ -73,6 +77,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     const { layer } = involved[at]!
     return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, value)))
   })
+  const memory = manifest?.release && memoryLimitOf(manifest.release) > 0 ? await shortageOf(value, group) : undefined
   return {
     app,
     group: value.group,
@@ -101,7 +106,13 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     hosts,
     ...(value.placement === null ? {} : { placement: value.placement }),
     ...(value.assignment === null ? {} : { assigned: value.assignment.length }),
+    ...(memory === undefined ? {} : { memory }),
   }
+}
+
+async function shortageOf(app: AppState, { value, members, memory, now }: GroupState): Promise<AppView['memory']> {
+  await memory.load(value)
+  return memoryShortage({ value, members, labelsOf, memory, now: now(), watchingSince: now() }, app)
 }
 
 /**

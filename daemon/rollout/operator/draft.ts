@@ -23,7 +23,7 @@ import {
 import { failingLayers } from '../../cluster/members/directory.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
-import type { PlacementDraft } from '../placement/draft.ts'
+import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
 
 export type Member = ReturnType<MemberLookup['all']>[number]
 
@@ -72,7 +72,7 @@ export interface DraftScope {
   /** The default is the placement that the app has. */
   readonly placement?: Plan['placement']
   /** Set for a release, for which a selected host creates the layer if it lacks it. */
-  readonly release?: { selects(tags: Member['tags']): boolean } | undefined
+  readonly release?: ReleaseNeeds | undefined
 }
 
 const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges' | 'restorable'> = { digest: null, version: null }

@@ -35,7 +35,7 @@ import { assertCanPlace, refusalError } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
-import { draftPlacement, type PlacementDraft } from '../placement/draft.ts'
+import { draftPlacement, type PlacementDraft, type ReleaseNeeds } from '../placement/draft.ts'
 import { type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
 import {
   createRolloutReports,
@@ -55,7 +55,12 @@ export interface Rollouts extends RolloutReports {
   submit(plan: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   order(order: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   /** Where a plan with this placement would put an app. Throws `refused` if that cannot be met. */
-  place(value: LedgerValue, layer: string, placement: Plan['placement']): Promise<PlacementDraft>
+  place(
+    value: LedgerValue,
+    layer: string,
+    placement: Plan['placement'],
+    release?: ReleaseNeeds,
+  ): Promise<PlacementDraft>
   /**
    * Takes a plan from a peer or from this node's disk. One that may not start is logged and has no effect. Throws
    * unless enough operators signed it.
@@ -108,14 +113,17 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     throw refusalError(what, answer.refusal, isOver(status.phase) ? newestRollout(answer.value) : status)
   }
 
-  const place: Rollouts['place'] = async (value, layer, placement) => {
+  const place: Rollouts['place'] = async (value, layer, placement, release) => {
+    const { memory } = init
+    if (placement !== undefined && release?.memory) await memory.load(value)
     const all = members.all()
     if (placement != null) assertCanPlace(value, all)
     const now = node.now()
     return draftPlacement(
-      { value, members: all, labelsOf, now, watchingSince: now },
+      { value, members: all, labelsOf, memory, now, watchingSince: now },
       appState(value, layer, plans.get),
       placement,
+      release,
     )
   }
 
@@ -211,7 +219,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         scope,
         all,
         selected,
-        await place(value, scope.layer, scope.placement),
+        await place(value, scope.layer, scope.placement, scope.release),
       )
     },
 

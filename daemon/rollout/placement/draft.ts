@@ -1,9 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { FleetError, isReachable, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
 import { type App, assignReplicas, isFenced, isPlaced, type ReplicaHost } from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
 import { type PlacementView, replicaHosts } from './hosts.ts'
+import { lacksMemoryToDeploy } from './memory.ts'
+import { memoryRefusal } from './memory-report.ts'
 
 export interface PlacementDraft {
   /** The plan's fields. Empty if the app keeps its placement and its hosts. */
@@ -12,14 +15,23 @@ export interface PlacementDraft {
   readonly hosts: ReadonlySet<NodeId>
 }
 
+/** What a release asks of its hosts. */
+export interface ReleaseNeeds {
+  /** In bytes. 0 if it declares none. */
+  readonly memory: number
+  selects(tags: MemberSnapshot['tags']): boolean
+}
+
 /**
  * Where a plan would put an app. Without `asked` it stays where it is. Throws `bad-input` for an unusable pattern, and
- * `refused` for a new placement that cannot be met.
+ * `refused` for a new placement that cannot be met. A deploy or a scale, which always asks, is also refused for lack
+ * of memory. A rollback is not.
  */
 export async function draftPlacement(
   view: PlacementView,
   stored: App,
   asked: Placement | null | undefined,
+  release?: ReleaseNeeds,
 ): Promise<PlacementDraft> {
   // An undeployed app returns to where it ran, and so to its data.
   const former = asked === null ? null : stored.undeployedFrom
@@ -27,49 +39,78 @@ export async function draftPlacement(
   const wanted = former === null ? asked : (asked ?? former.placement)
   if (wanted != null) await compileSelector(wanted.tags)
   await compileSelectors([wanted?.tags ?? [], app.placement?.tags ?? []])
-  const change = wanted === undefined ? {} : changeTo(view, app, wanted)
+  const need = asked === undefined ? 0 : (release?.memory ?? 0)
+  const change = wanted === undefined ? {} : changeTo(view, app, wanted, need)
   const after =
     change.placement === undefined ? app : { placement: change.placement, assignment: change.assignment ?? null }
   const hosts = view.members.filter(
     member => member.group === view.value.group && isPlaced(after, member.id, view.labelsOf(member)),
   )
+  const lacksMemory = lacksMemoryToDeploy(view, app, need)
+  const full = hosts.filter(
+    member =>
+      lacksMemory(member) && isReachable(member) && !isFenced(view.value, member.id) && release?.selects(member.tags),
+  )
+  if (full.length > 0) throw memoryRefusal(view, app, need, full)
   return { change, hosts: new Set(hosts.map(({ id }) => id)) }
 }
 
-function changeTo(view: PlacementView, app: App, placement: Placement | null): PlacementDraft['change'] {
+function changeTo(view: PlacementView, app: App, placement: Placement | null, need: number): PlacementDraft['change'] {
   const isSame = isDeepStrictEqual(placement, app.placement)
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
-  // A replica with data leaves a host that was written off only here, when an operator deploys or scales.
-  const hosts = replicaHosts(view, app, placement).filter(({ node }) => !isFenced(view.value, node))
   const { replicas, failover } = placement
+  const lacksMemory = lacksMemoryToDeploy(view, app, replicas === null ? 0 : need)
+  // A replica with data leaves a host that was written off only here, when an operator deploys or scales.
+  const hosts = replicaHosts(view, app, placement, lacksMemory).filter(({ node }) => !isFenced(view.value, node))
   const wanted = { replicas: replicas ?? 1, pinned: failover === null }
   // An app that gets its first assignment has its data on the hosts that run it, even on one that is down.
   const current =
     app.assignment ??
     hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
   const { assignment } = assignReplicas(wanted, current, hosts)
-  if (!isSame) assertPossible(view, placement, hosts, assignment)
+  if (!isSame) assertEnoughMatch(view, placement, hosts)
+  if (!isSame && assignment.length < wanted.replicas) {
+    const full = membersAmong(view, hosts, host => host.state === 'up' && host.lacksMemory === true)
+    throw full.length > 0 ? memoryRefusal(view, app, need, full) : tooFewInService(view, wanted.replicas, hosts)
+  }
   if (replicas === null) return isSame ? {} : { placement }
-  return isSame && (!wanted.pinned || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
+  // Other moves are left to the voters, but a larger release must not start where it does not fit.
+  const movesNow = wanted.pinned || hosts.some(host => host.lacksMemory && current.includes(host.node))
+  return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
 
 const MAX_NAMED = 10
 
-function assertPossible(
-  { value: { group }, members }: PlacementView,
-  placement: Placement,
+const refusal = ({ value: { group } }: PlacementView, problem: string): FleetError =>
+  new FleetError('refused', `${problem}; see "fleetctl members --group ${group}"`)
+
+/** The members of the matching hosts that pass a test. */
+function membersAmong(
+  { members }: PlacementView,
   hosts: readonly ReplicaHost[],
-  assignment: readonly NodeId[],
-): void {
+  test: (host: ReplicaHost) => boolean,
+): MemberSnapshot[] {
+  const nodes = new Set(hosts.filter(host => host.matches && test(host)).map(({ node }) => node))
+  return members.filter(({ id }) => nodes.has(id))
+}
+
+const countMatching = (hosts: readonly ReplicaHost[]): number =>
+  hosts.filter(({ matches, state }) => matches && state !== 'lost').length
+
+function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: readonly ReplicaHost[]): void {
+  const {
+    value: { group },
+    members,
+  } = view
   const fail = (problem: string): never => {
-    throw new FleetError('refused', `${problem}; see "fleetctl members --group ${group}"`)
+    throw refusal(view, problem)
   }
   const names = new Set(
     members.filter(member => member.group === group && member.status !== 'left').map(({ name }) => name),
   )
   const unknown = placement.hosts.filter(name => !names.has(name))
   if (unknown.length > 0) fail(`placement.hosts: group ${group} has no host named ${unknown.join(', ')}`)
-  const matching = hosts.filter(({ matches, state }) => matches && state !== 'lost').length
+  const matching = countMatching(hosts)
   const tags = placement.tags.map(([key, pattern]) => `${key}=${pattern}`).join(', ')
   if (matching === 0) fail(`the placement${tags && ` (${tags})`} matches no host of group ${group} that runs releases`)
   const replicas = placement.replicas ?? 1
@@ -77,11 +118,12 @@ function assertPossible(
     fail(
       `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and each runs one at most`,
     )
-  if (assignment.length >= replicas) return
-  const absent = members
-    .filter(({ id }) => hosts.some(({ node, matches, state }) => node === id && matches && state !== 'up'))
-    .slice(0, MAX_NAMED)
-  fail(
-    `the placement needs ${replicas} of the ${matching} matching hosts, but too many are out of service: ${absent.map(({ name }) => name).join(', ')}`,
+}
+
+function tooFewInService(view: PlacementView, replicas: number, hosts: readonly ReplicaHost[]): FleetError {
+  const absent = membersAmong(view, hosts, ({ state }) => state !== 'up').slice(0, MAX_NAMED)
+  return refusal(
+    view,
+    `the placement needs ${replicas} of the ${countMatching(hosts)} matching hosts, but too many are out of service: ${absent.map(({ name }) => name).join(', ')}`,
   )
 }

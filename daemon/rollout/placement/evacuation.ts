@@ -4,6 +4,7 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import { labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { canVacate } from './hosts.ts'
+import type { MemoryLimits } from './memory-limits.ts'
 
 const POLL_MS = 100
 const DRAIN_TIMEOUT_MS = 300_000
@@ -30,6 +31,7 @@ export interface EvacuationInit {
   /** The last known value of this host's group. */
   value(): LedgerValue | undefined
   readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
+  readonly memory: MemoryLimits
   /** Called when `reason` has changed. */
   onChange(): void
 }
@@ -50,7 +52,7 @@ export function createEvacuation(
     if (value === undefined || directory.find(self)?.status === 'left') return []
     const live = value.voters.filter(voter => ['alive', 'suspect'].includes(directory.find(voter)?.status ?? ''))
     const hasQuorum = live.length >= majorityOf(value.voters.length)
-    const view = { value, members: directory.all(), labelsOf, now: now(), watchingSince: now() }
+    const view = { value, members: directory.all(), labelsOf, memory: init.memory, now: now(), watchingSince: now() }
     const isMoving = (app: App): boolean =>
       app.assignment?.includes(self) ? hasQuorum && canVacate(view, app, self) : statusOf(app)?.state === 'draining'
     return movableIn(value)
@@ -58,8 +60,15 @@ export function createEvacuation(
       .map(({ layer }) => layer)
   }
 
+  /** Without the limits, a replica that fits nowhere would be waited for. */
+  async function loadLimits(): Promise<void> {
+    const value = init.value()
+    if (value !== undefined) await init.memory.load(value)
+  }
+
   /** Resolves with whether every replica has moved. */
   async function untilMoved(limit: AbortSignal): Promise<boolean> {
+    await loadLimits()
     log.info({ apps: pending(), event: 'evacuating' }, "serving until this host's replicas run on other hosts")
     let apps: string[] | undefined
     for (let seenAt = now(); !limit.aborted && now() - seenAt < STALL_MS; await pause(POLL_MS, limit)) {

@@ -5,13 +5,14 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { compileSelectors, isCompiled, labelsOf } from '../host-labels.ts'
 import { reassignment } from './hosts.ts'
+import type { MemoryLimits } from './memory-limits.ts'
 
 const INTERVAL_MS = 500
 const PROPOSE_TIMEOUT_MS = 5_000
 /** Each voter waits this much longer than the live one before it, so that two member lists do not compete. */
 const TURN_MS = 2_000
 
-/** As a voter, moves the replicas of hosts that are lost, drained or no longer match. */
+/** As a voter, moves the replicas of hosts that are lost, drained, overcommitted or no longer match. */
 export interface Failover {
   observe(value: LedgerValue): void
   stop(): void
@@ -20,6 +21,7 @@ export interface Failover {
 export function createFailover(
   { network, directory, now, log }: Pick<NodeContext, 'network' | 'directory' | 'now' | 'log'>,
   ledger: Pick<Ledger, 'known' | 'propose'>,
+  memory?: MemoryLimits,
 ): Failover {
   const stopping = new AbortController()
   const { signal } = stopping
@@ -37,13 +39,15 @@ export function createFailover(
     dueSince: Map<string, Millis>,
   ): Promise<void> {
     const { group } = value
+    await memory?.load(value)
     await compileSelectors(appsOf(value).map(({ placement }) => placement?.tags ?? []))
     let latest = value
     for (const app of appsOf(value)) {
       const { layer, placement, assignment: from } = app
       // The cache may have been emptied meanwhile, and no host matches a pattern that is not compiled.
       if (placement !== null && !isCompiled(placement.tags)) continue
-      const to = reassignment({ value: latest, members: directory.all(), labelsOf, now: now(), watchingSince }, app)
+      const view = { value: latest, members: directory.all(), labelsOf, memory, now: now(), watchingSince }
+      const to = reassignment(view, app)
       if (to === undefined || from === null) {
         dueSince.delete(layer)
         continue

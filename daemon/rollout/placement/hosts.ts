@@ -6,26 +6,28 @@ import {
   appsOf,
   assignReplicas,
   coversHost,
-  type HostLabels,
   isFenced,
-  type LedgerValue,
   matchesPlacement,
   type ReplicaHost,
 } from '../../../rollout/index.ts'
 import { GOING_DOWN } from '../../host/services/index.ts'
+import { lacksMemoryFor, type MemoryView } from './memory.ts'
 
 /** A group as one node sees it. */
-export interface PlacementView {
-  readonly value: LedgerValue
+export interface PlacementView extends MemoryView {
   readonly members: readonly MemberSnapshot[]
-  labelsOf(member: MemberSnapshot): HostLabels
   readonly now: Millis
   /** Since when this node has been able to tell who is down. */
   readonly watchingSince: Millis
 }
 
 /** Every host that has a replica of an app or could get one. */
-export function replicaHosts(view: PlacementView, app: App, placement: Placement): ReplicaHost[] {
+export function replicaHosts(
+  view: PlacementView,
+  app: App,
+  placement: Placement,
+  lacksMemory = lacksMemoryFor(view, app),
+): ReplicaHost[] {
   const { layer, assignment } = app
   const { value, members } = view
   const others = appsOf(value).filter(other => other.layer !== layer)
@@ -44,6 +46,7 @@ export function replicaHosts(view: PlacementView, app: App, placement: Placement
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
         load: new Set([...layers, ...assigned].map(each => each.layer).filter(name => name !== layer)).size,
+        lacksMemory: lacksMemory(member),
       }
     })
   const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'

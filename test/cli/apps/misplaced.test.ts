@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { missingReplicas } from '../../../cli/apps/misplaced.ts'
+import { missingReplicas, overcommittedHosts } from '../../../cli/apps/misplaced.ts'
 import type { AppView } from '../../../protocol/index.ts'
 
 const worker = (failover: number | null, ...reachable: boolean[]) =>
@@ -23,4 +23,15 @@ test.each([null, 60_000])('a replica that no host can take is not blamed on a fa
     'worker in web has 1 of 2 replicas; too few hosts in service match its placement',
   )
   expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
+})
+
+test('names the hosts that lack memory', () => {
+  const hosts = [{ name: 'n2', left: 100 * 2 ** 20 }]
+  const memory = { needed: 512 * 2 ** 20, full: hosts, overcommitted: [] }
+  expect(missingReplicas({ ...worker(60_000, true, false), assigned: 2, memory })).toBe(
+    'worker in web has 1 of 2 replicas; no other host has the 512 MiB of memory that one needs: n2 has 100 MiB left',
+  )
+  expect(missingReplicas({ ...worker(null, true, false), assigned: 2, memory })).toContain('failover never')
+  expect(overcommittedHosts({ ...worker(null), memory })).toBeUndefined()
+  expect(overcommittedHosts({ ...worker(null), memory: { ...memory, overcommitted: hosts } })).toContain('n2 has 100')
 })

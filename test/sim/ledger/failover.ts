@@ -1,6 +1,8 @@
 import { type PlacementView, reassignment } from '../../../daemon/rollout/placement/hosts.ts'
 import type { Millis } from '../../../protocol/index.ts'
 import { type App, appsOf, isPerApp, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { checkMove } from './checks/memory.ts'
+import { limitOf } from './memory.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 
@@ -18,6 +20,8 @@ export const placementView = (
 ): PlacementView => ({
   ...{ value, watchingSince, members: member.view.directory.all(), now: member.view.now() },
   labelsOf: ({ id }) => world.hosts.get(id)!.member.view.labels,
+  memory:
+    world.broken === 'memory-ignored' ? undefined : { limitOf: image => limitOf(world, image), plans: world.plan },
 })
 
 function asPlanted({ broken }: World, app: App): App {
@@ -50,6 +54,7 @@ export function keepReplicas(world: World, host: Host): void {
     else if (!dueSince.has(layer)) dueSince.set(layer, world.now)
     if (!from || !to || world.now - dueSince.get(layer)! < delayMs) return move(value, others, delayMs)
     dueSince.delete(layer)
+    checkMove(world, value, app, to)
     propose(world, host, { type: 'assign', app: layer, placement, from, to }, outcome =>
       move(outcome.type === 'committed' ? outcome.value : value, others, delayMs),
     )

@@ -14,7 +14,7 @@ import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
-import { drawSchedule, type RarePause, withAbsences, withChurn, withRogue, withSystem } from './schedule.ts'
+import { drawSchedule, type RarePause, withAbsences, withChurn, withMemory, withRogue, withSystem } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -75,7 +75,7 @@ export function runSchedule(
   const apart = seededRandom(-seed)
   const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always }
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
-  const schedule = churn ? withAbsences(drawn, apart) : drawn
+  const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
   const world = createWorld(schedule, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {

@@ -6,6 +6,7 @@ import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
 import type { UnavailableMember } from '../../../rollout/index.ts'
+import { memoryOf } from './memory.ts'
 import { DETECTION_MS } from './schedule.ts'
 import type { Host, Layer, MemberView, World } from './types.ts'
 import { isUpgraded } from './world.ts'
@@ -48,6 +49,7 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
     since: host.member.since + observer.skew,
     layers,
     features: isUpgraded(world) ? FEATURES : OLD_FEATURES,
+    memory: memoryOf(world, host),
     replaces: null,
     drained: host.drained ? {} : null,
   }

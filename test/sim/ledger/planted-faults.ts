@@ -38,6 +38,7 @@ export const PLANTED = {
   'never-stopped': 'a host goes on running an app that is not wanted there',
   'failover-ignored': "voters never move a lost host's replica",
   'pin-ignored': 'voters move a replica that has data',
+  'memory-ignored': 'voters assign replicas without regard to memory',
   'outage-unnoticed': 'a host that has lost its network blames the image for its failing checks',
   'members-write': 'voters store what a member that is no voter sends them',
   'anybody-releases': "a voter proposes the release of another host's permit",

@@ -67,6 +67,8 @@ export interface Schedule {
   readonly outages?: { readonly failChecks: boolean } | undefined
   /** The policy's `reclaimAfter`. */
   readonly reclaimAfterMs?: number | undefined
+  /** Releases declare memory, and hosts have so little that not all of them fit. */
+  readonly limitsMemory?: boolean
   /** Whether a host is healthy with an image. */
   isHealthy(image: Digest, host: number): boolean
 }
@@ -150,6 +152,12 @@ export const withAbsences = (schedule: Schedule, random: Random): Schedule => ({
   ...schedule,
   outages: random.int(4) === 0 ? { failChecks: random.int(2) === 0 } : undefined,
   reclaimAfterMs: random.int(3) === 0 ? MIN_RECLAIM_AFTER_MS : undefined,
+})
+
+/** Sometimes makes two releases compete for memory. */
+export const withMemory = (schedule: Schedule, random: Random): Schedule => ({
+  ...schedule,
+  limitsMemory: schedule.apps.filter(({ isRelease }) => isRelease).length > 1 && random.int(2) === 0,
 })
 
 /** How long the others take to learn that a host is down or fails its checks. */

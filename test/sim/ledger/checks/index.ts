@@ -3,6 +3,7 @@ import { createBudgetCheck } from './budget.ts'
 import { createDenialCheck } from './denials.ts'
 import { createDisruptionCheck } from './disruption.ts'
 import { createLeaveCheck } from './leaves.ts'
+import { overcommitted } from './memory.ts'
 import { isActive, rolloutOf } from './read.ts'
 import { checkPlacements, misplaced } from './replicas.ts'
 import { createTargetCheck } from './targets.ts'
@@ -30,7 +31,7 @@ export function createChecks(world: () => World): Checks {
         if (name === neglected) continue
         const rollout = rolloutOf(watch.newest(), name)
         if (isActive(rollout)) return `I5: the rollout of ${name} is still ${rollout!.phase}`
-        const violation = targets.straggler(name) ?? misplaced(world(), name)
+        const violation = targets.straggler(name) ?? misplaced(world(), name) ?? overcommitted(world(), name)
         if (violation !== undefined) return violation
       }
       return undefined

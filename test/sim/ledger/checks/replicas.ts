@@ -1,12 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { LedgerValue } from '../../../../rollout/index.ts'
 import type { Host, World } from '../types.ts'
+import { hasRoom } from './memory.ts'
 import { appOf, fits, hasApps, isActive } from './read.ts'
 
 // P1: in the end an app with `replicas: N` runs on exactly N matching hosts, or on all of them if there are fewer.
 
 /** The violation that there would be if the schedule ended now. */
-export function misplaced({ watch, all }: World, name: string): string | undefined {
+export function misplaced(world: World, name: string): string | undefined {
+  const { watch, all } = world
   const value = watch.newest()
   const { placement, assignment } = appOf(value, name) ?? {}
   if (placement?.replicas == null) return undefined
@@ -17,10 +19,9 @@ export function misplaced({ watch, all }: World, name: string): string | undefin
   if (!running.every(host => fits(placement, host))) return `P1: ${name} runs on a host that does not match`
   // A pinned replica is lost with its host, until an operator deploys or scales.
   const lost = placement.failover === null ? all.filter(host => isLost(host) && assignment!.includes(host.node)) : []
-  const wanted = Math.min(
-    placement.replicas - lost.length,
-    all.filter(host => !isLost(host) && fits(placement, host)).length,
-  )
+  const isUsable = (host: Host): boolean =>
+    !isLost(host) && fits(placement, host) && (assignment!.includes(host.node) || hasRoom(world, value, name, host))
+  const wanted = Math.min(placement.replicas - lost.length, all.filter(isUsable).length)
   if (running.length <= placement.replicas && running.filter(host => !isLost(host)).length === wanted) return undefined
   return `P1: ${name} runs on ${running.length} hosts instead of ${wanted}`
 }

@@ -1,0 +1,147 @@
+import { expect, test, vi } from 'vitest'
+import { memoryForReleases } from '../../../../daemon/host/memory.ts'
+import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
+import { canVacate, type PlacementView, reassignment } from '../../../../daemon/rollout/placement/hosts.ts'
+import { createMemoryLimits } from '../../../../daemon/rollout/placement/memory-limits.ts'
+import { memoryShortage } from '../../../../daemon/rollout/placement/memory-report.ts'
+import { millis, type NodeId, type Placement, type Plan, RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
+import { type Group, group, placedOn } from '../../../rollout/ledger/group.ts'
+
+const MIB = 2 ** 20
+const [A, B, C] = NODES.toSorted().slice(0, 3) as [NodeId, NodeId, NodeId]
+/** A release is named after its app and its limit in MiB. */
+const LIMITS = new Map(
+  ['app', 'db'].flatMap(app => [300, 600, 900].map(limit => [image(`${app}-${limit}`), limit * MIB] as const)),
+)
+
+const EVERYWHERE: Partial<Plan> = { roster: [A, B, C] }
+const replicas = (count: number, failover: number | null = 60_000): Placement => ({
+  ...{ replicas: count, failover },
+  ...{ tags: [], hosts: [] },
+})
+const withDatabase = (where: Partial<Plan>, limit = 600): Group =>
+  group().roll(`db-${limit}`, { layer: 'db', ...where })
+
+/** Hosts a, b and c have 1000 MiB each. */
+function viewOf({ value }: Group, changes: Record<string, object> = {}): PlacementView {
+  const members = Object.entries({ a: A, b: B, c: C }).map(([name, id]) => ({
+    ...{ id, name, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [], since: 0, tags: {} },
+    ...{ features: [RUNS_RELEASES], memory: 1000 * MIB, ...changes[name] },
+  }))
+  return {
+    ...{ value, members: members as never, now: NOW, watchingSince: millis(0) },
+    labelsOf: ({ name, tags }) => ({ name, matches: select => select.every(([key, text]) => tags[key] === text) }),
+    memory: { limitOf: digest => LIMITS.get(digest) ?? 0, plans: knownPlans },
+  }
+}
+
+const deploy = (ledger: Group, limit: number, placement: Placement | null | undefined, changes = {}) =>
+  draftPlacement(viewOf(ledger, changes), ledger.app(), placement, { memory: limit * MIB, selects: () => true })
+
+test('replicas go to hosts with enough memory, up to the last byte', async () => {
+  const ledger = withDatabase(placedOn(A))
+  const small = { b: { memory: 400 * MIB } }
+  expect((await deploy(ledger, 600, replicas(1), small)).hosts).toEqual(new Set([C]))
+  expect((await deploy(ledger, 400, replicas(3), small)).hosts).toEqual(new Set([A, B, C]))
+})
+
+test.each([
+  ['replicas', replicas(3)],
+  ['a placement without replicas', { ...replicas(1), replicas: null }],
+  ['no placement', null],
+])('a deploy with %s that does not fit is refused, with the host and what it has left', async (_, placement) => {
+  await expect(deploy(withDatabase(placedOn(A)), 600, placement)).rejects.toThrow(
+    'too little memory for app, which needs 600 MiB on each host: a has 1000 MiB, and 400 MiB left beside db;',
+  )
+})
+
+test('an app counts where it runs or is being rolled out, until it is undeployed', async () => {
+  const starting = group().start('db-600', { layer: 'db', ...placedOn(A) })
+  expect((await deploy(starting, 600, replicas(2))).hosts).toEqual(new Set([B, C]))
+  const shrinking = withDatabase(EVERYWHERE).start('db-300', { layer: 'db', ...EVERYWHERE })
+  await expect(deploy(shrinking, 600, null)).rejects.toThrow('too little memory')
+  await expect(deploy(shrinking.finish(), 600, null)).resolves.toBeDefined()
+  const undeployed = withDatabase(EVERYWHERE).roll('db:undeployed', { layer: 'db', ...EVERYWHERE })
+  await expect(deploy(undeployed, 900, null)).resolves.toBeDefined()
+})
+
+test('a host that rollout.select leaves out counts with what it still runs', async () => {
+  const ledger = withDatabase({ roster: [A], select: [['disk', 'ssd']] })
+  const hosts = { a: { tags: { disk: 'ssd' } }, b: { layers: [{ layer: 'db', digest: image('db-900') }] } }
+  await expect(deploy(ledger, 600, null, hosts)).rejects.toThrow(
+    /: a has .* 400 MiB left.*; b has .* 100 MiB left[^;]*; lower/,
+  )
+})
+
+test('a host that reports no memory, or is down, stops no deploy', async () => {
+  const ledger = withDatabase(placedOn(A))
+  await expect(deploy(ledger, 600, null, { a: { memory: undefined } })).resolves.toBeDefined()
+  await expect(deploy(ledger, 600, null, { a: { status: 'failed' } })).resolves.toBeDefined()
+})
+
+test('a release that outgrows its host starts on another, unless it has data there', async () => {
+  const ledger = withDatabase(placedOn(A)).roll('app-300', placedOn(A))
+  expect((await deploy(ledger, 400, replicas(1))).change).toEqual({})
+  expect((await deploy(ledger, 600, replicas(1))).change.assignment).toEqual([B])
+  await expect(deploy(ledger, 600, replicas(1, null))).rejects.toThrow('a has 1000 MiB')
+})
+
+test('an overcommitted host takes a rollback, and a release that needs no more than the last', async () => {
+  const ledger = withDatabase(EVERYWHERE).roll('app-600', EVERYWHERE)
+  await expect(deploy(ledger, 900, undefined)).resolves.toBeDefined()
+  await expect(deploy(ledger, 600, null)).resolves.toBeDefined()
+  await expect(deploy(ledger, 601, null)).rejects.toThrow('too little memory')
+  expect(memoryShortage(viewOf(ledger), ledger.app())?.overcommitted).toHaveLength(3)
+})
+
+test.each([
+  ['fails', { status: 'failed' }],
+  ['is drained', { drained: 'maintenance' }],
+])('the replica of a host that %s moves only to where it fits', (_, a) => {
+  const ledger = withDatabase(placedOn(B)).roll('app-600', placedOn(A))
+  const loaded = { layers: ['x', 'y'].map(layer => ({ layer, digest: null })) }
+  const roomy = viewOf(ledger, { a, c: loaded })
+  expect(reassignment(roomy, ledger.app())).toEqual([C])
+  expect(memoryShortage(roomy, ledger.app())).toBeUndefined()
+
+  const full = viewOf(ledger, { a, c: { memory: 500 * MIB } })
+  expect(reassignment(full, ledger.app())).toBeUndefined()
+  expect(canVacate(full, ledger.app(), A)).toBe(false)
+  expect(memoryShortage(full, ledger.app())?.full).toEqual([
+    { name: 'b', left: 400 * MIB },
+    { name: 'c', left: 500 * MIB },
+  ])
+})
+
+test('of two replicas that overcommit a host, one moves, and never the one with data', () => {
+  const moves = (ledger: Group): unknown => ['app', 'db'].map(name => reassignment(viewOf(ledger), ledger.app(name)))
+  expect(moves(withDatabase(placedOn(A)).roll('app-600', placedOn(A)))).toEqual([undefined, [B]])
+  const pinned = withDatabase({ ...placedOn(A), placement: replicas(1, null) })
+  expect(moves(pinned.roll('app-600', placedOn(A)))).toEqual([[B], undefined])
+})
+
+test('a limit is fetched once, and a manifest that cannot be had is waited for only once', async () => {
+  const { value } = withDatabase(EVERYWHERE)
+  const release = { run: { resources: { memory: '600M', swap: 'of a later version' } } }
+  let answer = (_manifest: object): void => undefined
+  const second = new Promise(resolve => (answer = resolve))
+  const manifest = vi.fn().mockRejectedValueOnce(new Error('no answer')).mockReturnValue(second)
+  let now = NOW
+  const limits = createMemoryLimits({ manifest, members: () => [], plans: knownPlans, now: () => now })
+  await limits.load(value)
+  await limits.load(value)
+  now = millis(NOW + 60_000)
+  await limits.load(value)
+  expect(limits.limitOf(image('db-600'))).toBe(0)
+  answer({ release })
+  await expect.poll(() => limits.limitOf(image('db-600'))).toBe(600 * MIB)
+  now = millis(NOW + 120_000)
+  await limits.load(value)
+  expect(manifest).toHaveBeenCalledTimes(2)
+})
+
+test("the limits of configured layers are not part of a host's memory for releases", () => {
+  const layers = { cache: { driver: 'process', resources: { memory: 64 * MIB } }, system: { driver: 'exec' } }
+  expect(memoryForReleases({}) - memoryForReleases(layers as never)).toBe(64 * MIB)
+})

@@ -1,0 +1,50 @@
+import type { NodeId } from '../../../../protocol/index.ts'
+import type { App, LedgerValue } from '../../../../rollout/index.ts'
+import { limitOf, memoryOf } from '../memory.ts'
+import type { Host, World } from '../types.ts'
+import { appOf, fits, hasApps, includes, isActive } from './read.ts'
+
+// P1: voters give no replica to a host that lacks the memory, and in the end they have relieved an overcommitted host.
+
+const appsIn = (value: LedgerValue): readonly App[] => (hasApps(value) ? value.apps : [])
+
+/** An app whose rollout has not ended, or was aborted, may hold more of a host than its target needs. */
+const isSettled = (app: App): boolean => !isActive(app) && app.target?.hold == null && app.phase !== 'aborted'
+
+/** What the targets of `apps` leave of a host. */
+const left = (world: World, apps: readonly App[], host: Host): number =>
+  apps
+    .filter(app => includes(app, host))
+    .reduce((bytes, app) => bytes - limitOf(world, app.target?.image), memoryOf(world, host) ?? Infinity)
+
+/** Whether a host certainly has the memory for another replica. */
+export function hasRoom(world: World, value: LedgerValue, name: string, host: Host): boolean {
+  const others = appsIn(value).filter(({ layer }) => layer !== name)
+  const reserve = others.some(app => !isSettled(app) && limitOf(world, app.terms?.image) > 0) ? 3 : 0
+  return limitOf(world, appOf(value, name)?.target?.image) + reserve <= left(world, others, host)
+}
+
+/** Checks a voter's proposal against the value that it was made from. */
+export function checkMove(world: World, value: LedgerValue, app: App, to: readonly NodeId[]): void {
+  const others = appsIn(value).filter(({ layer }) => layer !== app.layer)
+  const added = to.filter(node => !app.assignment?.includes(node)).map(node => world.hosts.get(node)!)
+  const need = limitOf(world, app.target?.image)
+  if (need > 0 && added.some(host => need > left(world, others, host)))
+    world.watch.violations.push(`P1: a replica of ${app.layer} is given to a host that lacks the memory`)
+}
+
+/** The violation that there would be if the schedule ended now. */
+export function overcommitted(world: World, name: string): string | undefined {
+  const value = world.watch.newest()
+  const hosts = world.all.filter(({ gone, node }) => !gone && !value.fenced.includes(node))
+  const isMovable = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
+  const hasSomewhere = (app: App): boolean =>
+    hosts.some(host => !includes(app, host) && fits(app.placement, host) && hasRoom(world, value, app.layer, host))
+  const couldBeRelieved = (host: Host): boolean => {
+    const movable = appsIn(value).filter(app => includes(app, host) && isMovable(app))
+    return movable.some(({ layer }) => layer === name) && movable.every(app => isSettled(app) && hasSomewhere(app))
+  }
+  return hosts.some(host => left(world, appsIn(value), host) < 0 && couldBeRelieved(host))
+    ? `P1: ${name} stays on an overcommitted host`
+    : undefined
+}

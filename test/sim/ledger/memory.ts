@@ -1,0 +1,17 @@
+import type { Digest } from '../../../protocol/index.ts'
+import { imagesOf, versionOf } from './fleet.ts'
+import type { Host, World } from './types.ts'
+
+// Sizes in schedules that limit memory. Operators deploy without regard to them, so hosts do get overcommitted.
+
+/** The smallest holds one small release, and the largest two large ones. */
+const HOST_SIZES = [3, 5, 6, 2, 4]
+
+export const memoryOf = ({ schedule, all }: World, host: Host): number | undefined =>
+  schedule.limitsMemory ? HOST_SIZES[all.indexOf(host) % HOST_SIZES.length] : undefined
+
+export function limitOf({ schedule }: World, image: Digest | null | undefined): number {
+  if (!schedule.limitsMemory || image == null) return 0
+  const isRelease = schedule.apps.some(app => app.isRelease && imagesOf(app.name).includes(image))
+  return isRelease ? 2 + (versionOf(image) % 2) : 0
+}
