@@ -38,6 +38,7 @@ export const PLANTED = {
   'never-stopped': 'a host goes on running an app that is not wanted there',
   'failover-ignored': "voters never move a lost host's replica",
   'pin-ignored': 'voters move a replica that has data',
+  'memory-ignored': 'voters assign replicas without regard to memory',
   'outage-unnoticed': 'a host that has lost its network blames the image for its failing checks',
   'claim-by-gossip': 'a host starts a job if the last value that it heard of shows no other claim',
   'job-restarted': 'a daemon that restarts runs the commands again that it finds on its disk',
