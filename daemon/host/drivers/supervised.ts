@@ -15,6 +15,7 @@ import {
 } from './base-driver.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
+import { DEFAULT_STOP } from './process/stop-order.ts'
 import type { ProgramHost, ProgramInstance, Variables } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
@@ -324,6 +325,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const workload = this.current()
     const runtime = workload && this.runtimes.of(workload)
     if (cwd === undefined || workload === undefined || runtime === undefined) return undefined
+    const { stopSignal: signal = DEFAULT_STOP.signal, killMode: mode = DEFAULT_STOP.mode } = workload.run
     const invocation: ProgramSpec['invocation'] = async () => {
       // The host's configuration may have taken the layer over since its slot was filled.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
@@ -332,6 +334,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return {
       cwd,
       stopTimeout: this.active().stopTimeout,
+      stopMethod: { signal, mode },
       invocation,
       variables: () => this.started?.given,
       stop: runtime.stop && (() => runtime.stop!(this.started?.instance.run ?? workload.run)),

@@ -5,7 +5,7 @@ import type { Random } from '../../../../protocol/index.ts'
 import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
 import { createProgram } from './program.ts'
 
-/** The time between SIGTERM and SIGKILL for an orphaned program. */
+/** The time between the stop signal and SIGKILL for an orphaned program. */
 const GRACE_MS = 10_000
 
 /**

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { bootId, isAlive, PLAIN_FILES, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { findByEnvironment } from './process-group.ts'
 import { RUN_VARIABLE } from './run-markers.ts'
+import { type StopMethod, stopMethodSchema } from './stop-order.ts'
 
 export { RUN_VARIABLE }
 
@@ -17,30 +18,32 @@ const schema = z.object({
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
   /** The host's variables that the run uses, as it got them. fleetd 0.2 does not record them. */
   variables: z.record(z.string(), z.string()).optional(),
+  /** For a daemon that no longer knows the layer's settings. fleetd 0.2 does not record it. */
+  stopMethod: stopMethodSchema.optional().catch(undefined),
 })
 type Entry = z.infer<typeof schema>
+
+/** What a run was started with. */
+export interface RunDetails {
+  readonly variables?: Variables | undefined
+  readonly stopMethod?: StopMethod | undefined
+}
 
 /** Records the program's process on disk, so that the next daemon can adopt it and never mistakes another for it. */
 export interface ProgramRecord {
   /** Call before spawning the program. */
   begin(run: string, cwd: string): Promise<void>
   /** Call once the program has a pid. */
-  complete(run: string, cwd: string, process: ProcessIdentity, variables?: Variables): Promise<void>
+  complete(run: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
   find(): Promise<
-    | {
-        readonly process: ProcessIdentity
-        readonly cwd: string
-        readonly run: string
-        readonly variables?: Variables | undefined
-      }
-    | undefined
+    (RunDetails & { readonly process: ProcessIdentity; readonly cwd: string; readonly run: string }) | undefined
   >
   /** The name of the recorded run, from whichever boot. */
   name(): Promise<string | undefined>
   /** The last run that was started since the host booted, whether or not its first process still runs. */
-  last(): Promise<{ readonly process: ProcessIdentity | null; readonly run: string } | undefined>
+  last(): Promise<(RunDetails & { readonly process: ProcessIdentity | null; readonly run: string }) | undefined>
 }
 
 export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FILES): ProgramRecord {
@@ -56,14 +59,16 @@ export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FIL
     last,
     name: async () => (await read(path, files))?.run,
     begin: (run, cwd) => write({ run, cwd, process: null }),
-    complete: (run, cwd, process, variables) => write({ run, cwd, process, variables }),
+    complete: (run, cwd, process, details) => write({ run, cwd, process, ...details }),
     clear: () => files.remove(path),
     async find() {
       const entry = await last()
       if (entry === undefined) return undefined
-      const { cwd, run, variables } = entry
+      const { cwd, run, variables, stopMethod } = entry
       const process = entry.process ?? (await findByEnvironment(RUN_VARIABLE, run))
-      return process !== undefined && (await isAlive(process)) ? { process, cwd, run, variables } : undefined
+      return process !== undefined && (await isAlive(process))
+        ? { process, cwd, run, variables, stopMethod }
+        : undefined
     },
   }
 }

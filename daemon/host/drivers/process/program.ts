@@ -10,10 +10,11 @@ import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
 import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
 import { processInfo } from './process-table.ts'
-import type { Variables } from './program-record.ts'
+import type { RunDetails, Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { createRunRecovery } from './run-recovery.ts'
 import { RunTracker } from './run-tracker.ts'
+import type { StopMethod } from './stop-order.ts'
 import { createSupervisor, type ExitCause, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
 import { newRunName } from './unrecorded-run.ts'
 
@@ -23,8 +24,9 @@ export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 
 
 export interface ProgramSpec {
   readonly cwd: string
-  /** Milliseconds between SIGTERM and SIGKILL for what a crash leaves behind. The default is the last `grace`. */
+  /** Milliseconds until SIGKILL for what a crash leaves behind. The default is the last `grace`. */
   readonly stopTimeout?: number
+  readonly stopMethod?: StopMethod
   /** The user that it is started as. Defaults to the daemon's. */
   readonly uid?: number | undefined
   /** Called before each start. If it rejects, the start has failed and is retried. */
@@ -49,7 +51,7 @@ export interface Program {
   endLeftover(grace: number, spec?: ProgramSpec): Promise<void>
   /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
   start(spec: ProgramSpec): Promise<void>
-  /** SIGTERM to all its processes, after `grace` milliseconds SIGKILL. Resolves when none is left. */
+  /** The stop signal, and after `grace` milliseconds SIGKILL. Resolves when no process is left. */
   stop(grace: number): Promise<void>
   /** Stops supervising and leaves the program running. */
   release(): Promise<void>
@@ -131,8 +133,8 @@ export function createProgram(init: ProgramInit): Program {
     const spawned = await spawnRun(name, next, directory, output)
     if ('why' in spawned) return input({ type: 'ended', run, why: spawned.why })
     const { process, ended } = spawned
-    const processes = runs.track(run, name, process)
-    await recovery.recordRun(name, next.cwd, process, next.variables?.())
+    const processes = runs.track(run, name, process, next.stopMethod)
+    await recovery.recordRun(name, next.cwd, process, detailsOf(next))
     input({ type: 'spawned', run })
     void ended.then(async why => {
       const isUnasked = why === 'exit 0' && machine.view().state === 'running'
@@ -148,9 +150,9 @@ export function createProgram(init: ProgramInit): Program {
   }
 
   /** Makes a process that an earlier daemon started the current run. */
-  const adopt = ({ run: name, process }: { run: string; process: ProcessIdentity }): void => {
+  const adopt = ({ run: name, process, stopMethod }: RunDetails & { run: string; process: ProcessIdentity }): void => {
     const run = machine.view().run + 1
-    runs.track(run, name, process)
+    runs.track(run, name, process, stopMethod ?? spec?.stopMethod)
     input({ type: 'adopt' })
     runs.own(runs.watch(run, process, () => void exited(run, 'it is gone')))
   }
@@ -165,8 +167,7 @@ export function createProgram(init: ProgramInit): Program {
         return program.start(next)
       }
       spec = next
-      if (found.variables === undefined)
-        await recovery.recordRun(found.run, found.cwd, found.process, next.variables?.())
+      if (found.variables === undefined) await recovery.recordRun(found.run, found.cwd, found.process, detailsOf(next))
       await output.adopt(found.process.pid)
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
@@ -216,6 +217,8 @@ export function createProgram(init: ProgramInit): Program {
   }
   return program
 }
+
+const detailsOf = (spec: ProgramSpec): RunDetails => ({ variables: spec.variables?.(), stopMethod: spec.stopMethod })
 
 /** Starts one run's process. `why` is the reason that it could not start, and `ended` resolves with how it exited. */
 async function spawnRun(

@@ -3,6 +3,7 @@ import type { ProcessIdentity } from '../../../base/state/index.ts'
 import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } from './process-table.ts'
 import { isMarked } from './run-markers.ts'
+import { DEFAULT_STOP, inspectMember, nextRound, type StopMethod } from './stop-order.ts'
 
 /** The poll interval for signalled processes. It starts short, because most exit at once. */
 const GONE_POLL_MS = { first: 5, last: 100 }
@@ -27,6 +28,7 @@ export interface ProgramRun {
   readonly leader: ProcessIdentity | undefined
   /** The leader exited while no daemon ran, so its session id may have been reused. */
   readonly isOrphaned?: boolean
+  readonly stopMethod?: StopMethod | undefined
 }
 
 /** All processes of one run of a program, also those that have left its process group or lost their parent. */
@@ -62,15 +64,17 @@ export class RunProcesses {
     return this.known
   }
 
-  /** Sends SIGTERM, or SIGKILL once `kill` was called, and resolves when no process is left or the signal aborts. */
+  /** Sends the stop signal, or SIGKILL once `kill` was called. Resolves when no process is left or `signal` aborts. */
   async end(signal: AbortSignal): Promise<void> {
-    const terminated = new Set<number>()
+    const { signal: stopSignal, mode } = this.run.stopMethod ?? DEFAULT_STOP
+    const signalledGroups = new Set<number>()
     // Each pass finds what the processes of the pass before have started in the meantime.
     while (!signal.aborted && (await this.scan()).length > 0) {
-      if (!this.isKilling) this.terminate(terminated)
+      let awaited = this.known
+      if (!this.isKilling && mode === 'all') this.signalAll(stopSignal, signalledGroups)
+      else if (!this.isKilling) awaited = await this.signalRound(stopSignal)
       for (let wait = GONE_POLL_MS.first; !signal.aborted; wait = Math.min(GONE_POLL_MS.last, wait * 2)) {
-        const left = this.known.filter(isRunning)
-        if (left.length === 0) break
+        if (!awaited.some(isRunning)) break
         if (this.isKilling) for (const { pid } of await this.scan()) sendSignal(pid, 'SIGKILL')
         await pause(wait, signal)
       }
@@ -90,22 +94,32 @@ export class RunProcesses {
     this.kill()
   }
 
-  /** SIGTERM, and SIGKILL after `graceMs`. */
+  /** The stop signal, and SIGKILL after `graceMs`. */
   async endWithin(graceMs: number, signal: AbortSignal): Promise<void> {
     const timer = setTimeout(() => this.kill(), graceMs)
     await this.end(signal).finally(() => clearTimeout(timer))
   }
 
-  private terminate(terminated: Set<number>): void {
+  /** Returns the processes to wait for. */
+  private async signalRound(stopSignal: StopMethod['signal']): Promise<readonly ProcessInfo[]> {
+    const { leader } = this.run
+    const members = await Promise.all(this.known.map(info => inspectMember(info, stopSignal)))
+    const round = nextRound(members, leader !== undefined && isRunning(leader) ? leader.pid : undefined)
+    if (round === undefined) this.kill()
+    for (const member of round?.signalled ?? []) if (isRunning(member)) sendSignal(member.pid, stopSignal)
+    return round?.awaited ?? members
+  }
+
+  private signalAll(stopSignal: StopMethod['signal'], terminated: Set<number>): void {
     // Once for each group: many servers take a second SIGTERM as the order to drop their connections, and the commands
     // that a program runs to clean up must not get one.
     const targets = this.known.filter(({ group }) => !terminated.has(group))
     const ownGroup = this.run.leader?.pid
     // The program's own group gets it in one call, which also reaches a child that is being forked.
-    if (targets.some(({ group }) => group === ownGroup)) sendSignal(-ownGroup!, 'SIGTERM')
+    if (targets.some(({ group }) => group === ownGroup)) sendSignal(-ownGroup!, stopSignal)
     for (const { pid, group } of targets) {
       terminated.add(group)
-      if (group !== ownGroup) sendSignal(pid, 'SIGTERM')
+      if (group !== ownGroup) sendSignal(pid, stopSignal)
     }
   }
 

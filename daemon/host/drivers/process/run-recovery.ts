@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
-import type { Variables } from './program-record.ts'
+import type { RunDetails, Variables } from './program-record.ts'
 import { createProgramRecord, type ProgramRecord } from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
@@ -10,7 +10,7 @@ import { findUnrecordedRun } from './unrecorded-run.ts'
 export interface RunRecovery {
   /** Call before the run is spawned. */
   begin(name: string, cwd: string): Promise<unknown>
-  recordRun(name: string, cwd: string, process: ProcessIdentity, variables?: Variables): Promise<void>
+  recordRun(name: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
   /** What was recorded for the run that an earlier daemon left running. */
   variables(): Promise<Variables | undefined>
   /** Tries again to record the current run, if that failed. */
@@ -42,10 +42,10 @@ export function createRunRecovery(
     name: string,
     cwd: string,
     process: ProcessIdentity,
-    variables?: Variables,
+    details?: RunDetails,
   ): Promise<void> => {
-    const isRecorded = await recorded(record.complete(name, cwd, process, variables))
-    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process, variables)
+    const isRecorded = await recorded(record.complete(name, cwd, process, details))
+    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process, details)
   }
 
   /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
@@ -53,7 +53,8 @@ export function createRunRecovery(
     const found = await record.find()
     const last = found === undefined ? await record.last() : undefined
     if (last === undefined) return found
-    const orphans = new RunProcesses({ name: last.run, directory, leader: last.process ?? undefined, isOrphaned: true })
+    const { run: name, process, stopMethod } = last
+    const orphans = new RunProcesses({ name, directory, leader: process ?? undefined, isOrphaned: true, stopMethod })
     const pids = (await orphans.scan()).map(({ pid }) => pid)
     if (pids.length === 0) return undefined
     log.warn({ pids }, 'the program exited and left child processes running; stopping them first')

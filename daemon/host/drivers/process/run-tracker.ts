@@ -3,6 +3,7 @@ import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
 import { RunProcesses } from './run-processes.ts'
+import type { StopMethod } from './stop-order.ts'
 
 /** How often an adopted process is polled. It is not our child, so it sends no exit event. */
 const ADOPTED_POLL_MS = 250
@@ -40,8 +41,8 @@ export class RunTracker {
     this.tasks.add(task)
   }
 
-  track(run: number, name: string, leader: ProcessIdentity): RunProcesses {
-    const processes = new RunProcesses({ name, directory: this.init.directory, leader })
+  track(run: number, name: string, leader: ProcessIdentity, stopMethod: StopMethod | undefined): RunProcesses {
+    const processes = new RunProcesses({ name, directory: this.init.directory, leader, stopMethod })
     this.scanAfter(processes, EARLY_SCANS_MS)
     this.live = { run, pid: leader.pid, processes }
     return processes

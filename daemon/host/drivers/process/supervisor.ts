@@ -12,7 +12,7 @@ export type SupervisorInput =
   | { readonly type: 'start' }
   /** A program that an earlier daemon started is still running. Valid only in the `stopped` state. */
   | { readonly type: 'adopt' }
-  /** `grace`: milliseconds between SIGTERM and SIGKILL. */
+  /** `grace`: milliseconds between the stop signal and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
   | { readonly type: 'spawned'; readonly run: number }
   /** It could not be started, or its first process ended. `detached`: with exit 0, and other processes are left. */
@@ -23,7 +23,7 @@ export type SupervisorInput =
 
 export type SupervisorEffect =
   | { readonly type: 'spawn'; readonly run: number }
-  /** Send SIGTERM to the run's processes, and answer with `gone` when none is left. */
+  /** Ask the run to stop, and answer with `gone` when none is left. */
   | { readonly type: 'terminate'; readonly run: number }
   /** SIGKILL to whatever is left of the run. */
   | { readonly type: 'kill'; readonly run: number }

@@ -1,0 +1,58 @@
+// Which processes of a run get the stop signal, and when.
+//
+// A server's workers must not get it: the server stops them when they have finished their work. But a shell or `npm`
+// does not pass it on. So the signal goes down the tree in rounds. It passes through shells, and reaches the children of
+// any other process only when that has exited and left them behind.
+import { constants } from 'node:os'
+import { basename } from 'node:path'
+import * as z from 'zod'
+import { settings } from '../../../../protocol/index.ts'
+import { type ProcessInfo, procFile } from './process-table.ts'
+
+export const stopMethodSchema = z.object({ signal: settings.stopSignal, mode: z.enum(['main', 'all']) })
+export type StopMethod = z.infer<typeof stopMethodSchema>
+
+export const DEFAULT_STOP: StopMethod = { signal: 'SIGTERM', mode: 'main' }
+
+const SHELL = /^-?(sh|ash|bash|dash|ksh|mksh|zsh)$/
+/** Ignored by a process that has no handler for it. */
+const IGNORED_BY_DEFAULT = 'SIGWINCH'
+
+export interface Member extends ProcessInfo {
+  readonly isShell: boolean
+  readonly ignoresSignal: boolean
+}
+
+export interface Round {
+  readonly signalled: readonly Member[]
+  /** The next round begins when these have exited. */
+  readonly awaited: readonly Member[]
+}
+
+/** `main` is the pid of the process that fleetd started. Undefined: only SIGKILL can end what is left. */
+export function nextRound(members: readonly Member[], main: number | undefined): Round | undefined {
+  const pids = new Set(members.map(({ pid }) => pid))
+  const isMainLeft = main !== undefined && pids.has(main)
+  if (!isMainLeft && members.every(({ ignoresSignal }) => ignoresSignal)) return undefined
+  const round = new Set(members.filter(({ pid, parent }) => (isMainLeft ? pid === main : !pids.has(parent))))
+  for (const { pid, isShell } of round)
+    for (const child of members) if (isShell && child.parent === pid) round.add(child)
+  const signalled = [...round]
+  // A helper that ignores the signal must not hold up a program that obeys it.
+  const isObeyed = signalled.some(({ isShell, ignoresSignal }) => !isShell && !ignoresSignal)
+  return { signalled, awaited: signalled.filter(({ ignoresSignal }) => !isObeyed || !ignoresSignal) }
+}
+
+export async function inspectMember(info: ProcessInfo, signal: StopMethod['signal']): Promise<Member> {
+  const [commandLine, status] = await Promise.all([procFile(info.pid, 'cmdline'), procFile(info.pid, 'status')])
+  const isIn = (mask: 'SigIgn' | 'SigCgt'): boolean => {
+    const bits = BigInt(`0x${new RegExp(`^${mask}:\\s*(\\w+)`, 'm').exec(status)?.[1] ?? 0}`)
+    return ((bits >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n
+  }
+  return {
+    ...info,
+    // The name of a script's process is the script's, but its first argument is the interpreter.
+    isShell: SHELL.test(basename(commandLine.split('\0', 1)[0]!)),
+    ignoresSignal: signal === IGNORED_BY_DEFAULT ? !isIn('SigCgt') : isIn('SigIgn'),
+  }
+}
