@@ -8,6 +8,7 @@ export type {
   Attempts,
   Conditions,
   Consent,
+  Exit,
   HostCondition,
   Intent,
   Mark,

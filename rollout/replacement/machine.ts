@@ -11,6 +11,7 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
+import { onExit } from './crash-loop.ts'
 import { isInDoubt } from './cut-off.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onFlipFailed, onUndrainFailed } from './flip-failure.ts'
@@ -97,7 +98,8 @@ export interface Replacement {
  * fetch, verify and unpack -> `ready` hook -> permit -> persist intent -> drain -> confirm the permit by quorum -> flip
  * -> healthy for `minHealthy` and confirmed by peers -> release `ok`
  *
- * If the image is not healthy by the deadline, the layer flips back under the same permit and releases `rolledback`.
+ * If the image is not healthy by the deadline, or its program keeps exiting, the layer flips back under the same permit
+ * and releases `rolledback`.
  * The node goes down only under a permit that the ledger holds, and the intent stays on disk for exactly as long as it
  * may be down. Once a release is proposed, the permit is never used again (`ReleaseIntent`).
  *
@@ -350,6 +352,8 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return onRemoveFailed(m, now, input.reason)
     case 'health':
       return onHealth(m, now, input.health, input.reason)
+    case 'exited':
+      return onExit(m, now, input.exit)
     case 'cut-off':
       m.cutOffAt = now
       return

@@ -48,6 +48,15 @@ interface Setback {
   readonly reason: string
 }
 
+/** The new program's immediate exits in a row (see crash-loop.ts). */
+export interface Crashes {
+  readonly count: number
+  /** How long after the flip the program still had to wait for other hosts, in milliseconds. */
+  readonly excusedFor: number
+  /** Set while a check of the host's contact decides whether this fails the image. */
+  readonly failure?: string
+}
+
 /** The current step of a layer's replacement. */
 export type Stage =
   | { readonly at: 'idle' }
@@ -78,7 +87,8 @@ export type Stage =
       readonly flippedAt: Millis
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
-      /** The check at the deadline of whether the host is cut off. */
+      readonly crashes?: Crashes
+      /** The check of whether the host is cut off, at the deadline or in a crash loop. */
       readonly contact?: 'asked' | 'checked'
       /** Under a local permit, it has missed a deadline while cut off and cannot go back. That may last for months. */
       readonly awaitsContact?: true

@@ -133,6 +133,15 @@ export type Outcome = 'ok' | 'rolledback' | 'skipped' | 'passed'
  */
 export type FlipFailure = 'late' | 'busy' | 'failed' | 'refused'
 
+/** A supervised program has ended unasked. */
+export interface Exit {
+  readonly reason: string
+  /** In milliseconds. */
+  readonly ranFor: number
+  /** `bad-command`: it is not found or not executable. `not-started`: the host could not prepare or start it. */
+  readonly cause?: 'bad-command' | 'not-started' | 'out-of-memory' | undefined
+}
+
 export type ReplacementInput =
   | { readonly type: 'wake' }
   /** The clock jumped forward by this many milliseconds, because it was set or the host slept. */
@@ -183,6 +192,8 @@ export type ReplacementInput =
   | { readonly type: 'removed' }
   | { readonly type: 'remove-failed'; readonly reason: string }
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
+  /** Follows the `health` input that the exit causes. */
+  | { readonly type: 'exited'; readonly exit: Exit }
   /** The host cannot reach its group. Repeated while that lasts and the layer `isInDoubt`. */
   | { readonly type: 'cut-off' }
   | { readonly type: 'contact-checked'; readonly isCutOff: boolean }

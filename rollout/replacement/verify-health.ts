@@ -105,6 +105,7 @@ function keepVerifying(m: ReplacementState, now: Millis, intent: ReplaceIntent):
 export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boolean): void {
   if (isCutOff) m.cutOffAt = now
   if (m.stage.at === 'verifying' && m.stage.contact === 'asked') {
+    if (now - m.stage.flippedAt < m.stage.intent.deadline) return judgeCrashLoop(m, now, m.stage)
     m.stage = { ...m.stage, contact: 'checked' }
     return checkVerification(m, now)
   }
@@ -120,6 +121,15 @@ export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boo
         reason: `${reason}; the host reconnected once it was back on the old system, so the new one probably has no network`,
       }
   recover(m, now)
+}
+
+/** A host that was cut off, or whose program runs again, has the rest of its time. */
+function judgeCrashLoop(m: ReplacementState, now: Millis, stage: Extract<Stage, { at: 'verifying' }>): void {
+  const { contact: _, ...unchecked } = stage
+  m.stage = unchecked
+  const failure = stage.crashes?.failure
+  if (failure !== undefined && m.health.state === 'failing' && !missedDeadline(m, stage, now).wasCutOff)
+    revert(m, stage.intent, failure)
 }
 
 /** The commit comes before the release is stored: a reset in between must not report success from the old system. */
@@ -182,7 +192,9 @@ export function recover(m: ReplacementState, now: Millis): void {
   // Both systems share the disk and the apps' data, so the fault is probably there.
   if (m.system !== null && m.health.state === 'failing' && intent.failure !== null)
     return release(m, { ...intent, unproven: true }, outcome, `${reason}; the old system is not healthy either`)
-  release(m, intent.inconclusiveAt === undefined ? intent : { ...intent, inconclusiveAt: now }, outcome, reason)
+  if (intent.inconclusiveAt !== undefined) return release(m, { ...intent, inconclusiveAt: now }, outcome, reason)
+  const staysDown = m.health.state === 'failing' && intent.failure !== null && !m.surges
+  release(m, intent, outcome, staysDown ? `${reason}; the previous image is not healthy either` : reason)
 }
 
 export function beginRecovery(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {

@@ -1,8 +1,9 @@
-import { expect, test } from 'vitest'
-import { seededRandom } from '../../../protocol/index.ts'
+import { describe, expect, test } from 'vitest'
+import { type Plan, seededRandom } from '../../../protocol/index.ts'
 import {
   applyLocally,
   createReplacement,
+  type Exit,
   localGenesis,
   type ReplacementInput,
   singleNodePlan,
@@ -20,8 +21,10 @@ const CUT_OFF = { type: 'cut-off' } as const
 const IN_CONTACT = { type: 'contact-checked', isCutOff: false } as const
 
 /** The first host of a rollout from v1 to v2, which ends at the first failure. */
-function firstHost() {
-  const ledger = group().roll('v1').start('v2', { minHealthy: 5_000, deadline: DEADLINE_MS, maxFailed: 1 })
+function firstHost(terms: Partial<Plan> = {}) {
+  const ledger = group()
+    .roll('v1')
+    .start('v2', { minHealthy: 5_000, deadline: DEADLINE_MS, maxFailed: 1, ...terms })
   const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
   let ms = 0
   const step = (...inputs: (ReplacementInput | number)[]) =>
@@ -147,4 +150,72 @@ test('under a local plan, short outages in a row never fail the image', () => {
     return release.outcome
   })
   expect(outcomes).toEqual(['skipped', 'skipped', 'skipped'])
+})
+
+describe('a program that keeps exiting', () => {
+  const CHECK = { type: 'check-contact' }
+  /** Exits, each `everyMs` after the one before. */
+  const exits = (count: number, everyMs: number, more: Partial<Exit> = {}): (ReplacementInput | number)[] =>
+    Array.from({ length: count }).flatMap(() => [
+      everyMs,
+      FAILING,
+      { type: 'exited', exit: { reason: 'the program ended (exit 1)', ranFor: 50, ...more } } as const,
+    ])
+  const flipped = (terms: Partial<Plan> = {}) => {
+    const host = firstHost(terms)
+    host.flip()
+    return host
+  }
+
+  test('fails after five exits and ten seconds, and is denied', () => {
+    const { ledger, attempt } = firstHost()
+    expect(attempt([...exits(5, 2_000), IN_CONTACT]).reason).toBe('5 exits in 10 s: the program ended (exit 1)')
+    expect(ledger.value.denied).toEqual([image('v2')])
+  })
+
+  test('fails after three exits if its command cannot be run', () => {
+    const { reason } = firstHost().attempt([...exits(3, 200, { cause: 'bad-command' }), IN_CONTACT])
+    expect(reason).toMatch(/^the command cannot be run/)
+  })
+
+  test.each([
+    ['the exits come within ten seconds', exits(9, 1_000), {}],
+    ['it has exited only four times', exits(4, 5_000), {}],
+    ['a run has lasted ten seconds', [...exits(4, 500), ...exits(1, 10_000, { ranFor: 10_000 }), ...exits(4, 500)], {}],
+    ['the host cannot start it', exits(9, 2_000, { cause: 'not-started' }), {}],
+    ['the plan has a long deadline', exits(9, 5_000), { deadline: 600_000 }],
+    ['the host was cut off', [CUT_OFF, ...exits(9, 2_000)], {}],
+    ['other hosts of its quorum have no permit yet', exits(9, 2_000), { strategy: 'at-once', maxUnavailable: 3 }],
+  ] as const)('has more time if %s', (_, inputs, terms) => {
+    expect(flipped(terms).step(...inputs)).not.toContainEqual(CHECK)
+  })
+
+  test('has ten more seconds once all hosts of its quorum have their turn', () => {
+    const { ledger, step, observe } = flipped({ strategy: 'at-once', maxUnavailable: 3 })
+    step(...exits(6, 2_000))
+    ledger.act(grant(NODES[1]!)).act(grant(NODES[2]!))
+    observe()
+    expect(step(...exits(4, 2_000))).not.toContainEqual(CHECK)
+    expect(step(...exits(1, 2_000))).toContainEqual(CHECK)
+  })
+
+  test('is not denied if the host turns out to be cut off', () => {
+    const { ledger, attempt } = firstHost()
+    const inputs = [...exits(5, 2_000), { ...IN_CONTACT, isCutOff: true }, DEADLINE_MS]
+    expect(attempt(inputs)).toMatchObject({ outcome: 'skipped' })
+    expect(ledger.app().denied).toEqual([])
+  })
+
+  test('goes on if it runs by the time that contact is confirmed, and contact is checked again at the deadline', () => {
+    const { step } = flipped()
+    expect(step(...exits(5, 2_000), PASSING, IN_CONTACT).map(({ type }) => type)).not.toContain('persist-intent')
+    expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)
+  })
+
+  test('has a reason that says if the previous image fails too', () => {
+    const { step, release } = flipped()
+    step(...exits(5, 2_000), IN_CONTACT, { type: 'intent-persisted' })
+    step({ type: 'flipped', image: image('v1') }, FAILING, DEADLINE_MS)
+    expect(release().reason).toMatch(/; the previous image is not healthy either$/)
+  })
 })

@@ -35,6 +35,10 @@ export function reportHealth(world: World, host: Host, layer: Layer): void {
   const passes = works && !(world.schedule.outages?.failChecks && isOffline(world, host))
   layer.failingSince = passes ? Number.POSITIVE_INFINITY : Math.min(layer.failingSince, world.now)
   input(world, host, layer, { type: 'health', health: passes ? 'passing' : 'failing', reason: '' })
+  // On every other host, a program that is not healthy is in a crash loop.
+  if (passes || world.all.indexOf(host) % 2 === 0) return
+  for (let exits = 0; exits < 3; exits++)
+    input(world, host, layer, { type: 'exited', exit: { reason: '', ranFor: 0, cause: 'bad-command' } })
 }
 
 function checkDuringOutage(world: World, host: Host): void {
