@@ -52,7 +52,7 @@ export const rosterOf = (hosts: readonly Host[]): NodeId[] | undefined =>
   hosts.some(({ leftOut }) => leftOut === 'out-of-range') ? takingPart(hosts).map(({ node }) => node) : undefined
 
 /** One line for each distinct text, after the hosts that it is about. */
-function byText(entries: readonly { readonly name: string; readonly text: string }[]): string[] {
+export function byText(entries: readonly { readonly name: string; readonly text: string }[]): string[] {
   const names = new Map<string, string[]>()
   for (const { name, text } of entries) names.set(text, [...(names.get(text) ?? []), name])
   return [...names].map(([text, hosts]) => `${listed(hosts)}: ${text}`)

@@ -50,14 +50,16 @@ export function appReport(context: Context, app: string, action: Action): Report
     },
     async conclude(status, code, failures) {
       const { phase, group } = status
-      if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, group)).forEach(say)
+      if (code === 0 && phase === 'rolled-back') return (await healthOf(context, app, group)).lines.forEach(say)
       const failure = failureOf(status, failures)
       failure.forEach(complain)
       if (code === 0) return say(successOf(app, action, status))
       const isExplained = failure.length > 0 && (status.cause?.code ?? 'host-failed') === 'host-failed'
       const reason = reasonsOf(isExplained ? { ...status, reason: '' } : status)
-      complain(plain(`fleetctl: ${subjectOf(status)} ${endingOf(app, status)}${reason && `: ${reason}`}`))
-      if (phase === 'rolled-back') (await healthOf(context, app, group)).map(plain).forEach(complain)
+      const back = phase === 'rolled-back' ? await healthOf(context, app, group) : undefined
+      const ending = back?.isDown === true ? 'failed, and the earlier release has not recovered' : endingOf(app, status)
+      complain(plain(`fleetctl: ${subjectOf(status)} ${ending}${reason && `: ${reason}`}`))
+      back?.lines.map(plain).forEach(complain)
       if (code === PAUSED) context.hint(pausedHint(status))
     },
   }
@@ -89,15 +91,17 @@ function endingOf(app: string, { phase, stopped }: RolloutStatusView): string {
 }
 
 /** Whether the release that came back is healthy. Never rejects, so that the exit code stays the rollout's. */
-async function healthOf(context: Context, name: string, group: string): Promise<string[]> {
+async function healthOf(context: Context, name: string, group: string): Promise<{ lines: string[]; isDown?: boolean }> {
   const app = await findApp(context, name, group, true).catch(() => undefined)
-  if (app?.target == null) return [`the health of ${name} is unknown; see "fleetctl status ${name}"`]
-  if (isUndeployment(app.target.version)) return [`${name} is undeployed again`]
+  if (app?.target == null) return { lines: [`the health of ${name} is unknown; see "fleetctl status ${name}"`] }
+  if (isUndeployment(app.target.version)) return { lines: [`${name} is undeployed again`] }
   const hosts = app.hosts.filter(({ standing }) => standing?.state !== 'unselected')
   const back = `${imageName(app.target)} is back`
-  if (app.healthy > 0 && app.healthy === hosts.length) return [`${back} and healthy on ${plural(hosts.length, 'host')}`]
-  return [
+  if (app.healthy > 0 && app.healthy === hosts.length)
+    return { lines: [`${back} and healthy on ${plural(hosts.length, 'host')}`] }
+  const lines = [
     `${back}, but healthy on only ${app.healthy} of ${plural(hosts.length, 'host')}`,
     ...hosts.flatMap(host => (host.problem === null ? [] : [`  ${host.name}: ${host.problem}`])).slice(0, MAX_LISTED),
   ]
+  return { lines, isDown: hosts.some(({ health }) => health === 'failing') || app.healthy === 0 }
 }

@@ -6,6 +6,7 @@ import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quoru
 import { reasonsOf } from '../rollouts/reasons.ts'
 import { readApps, requireApp, settledTarget } from './group.ts'
 import { leftRunning, missingReplicas, USE_PLACEMENT } from './misplaced.ts'
+import { byText } from './preflight.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
@@ -80,12 +81,16 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
     .filter(({ problem }) => problem !== null)
     .sort((a, b) => Number(a.behind === 0) - Number(b.behind === 0))
   const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
+  const warnings = hosts.flatMap(({ name, warnings = [] }) => warnings.map(text => ({ name, text })))
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
   return [
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
     ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
+    ...byText(warnings)
+      .slice(0, most)
+      .map(text => `${app} on ${text}`),
     ...withProblems.slice(0, most).map(line),
     ...(withProblems.length > most
       ? [`${app}: ${withProblems.length - most} more hosts; see "fleetctl status ${app}"`]

@@ -16,6 +16,9 @@ const EXPLAIN_AFTER_MS = 10_000
 /** How often brief output says that a host is still in a later stage. */
 const STILL_BUSY_MS = 30_000
 
+/** The first exits of later hosts are reported without their output. */
+const MAX_QUOTED_EXITS = 3
+
 const LABELS: Readonly<Record<HostStage, string>> = {
   fetching: 'fetching',
   unpacking: 'unpacking',
@@ -71,6 +74,8 @@ export function watchHostStages(
 ): HostStages {
   const seen = new Map<string, Seen>()
   const failures = new Map<string, Failure>()
+  /** The output at each host's first exit. */
+  const exits = new Map<string, string>()
   let latest = Promise.resolve()
   let timer: NodeJS.Timeout | undefined
   let pausedUntil = 0
@@ -83,6 +88,15 @@ export function watchHostStages(
     if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
     if (!wording.brief || stage !== 'waiting') return `${LABELS[stage]}: ${reason}`
     return performance.now() - busyAt > EXPLAIN_AFTER_MS ? `waiting: ${reason}` : undefined
+  }
+
+  /** Hosts that run the same release usually write the same lines, which are quoted once. */
+  function reportFirstExit({ node, name, firstExit }: RolloutHost): void {
+    if (firstExit === undefined || exits.has(node)) return
+    const { reason, output } = firstExit
+    const quoted = [...exits.values()].includes(output) || exits.size >= MAX_QUOTED_EXITS ? [] : quoteOutput(output)
+    exits.set(node, output)
+    for (const line of [`${name}: ${reason}`, ...quoted]) print(plain(line))
   }
 
   function report(host: RolloutHost): void {
@@ -98,9 +112,11 @@ export function watchHostStages(
     const isRetrying = problem !== null && problem === last.detail
     for (const { seq, stage } of steps) {
       if (seq <= last.seq || isRetrying) continue
+      if (stage === 'reverting') reportFirstExit(host)
       last.printedAt = performance.now()
       if (wording.entered[stage] !== undefined) say(wording.entered[stage])
     }
+    reportFirstExit(host)
     if (outcome === 'pending' && current !== undefined && current.stage !== 'waiting') busyAt = performance.now()
     last.seq = Math.max(last.seq, current?.seq ?? 0)
     const isStuck = outcome === 'pending' && performance.now() - last.printedAt > EXPLAIN_AFTER_MS

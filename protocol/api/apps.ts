@@ -28,6 +28,8 @@ export const hostProgressSchema = z.object({
   problem: reason.nullable(),
   /** Why the new program failed, and the last lines that it wrote. */
   failure: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).nullable(),
+  /** How the new program first exited, and the last lines that it wrote. It may still recover. */
+  firstExit: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).optional(),
 })
 export type HostProgress = z.infer<typeof hostProgressSchema>
 
@@ -52,6 +54,8 @@ const appHostSchema = z.object({
   health,
   /** Why it is not healthy on the target; null if it is. */
   problem: z.string().nullable(),
+  /** Such as a limit that is not enforced, or a recent kill for lack of memory. */
+  warnings: z.array(z.string()).optional(),
   /** Set if it does not run the target. */
   standing: standingSchema.optional(),
   /** For an intermittent host that is offline: when this daemon last heard of it. */

@@ -34,6 +34,7 @@ const PREFLIGHT_TIMEOUT_MS = 20_000
 /** How many of the members that have an image are asked for its manifest. */
 const MANIFEST_SOURCES = 3
 const MAX_MANIFESTS = 256
+const MAX_WARNINGS = 8
 
 const reportSchema = z.object({
   /** Fresher than gossip. Null for a layer that the host no longer reports. */
@@ -42,6 +43,7 @@ const reportSchema = z.object({
   reason: z.string().max(LIMITS.reason),
   /** What it is waiting for, or why it has nothing to do. */
   explanation: z.string().max(LIMITS.reason),
+  warnings: z.array(z.string().max(LIMITS.reason)).max(MAX_WARNINGS).optional(),
   /** The image in its other slot. */
   previous: z
     .object({
@@ -113,13 +115,15 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
     report: rpc(
       'layer-report',
       { question: fields.label, answer: reportSchema.nullable(), timeoutMs: REPORT_TIMEOUT_MS },
-      name => {
+      async name => {
         const layer = layers.find(each => each.name === name)
         if (layer === undefined) return null
+        const warnings = (await layer.warnings()).slice(0, MAX_WARNINGS).map(text => text.slice(0, LIMITS.reason))
         const reason = layer.health().reason.slice(0, LIMITS.reason)
         return {
           status: layer.isGone() ? null : layer.status(),
           reason,
+          warnings,
           explanation: layer.explain().slice(0, LIMITS.reason),
           previous: layer.previous(),
           ...layer.progress(),

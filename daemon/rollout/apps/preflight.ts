@@ -19,6 +19,7 @@ import {
 } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { portConflict } from './port-conflicts.ts'
 
 export interface PreflightInit {
   readonly node: NodeId
@@ -56,11 +57,15 @@ export function createPreflight(
     const workload = releaseWorkload(kind, release)
     verifyServices(layer, Object.keys(workload.run.services))
     const directory = join(config.dataDir, LAYERS, layer)
-    await createRuntimes({ node: init.node, layer, directory, host, log: init.log }).verify(workload)
+    const runtimes = createRuntimes({ node: init.node, layer, directory, host, log: init.log })
+    await runtimes.verify(workload)
+    const conflict = await portConflict(workload, { layers: others, configured: config.layers, host })
+    if (conflict !== undefined) refuse(conflict)
     await host.secrets.resolve(workload.secrets, signal)
     const { user } = workload.run
     const isIgnored = user !== undefined && workload.runtime === 'process' && !isRoot()
-    return isIgnored ? [`its fleetd is not root, so the program runs as fleetd's user and not as ${user}`] : []
+    const notes = isIgnored ? [`its fleetd is not root, so the program runs as fleetd's user and not as ${user}`] : []
+    return [...notes, ...(await runtimes.warnings(workload))]
   }
 
   function verifyServices(layer: string, names: readonly string[]): void {

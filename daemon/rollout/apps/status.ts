@@ -58,7 +58,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
   const target = value.target?.image
   const { reason, blocked, remedy } = group.statusOf(app)
   const hosts = involved.map((seen): AppHost => {
-    const { member, layer, standing } = seen
+    const { member, layer, standing, report } = seen
     return {
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },
       ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
@@ -66,6 +66,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
       ...(isOffline(member, seen.isSilent === true, group.now())
         ? absenceOf(seen, value, group)
         : { problem: problemOf(seen, value, group.members) }),
+      ...(report?.warnings?.length ? { warnings: report.warnings } : {}),
       ...(standing === undefined ? {} : { standing }),
     }
   })

@@ -1,5 +1,5 @@
 import { type Digest, type Millis, toFleetError } from '../../../protocol/index.ts'
-import type { ReplacementInput } from '../../../rollout/index.ts'
+import type { Donor, ReplacementInput } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
 import type { LayerAudit } from './audit.ts'
@@ -96,7 +96,8 @@ export function createActivation(
           await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
           if (driver.system?.trial?.isRunning() === true) await drainHost()
         }
-        const unpack = (directory: string): Promise<void> => init.images.unpack(image, directory, signal)
+        const unpack = (directory: string, donor?: Donor): Promise<void> =>
+          init.images.unpack(image, directory, signal, donor)
         await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
         audit.flipped(image, from)
         if (driver.current().slot !== slot) audit.unmarked(marks)

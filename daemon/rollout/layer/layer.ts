@@ -130,6 +130,15 @@ export function createLayer(init: LayerInit): Layer {
   const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
   const { audit, progress, staging, activation } = steps
 
+  let reportedRun = driver.state().lastExit?.run
+  const reportExit = (): void => {
+    const exit = driver.state().lastExit
+    if (exit === undefined || exit.run === reportedRun) return
+    reportedRun = exit.run
+    if (machine.view().stage === 'verifying') spawn(() => progress.exited(exit.reason).then(() => undefined))
+    input({ type: 'exited', exit })
+  }
+
   /** The slot that the driver was last told to keep. */
   let settled: string | undefined
 
@@ -161,6 +170,7 @@ export function createLayer(init: LayerInit): Layer {
           checkMarks()
         }
         const health = judge()
+        reportExit()
         host.onHealth()
         host.onChange()
         // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.

@@ -35,6 +35,8 @@ export interface LayerProgress {
   blocked(problem: string | undefined): void
   /** The program is about to be replaced, so what it has written so far is not the new one's. */
   flipping(): Promise<void>
+  /** Keeps the new program's first exit, with the last lines that it wrote. */
+  exited(reason: string): Promise<void>
   /** Keeps the first failure, with the last lines that the program wrote. */
   failed(reason: string): Promise<void>
   /** A missing image takes the place of any other problem. */
@@ -45,6 +47,14 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
   let progress: HostProgress = { steps: [], problem: null, failure: null }
   let earlierOutput = ''
   const output = (bytes: number): Promise<string> => driver.output(bytes).catch(() => '')
+
+  async function withOutput(reason: string): Promise<{ reason: string; output: string }> {
+    const all = await output(MAX_OUTPUT)
+    const boundary = all.indexOf(earlierOutput)
+    const own = boundary < 0 ? all : all.slice(boundary + earlierOutput.length)
+    const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
+    return { reason: reason.slice(0, MAX_REASON), output: lines }
+  }
 
   function step(stage: HostStage, reason: string): void {
     const last = progress.steps.at(-1)
@@ -72,13 +82,15 @@ export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => M
     async flipping() {
       earlierOutput = await output(BOUNDARY_BYTES)
     },
+    async exited(reason) {
+      if (progress.firstExit !== undefined) return
+      const firstExit = await withOutput(reason)
+      progress = { firstExit, ...progress }
+    },
     async failed(reason) {
       if (progress.failure !== null) return
-      const all = await output(MAX_OUTPUT)
-      const boundary = all.indexOf(earlierOutput)
-      const own = boundary < 0 ? all : all.slice(boundary + earlierOutput.length)
-      const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
-      progress = { ...progress, failure: { reason: reason.slice(0, MAX_REASON), output: lines } }
+      const failure = await withOutput(reason)
+      progress = { ...progress, failure }
     },
     report: missing =>
       missing === undefined ? progress : { ...progress, problem: describeMissing(missing).text.slice(0, MAX_REASON) },

@@ -17,6 +17,8 @@ export interface LayerView {
   readonly name: string
   status(): LayerStatus
   health(): { health: Health; reason: string }
+  /** What an operator should know about its program, even if that is healthy. */
+  warnings(): Promise<string[]>
   /** What the layer is waiting for, or why it has nothing to do. */
   explain(): string
   missingImage(): MissingImage | undefined
@@ -77,6 +79,7 @@ export function createLayerView(
       init.isBuiltIn === true && driver.current().digest === undefined
         ? { health: 'passing', reason: 'the packaged fleetd is running' }
         : driver.health(),
+    warnings: async () => (await driver.warnings?.()) ?? [],
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     isRebooting: () => machine.view().isRebooting,

@@ -1,0 +1,44 @@
+import {
+  configuredWorkload,
+  expandRun,
+  isLocalAddress,
+  type LayerConfig,
+  type PortUser,
+  type ProgramHost,
+  releaseWorkload,
+  sharedPort,
+} from '../../host/drivers/index.ts'
+import type { LayerView } from '../layer/layer.ts'
+
+interface Neighbours {
+  readonly layers: readonly LayerView[]
+  readonly configured: Readonly<Record<string, LayerConfig>>
+  readonly host: Pick<ProgramHost, 'manifestOf' | 'variables'>
+}
+
+/** Why a release cannot run beside the other layers of this host, if one of them has its port. */
+export async function portConflict(
+  candidate: PortUser,
+  { layers, configured, host }: Neighbours,
+): Promise<string | undefined> {
+  const variables = await host.variables()
+  const expanded = ({ runtime, run }: PortUser): PortUser => ({ runtime, run: expandRun(run, variables) })
+  for (const each of layers) {
+    const { layer, digest, health } = each.status()
+    // Of two apps that already compete for a port, the one that lost must not block the other's deploys.
+    if (digest === null || health !== 'passing') continue
+    const other = workloadOf(configured[layer], host.manifestOf(digest))
+    const port = other && sharedPort(expanded(candidate), expanded(other), isLocalAddress)
+    if (port !== undefined) return `app ${layer} uses port ${port} already; choose another port, or undeploy ${layer}`
+  }
+  return undefined
+}
+
+function workloadOf(
+  config: LayerConfig | undefined,
+  manifest: ReturnType<ProgramHost['manifestOf']>,
+): PortUser | undefined {
+  if (config === undefined || manifest?.release?.undeploy !== undefined)
+    return manifest?.release && releaseWorkload(manifest.kind, manifest.release)
+  return config.driver === 'process' || config.driver === 'container' ? configuredWorkload(config) : undefined
+}
