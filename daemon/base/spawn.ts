@@ -3,12 +3,12 @@
 // LevelDB opens its files without O_CLOEXEC, from threads of its own, and Node can neither set that flag nor close a
 // descriptor in a child. So the child starts as a chain of three programs, each of which replaces the one before:
 //
-//   bash     closes all other descriptors (dash cannot name one above 9)
+//   bash     joins the cgroup, and closes all other descriptors (dash cannot name one above 9)
 //   setpriv  changes the user. Node would do that before bash, and the user's other processes could take a descriptor
 //   env      restores the variables. They pass under other names, or LD_PRELOAD would take over the first two as root
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { closeSync, existsSync, openSync } from 'node:fs'
+import { closeSync, existsSync, openSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { inheritableDescriptors } from './descriptors.ts'
 
@@ -28,12 +28,16 @@ export interface Launch {
   readonly noNewPrivileges?: boolean | undefined
   /** Whether `account` may listen on ports below 1024, where the host allows that. */
   readonly lowPorts?: boolean | undefined
+  /** The directory of the cgroup to start it in. Defaults to the daemon's group. */
+  readonly cgroup?: string | undefined
 }
 
 export type Stdio = readonly ('ignore' | 'pipe' | number)[]
 
 /** Starts the process in a session of its own. Throws some errors, such as ENOMEM, and emits the others as events. */
 export type Spawn = (stdio: Stdio) => ChildProcess
+
+export class MissingProgramError extends Error {}
 
 /** Chooses the best way that this host has to start a program. Rejects if the program does not exist. */
 export async function prepareSpawn(launch: Launch): Promise<Spawn> {
@@ -52,7 +56,7 @@ function assertInstalled({ command: [program = ''], env, cwd }: Launch): void {
   const isPath = program.includes('/')
   const directories = isPath ? [''] : (env.PATH ?? DEFAULT_PATH).split(':')
   if (!directories.some(directory => existsSync(resolve(cwd, directory, program))))
-    throw new Error(`cannot find ${program}${isPath ? '' : ' in PATH'} (ENOENT)`)
+    throw new MissingProgramError(`cannot find ${program}${isPath ? '' : ' in PATH'} (ENOENT)`)
 }
 
 function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
@@ -65,13 +69,14 @@ function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
   const restore = ['/usr/bin/env', '-S', ['-i', '--', ...variables.map(([name]) => `\${${name}}`)].join(' ')]
   // env would take a program with "=" in its name for a variable.
   const command = launch.command[0]?.includes('=') ? ['/usr/bin/nice', '-n0', '--', ...launch.command] : launch.command
+  const joinGroup = launch.cgroup === undefined ? '' : 'echo $$ >"$FLEET_CGROUP/cgroup.procs" || exit 125; '
   return spawn(
     BASH,
-    ['--norc', '-c', `${closeOthers}; exec "$@"`, BASH, ...changeUser(launch), ...restore, ...command],
+    ['--norc', '-c', `${joinGroup}${closeOthers}; exec "$@"`, BASH, ...changeUser(launch), ...restore, ...command],
     {
       cwd: launch.cwd,
       // Without HOME and SHELL, bash looks up its user, which can hang on a directory service.
-      env: { ...Object.fromEntries(variables), HOME: '/', SHELL: BASH },
+      env: { ...Object.fromEntries(variables), HOME: '/', SHELL: BASH, FLEET_CGROUP: launch.cgroup },
       stdio: [...stdio],
       detached: true,
     },
@@ -98,7 +103,7 @@ async function chainWorks(launch: Launch): Promise<boolean> {
   if (!existsSync(BASH)) return false
   try {
     const probe = { ...launch, command: [BASH, '--norc', '-c', ':'], env: { HOME: '/', SHELL: BASH }, cwd: '/' }
-    const child = spawnChain(probe, ['ignore', 'ignore', 'ignore'])
+    const child = spawnChain({ ...probe, cgroup: undefined }, ['ignore', 'ignore', 'ignore'])
     const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) })
     if (code === 0) provenChains.add(key)
     return code === 0
@@ -111,7 +116,8 @@ async function chainWorks(launch: Launch): Promise<boolean> {
  * For hosts without the chain: puts /dev/null in the place of each descriptor that the child would inherit. This misses
  * a file that another thread opens between the listing and the fork.
  */
-export function spawnDirectly({ command, env, cwd, account, noNewPrivileges }: Launch, stdio: Stdio): ChildProcess {
+export function spawnDirectly(launch: Launch, stdio: Stdio): ChildProcess {
+  const { command, env, cwd, account, noNewPrivileges, cgroup } = launch
   const isConfined = account !== undefined && noNewPrivileges === true && existsSync(SETPRIV)
   const [program = '', ...args] = [...(isConfined ? [SETPRIV, '--no-new-privs', '--'] : []), ...command]
   const nothing = openSync('/dev/null', 'r')
@@ -121,8 +127,27 @@ export function spawnDirectly({ command, env, cwd, account, noNewPrivileges }: L
       while (masked.length <= descriptor) masked.push('ignore')
       if (descriptor >= 3 && masked[descriptor] === 'ignore') masked[descriptor] = nothing
     }
-    return spawn(program, args, { cwd, env, uid: account?.uid, gid: account?.gid, stdio: masked, detached: true })
+    const child = spawn(program, args, {
+      cwd,
+      env,
+      uid: account?.uid,
+      gid: account?.gid,
+      stdio: masked,
+      detached: true,
+    })
+    if (cgroup !== undefined && child.pid !== undefined) moveToGroup(child, cgroup)
+    return child
   } finally {
     closeSync(nothing)
+  }
+}
+
+/** Misses what the child has forked by now. */
+function moveToGroup(child: ChildProcess, cgroup: string): void {
+  try {
+    writeFileSync(`${cgroup}/cgroup.procs`, `${child.pid}`)
+  } catch (error) {
+    child.kill('SIGKILL')
+    throw error
   }
 }

@@ -2,6 +2,7 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import {
+  type CheckConfig,
   type Digest,
   FleetError,
   type Health,
@@ -95,6 +96,7 @@ export interface DriverRunner {
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
   /** `run` changes with each start, so that check results of an earlier run are discarded. */
   state(): ProgramState & { readonly run: number }
+  warnings?(): Promise<string[]>
   output(bytes: number): Promise<string>
 }
 
@@ -107,6 +109,10 @@ export interface PerImageSettings {
   verify(image: Digest, signal: AbortSignal): Promise<void>
   /** Undefined unless the image's slot may share files with the current one. */
   sharing(image: Digest): Promise<Sharing | undefined>
+  /** Why a check that has passed says nothing about the program, if another one has answered it. Never rejects. */
+  foreignAnswer(check: CheckConfig): Promise<string | undefined>
+  /** The paths that the image's program may have changed while it last ran, if it has scratch space in its slot. */
+  scratch(image: Digest): readonly string[]
   restore(): Promise<void>
   healthChanged(health: Health): void
 }
@@ -224,8 +230,8 @@ export function createBaseDriver(
         const { keepSettings = false, restartFor = restartedFor, unpack } = options
         if (unpack !== undefined)
           await slots
-            .repair(image, unpack, signal)
-            .catch(error => log.error({ err: error, image }, 'cannot repair a slot that was edited; using it as it is'))
+            .repair(image, unpack, signal, runner.perImage?.scratch(image))
+            .catch(error => log.error({ err: error, image }, 'cannot restore a slot from its image; using it as it is'))
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
         else if (restartFor !== restartedFor || active().outdated !== undefined) await runner.restart()
@@ -245,6 +251,7 @@ export function createBaseDriver(
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
 
     current: () => slots.current(),
+    warnings: async () => (await runner.warnings?.()) ?? [],
     output: bytes => runner.output(bytes),
     mark: change => slots.mark(change),
     async open() {
@@ -255,8 +262,8 @@ export function createBaseDriver(
     slots: () => slots.list(),
     holds: () => slots.list().flatMap(({ digest }) => digest ?? []),
     state: () => {
-      const { state, reason, pid } = runner.state()
-      return { state, reason, pid }
+      const { state, reason, pid, lastExit } = runner.state()
+      return { state, reason, pid, lastExit }
     },
     health: monitor.health,
     onHealth: monitor.onHealth,
@@ -304,7 +311,7 @@ function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) 
       const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
       if (state === 'running' && checks === undefined && shell !== undefined) {
         checkedRun = run
-        checks = createChecks(active().checks, notify)
+        checks = createChecks(active().checks, notify, async check => runner.perImage?.foreignAnswer(check))
         checks.reset(shell)
       }
       notify()

@@ -7,7 +7,7 @@ import {
   type RunSettings,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { Donor, SlotMark, SwitchReport } from '../../../rollout/index.ts'
+import type { Donor, Exit, SlotMark, SwitchReport } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -23,6 +23,15 @@ export interface ProgramState {
   readonly reason: string
   /** The leader of its process group, while it runs. */
   readonly pid: number | undefined
+  /** The last time that a program which fleetd supervises ended unasked, since fleetd was told to start it. */
+  readonly lastExit?: ProgramExit | undefined
+}
+
+export interface ProgramExit extends Exit {
+  /** Increases with each start of the program. */
+  readonly run: number
+  /** By the driver's monotonic clock. */
+  readonly at: Millis
 }
 
 export interface SlotInfo {
@@ -45,8 +54,8 @@ export interface FlipOptions {
   readonly keepSettings?: boolean
   /** The id of a restart plan. The program is restarted once for it, even if nothing else changes. */
   readonly restartFor?: Digest | undefined
-  /** Unpacks the image again, should its slot have been changed through a file that it shares. */
-  readonly unpack?: (directory: string) => Promise<void>
+  /** Unpacks the image again, should its slot have used scratch space, or a shared file that was changed. */
+  readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
 }
 
 /** The settings in force for the current slot, as far as they matter outside the driver. */
@@ -197,6 +206,8 @@ export interface DriverHealth {
   judgedHealth?(): { readonly health: Health; readonly reason: string }
   /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */
   onHealth(listener: () => void): void
+  /** What an operator should know about the program, even if it is healthy. */
+  warnings?(): Promise<string[]>
   /** The last `bytes` bytes of the program's output. */
   output(bytes: number): Promise<string>
 }

@@ -15,6 +15,8 @@ import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
 import { configuredWorkload } from './workload.ts'
 
 export type { DriverInit, Succession } from './base-driver.ts'
+export { isLocalAddress } from './checks/listeners.ts'
+export { type PortUser, sharedPort } from './checks/ports.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
 export { canPinVolumes } from './container/volume-pins.ts'
 export {
@@ -33,11 +35,12 @@ export {
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { DEFAULT_USER, findAccount, isRoot } from './process/accounts.ts'
+export { LimitGroup } from './process/limits.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
-export { releaseWorkload } from './workload.ts'
+export { configuredWorkload, expandRun, releaseWorkload } from './workload.ts'
 
 /** Without `config` the layer runs releases, which bring their own settings. */
 export function createDriver(config: LayerConfig | undefined, init: SupervisedInit): Driver {

@@ -61,6 +61,10 @@ export interface Runtime {
   activate(instance: ProgramInstance): Promise<void>
   /** Called before each start of the program, while none of it runs. */
   invocation(instance: ProgramInstance): Promise<Invocation>
+  /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
+  limit?(run: RunSettings): Promise<string | undefined>
+  /** Why `run.resources` would not be enforced on this host, or is not for the running program with this pid. */
+  limitProblem?(run: RunSettings, pid?: number): Promise<string | undefined>
   /** How its hooks and `exec` checks run. Must not disturb a running program. */
   shell(instance: ProgramInstance): Promise<Shell>
   /** The checks that the image brings. They run besides those of the release. Must not disturb a running program. */

@@ -10,6 +10,8 @@ export interface Runtimes {
   of(workload: Workload): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
   verify(workload: Workload): Promise<void>
+  /** For the operator: that the workload's limits are not enforced here, and why. `pid`: of its running program. */
+  warnings(workload: Workload, pid?: number): Promise<string[]>
   instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>
 }
 
@@ -40,6 +42,10 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
           `the release uses \${${missing}}, and this host has no such tag; set it with "fleetctl tags"`,
         )
       await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
+    },
+    async warnings({ runtime, run }, pid) {
+      const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
+      return problem === undefined ? [] : [`it cannot enforce run.resources: ${problem}`]
     },
     async instance({ run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
       const ofHost = { ...(await hostVariables()), ...given }

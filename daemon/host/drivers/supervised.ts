@@ -1,7 +1,8 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { type Digest, FleetError, type Health, type RunSettings } from '../../../protocol/index.ts'
+import { type CheckConfig, type Digest, FleetError, type Health, type RunSettings } from '../../../protocol/index.ts'
+import { span } from '../../../protocol/input/duration.ts'
 import { erase } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
@@ -13,6 +14,7 @@ import {
   type PerImageSettings,
   type RunnerContext,
 } from './base-driver.ts'
+import { foreignAnswer } from './checks/port-owner.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
 import { DEFAULT_STOP } from './process/stop-order.ts'
@@ -40,6 +42,9 @@ export interface SupervisedInit extends DriverInit {
  */
 export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
   createBaseDriver(configured?.run ?? DEFAULT_RUN, init, context => new SupervisedRunner(configured, init, context))
+
+const changeablePaths = ({ writable, drift }: RunSettings): string[] =>
+  [...writable, ...drift.ignore].map(path => posix.normalize(`${path}/`).slice(0, -1))
 
 interface Started {
   readonly instance: ProgramInstance
@@ -120,9 +125,24 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const except: string[] = []
     for (const workload of [this.current(), this.desired(image)]) {
       if (workload === undefined || !(await this.isConfined(workload))) return undefined
-      except.push(...workload.run.writable, ...workload.run.drift.ignore)
+      except.push(...changeablePaths(workload.run))
     }
-    return { except: except.map(path => posix.normalize(`${path}/`).slice(0, -1)) }
+    return { except }
+  }
+
+  scratch(image: Digest): readonly string[] {
+    const workload = this.pinned(image)
+    return workload?.runtime === 'process' && workload.run.writable.length > 0 ? changeablePaths(workload.run) : []
+  }
+
+  async foreignAnswer(check: CheckConfig): Promise<string | undefined> {
+    const { image, run } = this.started?.instance ?? {}
+    const pin = image && this.pins.get(image)
+    if (pin === undefined || run === undefined) return undefined
+    const program = { runtime: pin.workload.runtime, run, isProven: pin.proven, processes: this.program.processes }
+    return foreignAnswer(program, check).catch(
+      error => void this.init.log.warn({ err: error }, `cannot find out which process answers check ${check.name}`),
+    )
   }
 
   async prepare(image: Digest, directory: string, signal: AbortSignal): Promise<void> {
@@ -230,6 +250,16 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
   }
 
+  async warnings(): Promise<string[]> {
+    const workload = this.current()
+    if (workload === undefined) return []
+    const { state, pid, lastExit } = this.program.state()
+    const warnings = await this.runtimes.warnings(workload, state === 'running' ? pid : undefined)
+    if (lastExit?.cause !== 'out-of-memory' || state !== 'running') return warnings
+    const ago = span((this.init.now?.() ?? performance.now()) - lastExit.at)
+    return [...warnings, `the program ran out of memory ${ago} ago, and was restarted`]
+  }
+
   output(bytes: number): Promise<string> {
     return this.program.output(bytes, this.init.host.secrets.redact)
   }
@@ -329,7 +359,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const invocation: ProgramSpec['invocation'] = async () => {
       // The host's configuration may have taken the layer over since its slot was filled.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
-      return runtime.invocation(await this.resolve())
+      const instance = await this.resolve()
+      return { ...(await runtime.invocation(instance)), cgroup: await runtime.limit?.(instance.run) }
     }
     return {
       cwd,

@@ -13,8 +13,15 @@ export interface Checks {
   health(): { readonly health: Health; readonly reason: string }
 }
 
-/** `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. */
-export function createChecks(configs: readonly CheckConfig[], onChange: () => void): Checks {
+/**
+ * `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. `foreignAnswer` can turn
+ * a pass into a failure. It is asked until it has accepted one.
+ */
+export function createChecks(
+  configs: readonly CheckConfig[],
+  onChange: () => void,
+  foreignAnswer?: (check: CheckConfig) => Promise<string | undefined>,
+): Checks {
   let tallies: CheckTally[] = configs.map(() => UNKNOWN)
   let life = new AbortController()
 
@@ -23,8 +30,11 @@ export function createChecks(configs: readonly CheckConfig[], onChange: () => vo
 
   const repeat = async (index: number, shell: Shell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
+    let isOwn = false
     while (!signal.aborted) {
-      const problem = await probe(config, shell, signal)
+      let problem = await probe(config, shell, signal)
+      if (problem === undefined && !isOwn) problem = await foreignAnswer?.(config)
+      isOwn ||= problem === undefined
       if (signal.aborted) return
       const before = health()
       tallies[index] = addResult(tallies[index]!, problem, config)

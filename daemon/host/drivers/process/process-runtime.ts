@@ -7,6 +7,7 @@ import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
+import { LimitGroup } from './limits.ts'
 
 /** A full or read-only disk must not keep down a program that may not need to write. */
 function unlessUnwritable(error: unknown): void {
@@ -14,8 +15,9 @@ function unlessUnwritable(error: unknown): void {
 }
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
-export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
+export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
   const data = host.dataDirectory(layer)
+  const group = new LimitGroup(`app-${layer}`)
 
   async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
     if (!isRoot()) return undefined
@@ -71,7 +73,17 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       return { ...context, command: argv, lowPorts: instance.fromRelease }
     },
     shell,
-    stopped: async () => undefined,
+    // A program without its limits is better than none, and `limitProblem` reports it.
+    limit: ({ resources }) =>
+      group.create(resources).catch(error => void log.error({ err: error }, "cannot set the program's limits")),
+    async limitProblem({ resources }, pid) {
+      const problem = await group.problem(resources)
+      const isLimited = resources?.memory !== undefined || resources?.cpus !== undefined
+      if (problem !== undefined || pid === undefined || !isLimited || (await group.contains(pid))) return problem
+      return `the program was started without limits; see the daemon's log, and run "fleetctl restart ${layer}"`
+    },
+    exitCause: async () => ((await group.ranOutOfMemory()) ? 'out-of-memory' : undefined),
+    stopped: () => group.remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),
     unload: async () => undefined,
   }
 }

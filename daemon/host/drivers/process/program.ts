@@ -4,21 +4,32 @@ import { millis, type Random } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { Redact } from '../../../base/redaction.ts'
-import { type Launch, prepareSpawn } from '../../../base/spawn.ts'
+import { type Launch, MissingProgramError, prepareSpawn } from '../../../base/spawn.ts'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
+import { timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
 import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
-import { processInfo } from './process-table.ts'
+import { type ProcessInfo, processInfo } from './process-table.ts'
 import type { RunDetails, Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { createRunRecovery } from './run-recovery.ts'
 import { RunTracker } from './run-tracker.ts'
 import type { StopMethod } from './stop-order.ts'
-import { createSupervisor, type ExitCause, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
+import {
+  createSupervisor,
+  type Ending,
+  type ExitCause,
+  type SupervisorEffect,
+  type SupervisorInput,
+} from './supervisor.ts'
 import { newRunName } from './unrecorded-run.ts'
 
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
+/** How long a reader waits for the last output of a run that has crashed. */
+const FLUSH_WAIT_MS = 2_000
+/** The exit codes by which shells and container engines report a command that is not executable, or not found. */
+const BAD_COMMAND_CODES = [126, 127]
 
 export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 'cwd'>
 
@@ -55,6 +66,8 @@ export interface Program {
   stop(grace: number): Promise<void>
   /** Stops supervising and leaves the program running. */
   release(): Promise<void>
+  /** The processes of the current run. */
+  processes(): Promise<readonly ProcessInfo[]>
   /** The last `bytes` bytes of output, across runs. */
   output(bytes: number, redact?: Redact): Promise<string>
   /** `run` increases with each start of the program. */
@@ -89,6 +102,8 @@ export function createProgram(init: ProgramInit): Program {
   const waiters = createWaiters()
   const timer = createWakeTimer(now, () => input({ type: 'wake' }))
   let spec: ProgramSpec | undefined
+  /** Resolves when the last crashed run has no process left, and its output is in the log. */
+  let flushed = Promise.resolve()
   let lastGrace = DEFAULT_STOP_TIMEOUT_MS
 
   const input = (next: SupervisorInput): void => {
@@ -105,7 +120,9 @@ export function createProgram(init: ProgramInit): Program {
       case 'kill':
         return runs.kill(effect.run)
       case 'sweep':
-        return runs.beginSweep(effect.run, spec?.stopTimeout ?? lastGrace)
+        runs.beginSweep(effect.run, spec?.stopTimeout ?? lastGrace)
+        flushed = flush()
+        return
       case 'wakeAt':
         return timer.set(effect.at)
       case 'changed':
@@ -113,6 +130,11 @@ export function createProgram(init: ProgramInit): Program {
       default:
         return effect satisfies never
     }
+  }
+
+  const flush = async (): Promise<void> => {
+    await runs.sweep?.done
+    if (!life.signal.aborted) await output.close().catch(err => log.error({ err }, "cannot close the program's log"))
   }
 
   const changed = (): void => {
@@ -125,28 +147,28 @@ export function createProgram(init: ProgramInit): Program {
 
   const launch = async (run: number, next: ProgramSpec): Promise<void> => {
     // Keep the previous run's record until all its processes are gone.
-    await runs.sweep?.done
+    await flushed
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
     const name = newRunName(directory)
     await recovery.begin(name, next.cwd)
     const spawned = await spawnRun(name, next, directory, output)
-    if ('why' in spawned) return input({ type: 'ended', run, why: spawned.why })
+    if ('why' in spawned) return input({ type: 'ended', run, ...spawned })
     const { process, ended } = spawned
     const processes = runs.track(run, name, process, next.stopMethod)
     await recovery.recordRun(name, next.cwd, process, detailsOf(next))
     input({ type: 'spawned', run })
-    void ended.then(async why => {
-      const isUnasked = why === 'exit 0' && machine.view().state === 'running'
+    void ended.then(async ending => {
+      const isUnasked = ending.why === 'exit 0' && machine.view().state === 'running'
       const detached = isUnasked && (await processes.scan().catch(() => [])).length > 0
-      await exited(run, why, detached)
+      await exited(run, { ...ending, detached })
     })
   }
 
-  const exited = async (run: number, status: string, detached = false): Promise<void> => {
+  const exited = async (run: number, ending: Ending): Promise<void> => {
     const isUnasked = machine.view().state === 'running' && machine.view().run === run
     const cause = isUnasked ? await spec?.exitCause?.().catch(() => undefined) : undefined
-    input({ type: 'ended', run, why: cause === 'out-of-memory' ? `out of memory, ${status}` : status, detached })
+    input({ type: 'ended', run, ...ending, ...(cause && { cause, why: `out of memory, ${ending.why}` }) })
   }
 
   /** Makes a process that an earlier daemon started the current run. */
@@ -154,7 +176,7 @@ export function createProgram(init: ProgramInit): Program {
     const run = machine.view().run + 1
     runs.track(run, name, process, stopMethod ?? spec?.stopMethod)
     input({ type: 'adopt' })
-    runs.own(runs.watch(run, process, () => void exited(run, 'it is gone')))
+    runs.own(runs.watch(run, process, () => void exited(run, { why: 'it is gone' })))
   }
 
   const program: Program = {
@@ -192,7 +214,7 @@ export function createProgram(init: ProgramInit): Program {
       const hurry = setTimeout(() => runs.sweep?.processes.kill(), grace)
       input({ type: 'stop', grace })
       await waiters.until(() => life.signal.aborted || machine.view().state === 'stopped')
-      await runs.sweep?.done
+      await flushed
       timer.cancel()
       clearTimeout(hurry)
       runs.forget()
@@ -208,11 +230,15 @@ export function createProgram(init: ProgramInit): Program {
       await recovery.flush()
       waiters.recheck()
     },
-    output: (bytes, redact) => output.tail(bytes, redact),
+    processes: () => runs.processes(),
+    async output(bytes, redact) {
+      await unlessAborted(flushed, timeLimit(FLUSH_WAIT_MS))
+      return output.tail(bytes, redact)
+    },
     state: () => {
       const { state, reason, run } = machine.view()
       const pid = state === 'running' || state === 'stopping' ? runs.pid : undefined
-      return { state, reason, run, pid, cwd: spec?.cwd }
+      return { state, reason, run, pid, cwd: spec?.cwd, lastExit: machine.lastExit() }
     },
   }
   return program
@@ -220,13 +246,13 @@ export function createProgram(init: ProgramInit): Program {
 
 const detailsOf = (spec: ProgramSpec): RunDetails => ({ variables: spec.variables?.(), stopMethod: spec.stopMethod })
 
-/** Starts one run's process. `why` is the reason that it could not start, and `ended` resolves with how it exited. */
+/** Starts one run's process. Returns why it could not start, or else `ended`, which resolves with how it exited. */
 async function spawnRun(
   name: string,
   { invocation, cwd }: ProgramSpec,
   directory: string,
   output: ProgramLog,
-): Promise<{ why: string } | { process: ProcessIdentity; ended: Promise<string> }> {
+): Promise<Ending | { process: ProcessIdentity; ended: Promise<Ending> }> {
   let child: ChildProcess
   try {
     const { env, isolated, ...invoked } = await invocation()
@@ -234,14 +260,22 @@ async function spawnRun(
     const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
     child = withDescriptors({ name, directory, log: await output.open(invoked.account?.uid) }, spawn)
   } catch (error) {
-    return { why: (error as Error).message }
+    return {
+      why: (error as Error).message,
+      cause: error instanceof MissingProgramError ? 'bad-command' : 'not-started',
+    }
   }
   child.unref()
-  const ended = new Promise<string>(resolve => {
-    child.once('exit', (code, signal) => resolve(signal ?? `exit ${code}`))
-    child.once('error', error => resolve(error.message))
+  const ended = new Promise<Ending>(resolve => {
+    child.once('exit', (code, signal) =>
+      resolve({
+        why: signal ?? `exit ${code}`,
+        cause: BAD_COMMAND_CODES.includes(code ?? 0) ? 'bad-command' : undefined,
+      }),
+    )
+    child.once('error', error => resolve({ why: error.message, cause: 'not-started' }))
   })
-  if (child.pid === undefined) return { why: await ended }
+  if (child.pid === undefined) return ended
   // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
   const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
   return { process, ended }

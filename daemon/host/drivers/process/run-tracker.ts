@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
+import type { ProcessInfo } from './process-table.ts'
 import { RunProcesses } from './run-processes.ts'
 import type { StopMethod } from './stop-order.ts'
 
@@ -31,6 +32,10 @@ export class RunTracker {
 
   get pid(): number | undefined {
     return this.live?.pid
+  }
+
+  async processes(): Promise<readonly ProcessInfo[]> {
+    return (await this.live?.processes.scan()) ?? []
   }
 
   /** Makes `release` wait for this work. */

@@ -1,11 +1,19 @@
 import type { Random } from '../../../../protocol/index.ts'
 import { type Millis, millis } from '../../../../protocol/index.ts'
+import type { ProgramExit } from '../driver.ts'
 
 const FOREGROUND =
   ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
 
 /** Why a program exited, where its exit status does not tell. */
 export type ExitCause = 'out-of-memory'
+
+export interface Ending {
+  readonly why: string
+  /** It exited with 0, and other processes are left. */
+  readonly detached?: boolean
+  readonly cause?: ProgramExit['cause']
+}
 
 /** `run` counts the starts of the program. Inputs about an earlier run are ignored. */
 export type SupervisorInput =
@@ -15,8 +23,8 @@ export type SupervisorInput =
   /** `grace`: milliseconds between the stop signal and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
   | { readonly type: 'spawned'; readonly run: number }
-  /** It could not be started, or its first process ended. `detached`: with exit 0, and other processes are left. */
-  | { readonly type: 'ended'; readonly run: number; readonly why: string; readonly detached?: boolean }
+  /** It could not be started, or its first process ended. */
+  | ({ readonly type: 'ended'; readonly run: number } & Ending)
   /** Answer to `terminate`: no process of the run is left. */
   | { readonly type: 'gone'; readonly run: number }
   | { readonly type: 'wake' }
@@ -50,6 +58,8 @@ type State =
 export interface Supervisor {
   step(now: Millis, input: SupervisorInput): SupervisorEffect[]
   view(): { readonly state: State['at']; readonly reason: string; readonly run: number }
+  /** Undefined until the program has ended unasked, and again after the next `start`. */
+  lastExit(): ProgramExit | undefined
 }
 
 /**
@@ -60,6 +70,7 @@ export function createSupervisor(random: Random): Supervisor {
   let state: State = { at: 'stopped', reason: 'the program has not been started' }
   let run = 0
   let lastEnd: string | undefined
+  let lastExit: ProgramExit | undefined
   let effects: SupervisorEffect[] = []
 
   const enter = (next: State): void => {
@@ -69,6 +80,7 @@ export function createSupervisor(random: Random): Supervisor {
 
   const spawn = (failures: number): void => {
     run += 1
+    if (failures === 0) lastExit = undefined
     enter({ at: 'starting', failures, after: failures > 0 ? lastEnd : undefined })
     effects.push({ type: 'spawn', run })
   }
@@ -127,7 +139,7 @@ export function createSupervisor(random: Random): Supervisor {
     else if (state.at === 'stopping' && state.stage === 'spawning') terminate(now, state.grace, state.again)
   }
 
-  const ended = (now: Millis, why: string, detached: boolean): void => {
+  const ended = (now: Millis, { why, detached = false, cause }: Ending): void => {
     switch (state.at) {
       case 'starting':
       case 'running': {
@@ -139,7 +151,8 @@ export function createSupervisor(random: Random): Supervisor {
         // Leftover processes may hold the port that the next run needs.
         effects.push({ type: 'sweep', run }, { type: 'wakeAt', at: until })
         const advice = detached && ranFor < RESTART_MS.settledAfter ? FOREGROUND : ''
-        const reason = `the program ended (${why})${advice}; restarting in ${(delay / 1000).toFixed(1)} s`
+        lastExit = { run, at: now, ranFor, cause, reason: `the program ended (${why})${advice}` }
+        const reason = `${lastExit.reason}; restarting in ${(delay / 1000).toFixed(1)} s`
         return enter({ at: 'backoff', failures, until, reason })
       }
       case 'stopping':
@@ -182,7 +195,7 @@ export function createSupervisor(random: Random): Supervisor {
       case 'spawned':
         return input.run === run ? spawned(now) : undefined
       case 'ended':
-        return input.run === run ? ended(now, input.why, input.detached === true) : undefined
+        return input.run === run ? ended(now, input) : undefined
       case 'gone':
         if (input.run === run && state.at === 'stopping' && state.stage !== 'spawning') retire(state.again)
         return
@@ -200,6 +213,7 @@ export function createSupervisor(random: Random): Supervisor {
       return effects
     },
     view: () => ({ state: state.at, reason: reasonOf(state), run }),
+    lastExit: () => lastExit,
   }
 }
 

@@ -24,9 +24,9 @@ export interface SlotWriter {
   fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
   /**
    * Unpacks the image again if its slot is not current and a file in it has changed. Root can write to a sealed file of
-   * the current slot, and so to every slot that shares it.
+   * the current slot, and so to every slot that shares it. A slot that has been current counts as changed in `scratch`.
    */
-  repair(image: Digest, unpack: Unpack, signal: AbortSignal): Promise<void>
+  repair(image: Digest, unpack: Unpack, signal: AbortSignal, scratch?: readonly string[]): Promise<void>
   /** Gives the current slot its own copy of each file that it shares. */
   unshare(): Promise<void>
   /** Empties every slot but the current one. */
@@ -106,21 +106,25 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       }
     },
 
-    async repair(image, unpack, signal) {
+    async repair(image, unpack, signal, scratch = []) {
       const slot = table.find(image)
       if (slot === undefined || slot === table.state.current || !table.isClean(slot)) return
-      const { sharedAt } = table.state.slots[slot]!
-      if (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt))) return
+      const { sharedAt, since } = table.state.slots[slot]!
+      const hasRun = since !== undefined || slot === table.state.previous
+      // Files in scratch space look like edits, but then every file is compared with the image anyway.
+      const donor: Donor | undefined =
+        hasRun && scratch.length > 0 ? { directory: path(slot), how: 'link', except: scratch } : undefined
+      if (donor === undefined && (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt)))) return
       // The slot is replaced only by a complete copy, since it may be the last way back.
       let spare = `${ASIDE}${randomUUID()}`
       try {
-        await write(spare, unpack, signal)
+        await write(spare, unpack, signal, donor)
         if (table.held(slot) !== image) return
         const copy = path(spare)
         spare = basename(await moveAside(slot))
         await rename(copy, path(slot))
         await syncDirectory(root)
-        await table.markUnshared(slot)
+        if (donor === undefined) await table.markUnshared(slot)
       } finally {
         await remove(spare)
       }

@@ -1,0 +1,75 @@
+// A check proves nothing if another program answers it. But it may well go through a proxy or to a database on the same
+// host, so a listener that is not the program's counts against it only where the program was meant to be that listener.
+import { lookup } from 'node:dns/promises'
+import type { CheckConfig } from '../../../../protocol/index.ts'
+import { type ProcessInfo, procFile } from '../process/process-table.ts'
+import { answering, holderOf, isLocalAddress, socketsOf, tcpListeners, unixListeners } from './listeners.ts'
+import { binds, type Endpoint, endpointOf, mentions, type PortUser } from './ports.ts'
+
+/** These serve other programs' sockets or files. The kernel keeps 15 characters of a name. */
+const WEB_SERVER = /^(nginx|openresty|caddy|haproxy|apache2|httpd|traefik|envoy|varnishd|lighttpd)$/
+/** These hold the published ports of all containers. */
+const ENGINE = /^(dockerd|podman|rootlesskit)$/
+/** These hold the published ports of one container. */
+const FORWARDER = /^(docker-proxy|conmon(rs)?|rootlessport.*|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|exe)$/
+
+export interface CheckedProgram extends PortUser {
+  /** It has been healthy with these settings before. */
+  readonly isProven: boolean
+  processes(): Promise<readonly ProcessInfo[]>
+}
+
+/** Another process's listener that answers a check, and what the program listens on itself. */
+export interface Finding {
+  readonly holder: { readonly name: string; readonly app: string | undefined; readonly isOlder: boolean }
+  /** `shared`: the same address and port, with SO_REUSEPORT. `same-port`: at another address. */
+  readonly own: 'shared' | 'same-port' | 'elsewhere' | 'nothing'
+}
+
+export function isMistaken(
+  program: Omit<CheckedProgram, 'processes'>,
+  check: CheckConfig,
+  { holder, own }: Finding,
+): boolean {
+  const endpoint = endpointOf(check)!
+  const isForwarder = FORWARDER.test(holder.name)
+  if (ENGINE.test(holder.name) || (isForwarder && !holder.isOlder) || own === 'same-port') return false
+  if (binds(program, endpoint)) return true
+  if (program.isProven) return false
+  if (own === 'shared') return true
+  if (own === 'elsewhere' || program.run.ports.length > 0 || WEB_SERVER.test(holder.name)) return false
+  return mentions(program, endpoint.port) || (check.http !== undefined && (holder.app !== undefined || isForwarder))
+}
+
+/** Why a check that has passed says nothing about the program. Undefined if it does, or if that cannot be told. */
+export async function foreignAnswer(program: CheckedProgram, check: CheckConfig): Promise<string | undefined> {
+  const endpoint = endpointOf(check)
+  const finding = endpoint && (await investigate(program, endpoint))
+  if (finding === undefined || !isMistaken(program, check, finding)) return undefined
+  const { name, app, pid } = finding.holder
+  const holder = `${name} (pid ${pid})${app === undefined ? '' : ` of app ${app}`}`
+  return `port ${endpoint!.port} is answered by ${holder}, not by this program; stop that, or use another port`
+}
+
+async function investigate(
+  program: CheckedProgram,
+  { host, port }: Endpoint,
+): Promise<(Finding & { holder: ProcessInfo }) | undefined> {
+  const addresses = (await lookup(host, { all: true })).map(({ address }) => address).filter(isLocalAddress)
+  const listeners = addresses.length === 0 ? [] : await tcpListeners()
+  const candidates = addresses.flatMap(address => answering(listeners, address, port))
+  if (candidates.length === 0) return undefined
+  const processes = await program.processes()
+  const sockets = new Set(processes.flatMap(({ pid }) => socketsOf(pid)))
+  const foreign = candidates.find(({ inode }) => !sockets.has(inode))
+  const holder = foreign && (await holderOf(foreign.inode))
+  if (holder === undefined) return undefined
+  const isOlder = processes.every(({ startTime }) => Number(holder.startTime) < Number(startTime))
+  const app = /(?:^|\0)FLEET_LAYER=([\w.-]{1,128})\0/.exec(await procFile(holder.pid, 'environ'))?.[1]
+  const found = { holder: { ...holder, app, isOlder } }
+  const own = listeners.filter(({ inode }) => sockets.has(inode))
+  if (own.some(each => candidates.includes(each))) return { ...found, own: 'shared' }
+  if (own.some(each => each.port === port)) return { ...found, own: 'same-port' }
+  const listens = own.length > 0 || (await unixListeners()).some(inode => sockets.has(inode))
+  return { ...found, own: listens ? 'elsewhere' : 'nothing' }
+}

@@ -1,0 +1,90 @@
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { deploy, expectExit, writeFiles } from '../process/deploy/fleet.ts'
+import { eventually } from '../support/wait.ts'
+import { GROUP, type Lab, openLab } from './lab.ts'
+import type { Vm } from './vm.ts'
+
+const CGROUP = '/sys/fs/cgroup/system.slice/fleetd-programs.service/app-hog'
+const DATA = '/var/lib/fleetd/data/hog'
+const POLL = { timeout: 600_000, interval: 2_000 }
+
+/** Takes 200 MB, or spins, when a file in its data directory says so. */
+const HOG = `
+chdir $ENV{FLEET_DATA};
+open my $pid, '>', 'pid'; print $pid $$; close $pid;
+while (1) {
+  push @kept, map { 'x' x 1e6 } 1 .. 200 if @ARGV || unlink 'eat';
+  sleep 1 unless -e 'spin';
+}
+`
+
+let lab: Lab
+let vm: Vm
+
+beforeAll(async () => {
+  lab = await openLab()
+  vm = await lab.boot('m1')
+  // The example is unconfined. A new installation has the sandbox, which makes the cgroups read-only.
+  await vm.run('mkdir -p /run/systemd/system/fleetd.service.d')
+  await vm.run('ln -s /dev/null /run/systemd/system/fleetd.service.d/01-unconfined.conf && systemctl daemon-reload')
+  await restartDaemon()
+  expect(await vm.run('systemctl show --value -p ProtectControlGroups fleetd')).toBe('yes')
+})
+afterAll(() => lab?.close())
+
+async function restartDaemon(): Promise<void> {
+  await vm.run('systemctl restart fleetd', 600)
+  const isConnected = async (): Promise<boolean> =>
+    /ops .*alive/.test(await vm.run('fleetctl members', 120)) && (await lab.member('m1'))?.status === 'alive'
+  await eventually('the daemon to reconnect', isConnected, { seconds: 600, everyMs: 2_000 })
+}
+
+function release(command: string, resources: object | undefined) {
+  const file = { name: 'hog', run: { command, resources }, rollout: { minHealthy: '20s', deadline: '5m' } }
+  const source = writeFiles(join(lab.dir, 'hog'), { 'hog.pl': HOG })
+  return deploy(lab.ops, source, file, '--group', GROUP, '--no-copy', '--timeout', '10m')
+}
+
+const pid = (): Promise<string> => vm.run(`cat ${DATA}/pid`)
+const status = async (): Promise<string> => (await lab.ops.ctl('status', 'hog')).stdout
+const LIMITS = { memory: '32M', cpus: 0.25 }
+
+test('a program runs within its limits, and cannot raise them', async () => {
+  const done = await release('cd . && perl hog.pl', LIMITS)
+  expectExit(done, 0)
+  expect(done.stderr + (await status())).not.toContain('cannot enforce')
+  expect((await vm.run(`cat ${CGROUP}/cgroup.procs`)).split('\n')).toContain(await pid())
+  expect(await vm.run(`cat ${CGROUP}/cpu.max`)).toBe('25000 100000')
+  const raise = `setpriv --reuid=65534 --regid=65534 --clear-groups sh -c 'echo max >${CGROUP}/memory.max'`
+  expect((await vm.attempt(raise)).output).toContain('Permission denied')
+})
+
+test('a busy program gets only its share of the processor', async () => {
+  const usage = `sed -n 's/^usage_usec //p' ${CGROUP}/cpu.stat`
+  const used = await vm.run(`touch ${DATA}/spin; sleep 2; ${usage}; sleep 10; ${usage}; rm ${DATA}/spin`, 120)
+  const [before = 0, after = 0] = used.split('\n').map(Number)
+  expect((after - before) / 10e6).toBeGreaterThan(0.05)
+  expect((after - before) / 10e6).toBeLessThan(0.35)
+})
+
+test('the limits outlast a restart of the daemon, and status names the kill of the adopted program', async () => {
+  const before = await pid()
+  await restartDaemon()
+  expect(await vm.run(`cat ${CGROUP}/cgroup.procs`)).toContain(before)
+  await vm.run(`touch ${DATA}/eat`)
+  await expect.poll(status, POLL).toMatch(/hog on m1: the program ran out of memory .* ago/)
+  await expect.poll(pid, POLL).not.toBe(before)
+})
+
+test('deploy names the kill of a release that needs more memory than it may have', async () => {
+  const failed = await release('cd . && perl hog.pl at-once', LIMITS)
+  expectExit(failed, 3)
+  expect(failed.stdout).toContain('m1: the program ended (out of memory, SIGKILL)')
+  expect(failed.stderr).toMatch(/m1 failed: .*out of memory/)
+})
+
+test('a release without limits leaves no cgroup', async () => {
+  expectExit(await release('perl hog.pl', undefined), 0)
+  expect((await vm.attempt(`test -e ${CGROUP}`)).code).toBe(1)
+})
