@@ -14,8 +14,8 @@ export interface Checks {
 }
 
 /**
- * `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. `foreignAnswer` can turn
- * a pass into a failure. It is asked until it has accepted one.
+ * `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. `foreignAnswer` can
+ * turn a pass into a failure. It is asked until it has accepted one.
  */
 export function createChecks(
   configs: readonly CheckConfig[],

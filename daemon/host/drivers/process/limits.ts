@@ -66,8 +66,8 @@ export class LimitGroup {
   }
 
   /**
-   * Makes the group anew, and returns it for `Launch.cgroup`. Whatever still ran in it is killed. Undefined if there are
-   * no limits, or there is a `problem`.
+   * Makes the group anew, and returns it for `Launch.cgroup`. Whatever still ran in it is killed. Undefined if there
+   * are no limits, or there is a `problem`.
    */
   async create(resources: Resources | undefined): Promise<string | undefined> {
     await this.remove()

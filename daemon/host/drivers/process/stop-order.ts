@@ -1,8 +1,8 @@
 // Which processes of a run get the stop signal, and when.
 //
 // A server's workers must not get it: the server stops them when they have finished their work. But a shell or `npm`
-// does not pass it on. So the signal goes down the tree in rounds. It passes through shells, and reaches the children of
-// any other process only when that has exited and left them behind.
+// does not pass it on. So the signal goes down the tree in rounds. It passes through shells, and reaches the children
+// of any other process only when that has exited and left them behind.
 import { constants } from 'node:os'
 import { basename } from 'node:path'
 import * as z from 'zod'
