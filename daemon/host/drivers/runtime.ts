@@ -76,13 +76,17 @@ export interface Runtime {
   invocation(instance: ProgramInstance): Promise<Invocation>
   /** `id` is unique, and `directory` is for this command alone. */
   oneOff(id: string, directory: string): OneOff
+  /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
+  limit?(run: RunSettings): Promise<string | undefined>
+  /** Why `run.resources` would not be enforced on this host, or is not for the running program with this pid. */
+  limitProblem?(run: RunSettings, pid?: number): Promise<string | undefined>
   /** How its hooks and `exec` checks run. Must not disturb a running program. */
   shell(instance: ProgramInstance): Promise<Shell>
   /** The checks that the image brings. They run besides those of the release. Must not disturb a running program. */
   checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
   /**
    * Stops the program, also an adopted one, in place of a signal to the supervised process. Resolves when the program
-   * has ended or `run.stopTimeout` has passed. What is left then is killed. If it rejects, the signal is sent after all.
+   * has ended or `run.stopTimeout` has passed. What is left then is killed. If it rejects, the signal is sent.
    */
   stop?(run: RunSettings): Promise<void>
   /** Asked after the program has exited by itself, before it is started again. */

@@ -11,6 +11,8 @@ export interface Runtimes {
   of(workload: Pick<Workload, 'runtime'>): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
   verify(workload: Workload): Promise<void>
+  /** For the operator: that the workload's limits are not enforced here, and why. `pid`: of its running program. */
+  warnings(workload: Workload, pid?: number): Promise<string[]>
   instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>
 }
 
@@ -48,6 +50,10 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
         fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
       }
       await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
+    },
+    async warnings({ runtime, run }, pid) {
+      const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
+      return problem === undefined ? [] : [`it cannot enforce run.resources: ${problem}`]
     },
     async instance({ runtime, run: template, secrets, fromRelease }, { image, slot, variables, given }, signal) {
       const ofHost = { ...(await hostVariables()), ...given }
