@@ -3,6 +3,7 @@ import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/in
 import type { Shell } from '../../base/command.ts'
 import type { Invocation } from './process/program.ts'
 import type { Variables } from './process/program-record.ts'
+import type { ExitCause } from './process/supervisor.ts'
 import type { Workload } from './workload.ts'
 
 export type { Variables }
@@ -62,6 +63,15 @@ export interface Runtime {
   invocation(instance: ProgramInstance): Promise<Invocation>
   /** How its hooks and `exec` checks run. Must not disturb a running program. */
   shell(instance: ProgramInstance): Promise<Shell>
+  /** The checks that the image brings. They run besides those of the release. Must not disturb a running program. */
+  checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
+  /**
+   * Stops the program, also an adopted one, in place of a signal to the supervised process. Resolves when the program
+   * has ended or `run.stopTimeout` has passed. What is left then is killed. If it rejects, the signal is sent after all.
+   */
+  stop?(run: RunSettings): Promise<void>
+  /** Asked after the program has exited by itself, before it is started again. */
+  exitCause?(): Promise<ExitCause | undefined>
   /** Called after the supervised process was stopped, to end whatever outlives it. */
   stopped(): Promise<void>
   /** No slot holds the image any more. */

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { type Digest, FleetError, type Health } from '../../../protocol/index.ts'
+import { type Digest, FleetError, type Health, type RunSettings } from '../../../protocol/index.ts'
 import { erase } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
@@ -40,6 +40,13 @@ export interface SupervisedInit extends DriverInit {
 export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
   createBaseDriver(configured?.run ?? DEFAULT_RUN, init, context => new SupervisedRunner(configured, init, context))
 
+interface Started {
+  readonly instance: ProgramInstance
+  readonly shell: Shell
+  readonly given: Variables
+  readonly imageChecks: RunSettings['checks']
+}
+
 class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
   private readonly pins
@@ -47,7 +54,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   private readonly runtimes: Runtimes
   private readonly follower: VariableFollower
   /** What the current run was started with. */
-  private started: { readonly instance: ProgramInstance; readonly shell: Shell; readonly given: Variables } | undefined
+  private started: Started | undefined
   private outdated: string | undefined
   private following: NodeJS.Timeout | undefined
   private proving: NodeJS.Timeout | undefined
@@ -69,7 +76,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.pinMissing()
     this.following = setTimeout(() => void this.pollVariables(), VARIABLES_POLL_MS).unref()
     if (existsSync(join(this.init.directory, REMOVAL_FILE))) {
-      await this.program.endLeftover(this.active().stopTimeout)
+      await this.program.endLeftover(this.active().stopTimeout, this.spec())
       return this.empty()
     }
     const spec = this.spec()
@@ -200,6 +207,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const comparable = this.configured !== undefined && workload !== undefined && !undeployed
     return {
       ...run,
+      checks: [...run.checks, ...(this.started?.imageChecks ?? [])],
       drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable] },
       shell: this.started?.shell,
       fromRelease: this.configured === undefined,
@@ -304,8 +312,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const given = await this.follower.begin(workload.run, recorded)
     this.outdated = undefined
     const instance = await this.instanceOf(workload, digest!, directory!, given)
-    const shell = await this.runtimes.of(workload)!.shell(instance)
-    this.started = { instance, given, shell: { ...shell, redact: this.init.host.secrets.redact } }
+    const runtime = this.runtimes.of(workload)!
+    const shell = await runtime.shell(instance)
+    const imageChecks = (await runtime.checks?.(instance)) ?? []
+    this.started = { instance, given, imageChecks, shell: { ...shell, redact: this.init.host.secrets.redact } }
     return instance
   }
 
@@ -319,7 +329,14 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
       return runtime.invocation(await this.resolve())
     }
-    return { cwd, stopTimeout: this.active().stopTimeout, invocation, variables: () => this.started?.given }
+    return {
+      cwd,
+      stopTimeout: this.active().stopTimeout,
+      invocation,
+      variables: () => this.started?.given,
+      stop: runtime.stop && (() => runtime.stop!(this.started?.instance.run ?? workload.run)),
+      exitCause: async () => runtime.exitCause?.(),
+    }
   }
 
   private async startProgram(): Promise<void> {

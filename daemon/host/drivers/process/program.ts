@@ -14,7 +14,7 @@ import type { Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { createRunRecovery } from './run-recovery.ts'
 import { RunTracker } from './run-tracker.ts'
-import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
+import { createSupervisor, type ExitCause, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
 import { newRunName } from './unrecorded-run.ts'
 
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
@@ -31,6 +31,10 @@ export interface ProgramSpec {
   invocation(): Promise<Invocation>
   /** The host's variables that the current run uses. They are recorded with it. */
   variables?(): Variables | undefined
+  /** Stops the program in place of a signal. What is left afterwards is killed. */
+  readonly stop?: (() => Promise<void>) | undefined
+  /** Asked after the program has exited by itself. */
+  exitCause?(): Promise<ExitCause | undefined>
 }
 
 /** A supervised program. */
@@ -41,8 +45,8 @@ export interface Program {
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
   /** The variables of the program that an earlier daemon left running. */
   leftoverVariables(): Promise<Variables | undefined>
-  /** Stops whatever an earlier daemon left running, and starts nothing. */
-  endLeftover(grace: number): Promise<void>
+  /** Stops whatever an earlier daemon left running, and starts nothing. `spec` says how, if that is known. */
+  endLeftover(grace: number, spec?: ProgramSpec): Promise<void>
   /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
   start(spec: ProgramSpec): Promise<void>
   /** SIGTERM to all its processes, after `grace` milliseconds SIGKILL. Resolves when none is left. */
@@ -95,7 +99,7 @@ export function createProgram(init: ProgramInit): Program {
       case 'spawn':
         return runs.own(launch(effect.run, spec!))
       case 'terminate':
-        return runs.own(runs.terminate().then(() => input({ type: 'gone', run: effect.run })))
+        return runs.own(runs.terminate(spec?.stop).then(() => input({ type: 'gone', run: effect.run })))
       case 'kill':
         return runs.kill(effect.run)
       case 'sweep':
@@ -133,8 +137,14 @@ export function createProgram(init: ProgramInit): Program {
     void ended.then(async why => {
       const isUnasked = why === 'exit 0' && machine.view().state === 'running'
       const detached = isUnasked && (await processes.scan().catch(() => [])).length > 0
-      input({ type: 'ended', run, why, detached })
+      await exited(run, why, detached)
     })
+  }
+
+  const exited = async (run: number, status: string, detached = false): Promise<void> => {
+    const isUnasked = machine.view().state === 'running' && machine.view().run === run
+    const cause = isUnasked ? await spec?.exitCause?.().catch(() => undefined) : undefined
+    input({ type: 'ended', run, why: cause === 'out-of-memory' ? `out of memory, ${status}` : status, detached })
   }
 
   /** Makes a process that an earlier daemon started the current run. */
@@ -142,7 +152,7 @@ export function createProgram(init: ProgramInit): Program {
     const run = machine.view().run + 1
     runs.track(run, name, process)
     input({ type: 'adopt' })
-    runs.own(runs.watch(run, process, () => input({ type: 'ended', run, why: 'it is gone' })))
+    runs.own(runs.watch(run, process, () => void exited(run, 'it is gone')))
   }
 
   const program: Program = {
@@ -162,8 +172,9 @@ export function createProgram(init: ProgramInit): Program {
       adopt(found)
     },
     leftoverVariables: recovery.variables,
-    async endLeftover(grace) {
+    async endLeftover(grace, known) {
       lastGrace = grace
+      spec = known
       const found = await recovery.findRunning(grace)
       if (found === undefined) return
       await output.adopt(found.process.pid)

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
-import { pause } from '../../../base/time-limit.ts'
+import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } from './process-table.ts'
 import { isMarked } from './run-markers.ts'
 
@@ -67,7 +67,7 @@ export class RunProcesses {
     const terminated = new Set<number>()
     // Each pass finds what the processes of the pass before have started in the meantime.
     while (!signal.aborted && (await this.scan()).length > 0) {
-      this.terminate(terminated)
+      if (!this.isKilling) this.terminate(terminated)
       for (let wait = GONE_POLL_MS.first; !signal.aborted; wait = Math.min(GONE_POLL_MS.last, wait * 2)) {
         const left = this.known.filter(isRunning)
         if (left.length === 0) break
@@ -80,6 +80,14 @@ export class RunProcesses {
   /** Makes `end` use SIGKILL from now on. */
   kill(): void {
     this.isKilling = true
+  }
+
+  /** Waits up to `graceMs` for the leader to exit unasked, and then calls `kill`. */
+  async killAfter(graceMs: number, signal: AbortSignal): Promise<void> {
+    const { leader } = this.run
+    const limit = timeLimit(graceMs, signal)
+    while (leader !== undefined && isRunning(leader) && !limit.aborted) await pause(GONE_POLL_MS.first, limit)
+    this.kill()
   }
 
   /** SIGTERM, and SIGKILL after `graceMs`. */

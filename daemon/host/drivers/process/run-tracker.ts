@@ -6,6 +6,8 @@ import { RunProcesses } from './run-processes.ts'
 
 /** How often an adopted process is polled. It is not our child, so it sends no exit event. */
 const ADOPTED_POLL_MS = 250
+/** How long an engine's client may take to pass on the last output of a container that has stopped. */
+const LINGER_MS = 1_000
 /** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 
@@ -53,11 +55,26 @@ export class RunTracker {
     }
   }
 
-  async terminate(): Promise<void> {
-    await this.live?.processes.end(this.init.signal).catch(async error => {
+  /** Ends the current run by `stop` if that is given and works, and otherwise by signals. */
+  async terminate(stop?: () => Promise<void>): Promise<void> {
+    const processes = this.live?.processes
+    if (processes === undefined) return
+    try {
+      if (stop !== undefined) {
+        await stop()
+        await processes.killAfter(LINGER_MS, this.init.signal)
+      }
+    } catch (error) {
+      this.init.log.warn({ err: error }, 'cannot stop the program through its runtime; signalling its process')
+    }
+    await this.end(processes)
+  }
+
+  private async end(processes: RunProcesses): Promise<void> {
+    await processes.end(this.init.signal).catch(async error => {
       if (!isOutOfDescriptors(error)) throw error
       await pause(ADOPTED_POLL_MS, this.init.signal)
-      return this.terminate()
+      return this.end(processes)
     })
   }
 

@@ -4,6 +4,9 @@ import { type Millis, millis } from '../../../../protocol/index.ts'
 const FOREGROUND =
   ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
 
+/** Why a program exited, where its exit status does not tell. */
+export type ExitCause = 'out-of-memory'
+
 /** `run` counts the starts of the program. Inputs about an earlier run are ignored. */
 export type SupervisorInput =
   | { readonly type: 'start' }
