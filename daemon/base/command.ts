@@ -23,8 +23,8 @@ export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges
 }
 
 export interface CommandRun extends Shell {
-  /** A shell command line. */
-  readonly command: string
+  /** A shell command line, or a program and its arguments, which run without the interpreter. */
+  readonly command: string | readonly string[]
   /** Milliseconds until the command's process group is killed. */
   readonly timeout: number
   readonly signal: AbortSignal
@@ -48,7 +48,8 @@ export type CommandEnd =
 /** Runs a command line with /bin/sh, and kills the rest of its process group when it exits. Never throws. */
 export function runCommand(run: CommandRun): Promise<CommandEnd> {
   const { interpreter = ['/bin/sh', '-c'], command, cwd, env, isolated, account, noNewPrivileges } = run
-  const launch = { command: [...interpreter, command], env: environmentWith(env, isolated), cwd, account }
+  const argv = typeof command === 'string' ? [...interpreter, command] : command
+  const launch = { command: argv, env: environmentWith(env, isolated), cwd, account }
   return prepareSpawn({ ...launch, noNewPrivileges }).then(
     spawn => runToEnd(spawn, run),
     (error: Error) => ({ end: 'not-run', error }),

@@ -1,7 +1,7 @@
-import type { CheckConfig, Health } from '../../../../protocol/index.ts'
+import type { Health } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { pause } from '../../../base/time-limit.ts'
-import { addResult, type CheckTally, healthOf, UNKNOWN } from './health.ts'
+import { advance, type Check, type CheckTally, healthOf, UNKNOWN } from './health.ts'
 import { probe } from './probes.ts'
 
 /** Runs a program's health checks, each at its own interval. */
@@ -14,7 +14,7 @@ export interface Checks {
 }
 
 /** `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. */
-export function createChecks(configs: readonly CheckConfig[], onChange: () => void): Checks {
+export function createChecks(configs: readonly Check[], onChange: () => void): Checks {
   let tallies: CheckTally[] = configs.map(() => UNKNOWN)
   let life = new AbortController()
 
@@ -23,14 +23,16 @@ export function createChecks(configs: readonly CheckConfig[], onChange: () => vo
 
   const repeat = async (index: number, shell: Shell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
+    const since = performance.now()
     while (!signal.aborted) {
       const problem = await probe(config, shell, signal)
       if (signal.aborted) return
       const before = health()
-      tallies[index] = addResult(tallies[index]!, problem, config)
+      const { tally, wait } = advance(tallies[index]!, problem, config, performance.now() - since)
+      tallies[index] = tally
       const after = health()
       if (after.health !== before.health || after.reason !== before.reason) onChange()
-      await pause(config.interval, signal)
+      await pause(wait, signal)
     }
   }
 

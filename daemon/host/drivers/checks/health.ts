@@ -1,4 +1,12 @@
-import type { Health } from '../../../../protocol/index.ts'
+import type { CheckConfig, Health } from '../../../../protocol/index.ts'
+
+/** A check of the settings, or one that an image brings. Times are milliseconds. */
+export interface Check extends CheckConfig {
+  /** Runs on the host without a shell. `exec` then only describes it. */
+  readonly argv?: readonly string[]
+  /** Until its first verdict, the check runs at this `interval`, and failures within `period` do not count. */
+  readonly startup?: { readonly period: number; readonly interval: number }
+}
 
 /** The results of one check since the program started. */
 export interface CheckTally {
@@ -31,6 +39,19 @@ export function addResult(before: CheckTally, problem: string | undefined, thres
   const failures = before.failures + 1
   const verdict = failures >= thresholds.failures ? 'failing' : before.verdict
   return { failures, successes: 0, verdict, problem }
+}
+
+/** Like `addResult`, for a result `elapsed` milliseconds after the start. `wait` is the time until the next probe. */
+export function advance(
+  before: CheckTally,
+  problem: string | undefined,
+  check: Check,
+  elapsed: number,
+): { tally: CheckTally; wait: number } {
+  const { startup } = check
+  const isStarting = before.verdict === 'waiting' && elapsed < (startup?.period ?? 0)
+  const tally = problem !== undefined && isStarting ? { ...UNKNOWN, problem } : addResult(before, problem, check)
+  return { tally, wait: tally.verdict === 'waiting' && startup !== undefined ? startup.interval : check.interval }
 }
 
 /** Combines the checks of a running program: passing if all have passed and none is failing, or if there are none. */

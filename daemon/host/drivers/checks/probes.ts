@@ -5,13 +5,14 @@ import { type CheckConfig, splitHostPort } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { withDeadline } from '../../../base/time-limit.ts'
 import { runHook } from '../hooks.ts'
+import type { Check } from './health.ts'
 import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 
 /** The rest of a longer response body is ignored. */
 const MAX_BODY_BYTES = 16 * 1024
 
 /** Runs a check once, within its timeout. Resolves with the problem, or undefined if it passed. Never throws. */
-export async function probe(check: CheckConfig, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
+export async function probe(check: Check, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
   const { timeout } = check
   if (check.http !== undefined) {
     const url = check.http
@@ -27,7 +28,7 @@ export async function probe(check: CheckConfig, shell: Shell, signal: AbortSigna
     const target = check.tcp
     return withDeadline(signal, timeout, bounded => probeTcp(target, timeout, bounded))
   }
-  const result = await runHook({ ...shell, command: check.exec!, timeout, signal })
+  const result = await runHook({ ...shell, command: check.argv ?? check.exec!, timeout, signal })
   return result.answer === 'ok' ? undefined : `${check.exec}: ${result.reason}`
 }
 
