@@ -172,6 +172,7 @@ const MEANINGS: Readonly<Record<string, string>> = {
   command: 'a list of the program and its arguments, or a command line for /bin/sh; run in the slot',
   user: 'USER or USER:GROUP to run as under a root daemon; for a container, a user inside it',
   writable: 'scratch paths in the slot that the program may write to',
+  healthcheck: "false turns the image's HEALTHCHECK off",
   ports: 'published ports, as in a Compose file',
   volumes: 'mounted volumes, as in a Compose file',
   'checks[].tls.ca': 'for an https URL: a PEM file with the CAs to trust, absolute or relative to the slot',

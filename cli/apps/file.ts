@@ -130,6 +130,7 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
     for (const key of ['ports', 'volumes'] as const)
       if (run[key].length > 0)
         report(key, 'only a container has them; a program opens its ports itself, and keeps its data in $FLEET_DATA')
+    if (run.healthcheck !== undefined) report('healthcheck', 'only a container image has one; use run.checks')
   })
 
 function unknownVariables(value: unknown, path: PropertyKey[]): { path: PropertyKey[]; name: string }[] {

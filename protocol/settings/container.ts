@@ -124,4 +124,6 @@ const volumeSchema = z
 export const containerFields = {
   ports: z.array(portSchema).max(64).default([]),
   volumes: z.array(volumeSchema).max(64).default([]),
+  /** False turns the image's HEALTHCHECK off. */
+  healthcheck: z.boolean({ error: 'expected true or false; write a check of your own under "checks"' }).optional(),
 }
