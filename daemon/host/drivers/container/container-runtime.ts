@@ -1,56 +1,66 @@
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import type { Check } from '../checks/health.ts'
 import type { Invocation } from '../process/program.ts'
+import type { ExitCause } from '../process/supervisor.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
-import { type Engine, findEngine, removeContainer } from './engine.ts'
+import { AppData, accessFor } from './access.ts'
+import { Container, type LoadedImage, writeIfChanged } from './container.ts'
+import { type Engine, removeContainer, stopContainer } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
+import { findEngine, probeEngine } from './find-engine.ts'
+import { imageChecks } from './healthcheck.ts'
 import { EngineImages } from './images.ts'
-import { checkSources, clearScratch, type Mount, type MountPlaces, planMounts, prepareMounts } from './mounts.ts'
-import { type ContainerUser, findUser } from './user.ts'
-import { VolumePins } from './volume-pins.ts'
+import { readLayout } from './layout.ts'
+import { limitFlags } from './limits.ts'
+import { checkSources, type Mount, planMounts } from './mounts.ts'
 
-/**
- * The supervisor captures the output and runs the checks, so the engine does neither. Containers may not create device
- * nodes, because those in FLEET_DATA would work on the host.
- */
-const FIXED_FLAGS = ['--rm', '--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
+/** What podman's monitor leaves in the client's directory, which is the slot. It is not drift. */
+export const ENGINE_FILES = ['oom']
+
+/** A container of an app beside the one that serves. It publishes no ports, and hands no data to its user. */
+export interface OneOffContainer {
+  /** Runs `instance.run.command`, also of a release that is not current. `flags` are such as `--interactive`. */
+  invocation(instance: ProgramInstance, flags?: readonly string[]): Promise<Invocation>
+  /** Sends its stop signal, and kills it after `run.stopTimeout`. Rejects if there is no such container. */
+  stop(run: RunSettings): Promise<void>
+  exitCause(): Promise<ExitCause | undefined>
+  /** Kills and removes it, with its env file, scratch space and pinned volumes. Also after a restart of the daemon. */
+  remove(): Promise<void>
+}
 
 /**
  * Runs the OCI layout in a slot with the host's podman or docker. The supervised process is the engine's client, which
- * passes on signals, output and the exit code. A setting only ever becomes the value in `--flag=value`, or an argument
- * after the image's name.
+ * passes on output and the exit code.
  */
-export const createContainerRuntime = (init: RuntimeInit): Runtime => new ContainerRuntime(init)
+export const createContainerRuntime = (init: RuntimeInit): ContainerRuntime => new ContainerRuntime(init)
 
-class ContainerRuntime implements Runtime {
-  /** The same for every release of the layer, so the engine itself never lets two of them run. */
-  private readonly name: string
+export class ContainerRuntime implements Runtime {
+  /** Its name is the same for every release of the layer, so the engine itself never lets two of them run. */
+  private readonly main: Container
   /** A directory that only the daemon can enter. */
   private readonly directory: string
-  private readonly places: MountPlaces
+  private readonly data: AppData
   private readonly images: EngineImages
   private found: Engine | undefined
-  private user: { readonly key: string; readonly ids: ContainerUser } | undefined
 
   constructor(private readonly init: RuntimeInit) {
     const { node, layer, directory, host, log } = init
     const words = layer.toLowerCase().match(/[a-z0-9]+/g) ?? []
-    this.name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
+    const name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
     this.directory = join(directory, 'container')
-    this.places = {
-      data: host.dataDirectory(layer),
-      scratch: join(this.directory, 'scratch'),
-      pins: new VolumePins(this.name),
-    }
-    this.images = new EngineImages(this.name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
+    this.data = new AppData(host.dataDirectory(layer), join(this.directory, 'data-owner'))
+    this.main = new Container({ name, directory: this.directory, data: this.data, isMain: true })
+    this.images = new EngineImages(name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
   }
 
   async verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void> {
-    await checkSources(this.plan(workload).mounts, this.places.data)
+    await checkSources(this.plan(workload).mounts, this.data.path)
     this.found = await findEngine(await this.lastEngine())
+    limitFlags(this.found, workload.run.resources)
   }
 
   async isConfined(): Promise<boolean> {
@@ -70,53 +80,60 @@ class ContainerRuntime implements Runtime {
   /** Finds out what would stop the container from starting while the old one still serves. */
   async activate(instance: ProgramInstance): Promise<void> {
     containerEnvironment(instance)
-    await checkSources(this.plan(instance).mounts, this.places.data)
-    await this.loadAndFindUser(await this.engine(), instance)
+    await checkSources(this.plan(instance).mounts, this.data.path)
+    const image = await this.loaded(instance)
+    accessFor(image.engine, await this.main.userOf(image, instance.run))
   }
 
   async invocation(instance: ProgramInstance): Promise<Invocation> {
-    const { run, image } = instance
-    const engine = await this.engine()
-    // A container outlives a client that crashed.
-    await removeContainer(engine, this.name, run.stopTimeout)
     const { mounts, ports } = this.plan(instance)
-    const environment = containerEnvironment(instance)
-    const user = await this.loadAndFindUser(engine, instance)
+    // Docker may have restarted with other settings, such as userns-remap.
+    if (this.found?.name === 'docker') this.found = await probeEngine('docker')
+    const image = await this.loaded(instance)
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
-    await this.write('engine', engine.name)
-    await this.write('env', environment.file)
-    const flags = [
-      `--name=${this.name}`,
-      ...FIXED_FLAGS,
-      // Podman would copy the daemon's proxy settings, passwords included, into the container.
-      ...(engine.name === 'podman' ? ['--http-proxy=false'] : []),
-      `--stop-timeout=${Math.ceil(run.stopTimeout / 1000)}`,
-      `--env-file=${join(this.directory, 'env')}`,
-      ...environment.flags,
-      ...ports,
-      ...(await prepareMounts(mounts, this.places, engine, user)),
-      ...(run.user === undefined ? [] : [`--user=${run.user}`]),
-    ]
-    const program = programArguments(this.images.nameOf(image), run.command)
-    return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
+    await writeIfChanged(join(this.directory, 'engine'), image.engine.name)
+    return this.main.invocation(image, instance, mounts, ports)
+  }
+
+  /** `id` ends the container's name: lower-case letters, digits and dashes. `directory` is for this container alone. */
+  oneOff(id: string, directory: string): OneOffContainer {
+    const container = new Container({ name: `${this.main.name}-run-${id}`, directory, data: this.data, isMain: false })
+    return {
+      invocation: async (instance, flags = []) =>
+        container.invocation(await this.loaded(instance), instance, this.plan(instance).mounts, flags),
+      stop: run => this.stop(run, container),
+      exitCause: () => this.exitCause(container),
+      remove: () => this.stopped(container),
+    }
   }
 
   async shell({ slot, image }: ProgramInstance): Promise<Shell> {
     const { name } = await this.engine()
     // The container has every other variable already. A hook also gets the image that it concerns.
-    const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.name, '/bin/sh', '-c'] as const
-    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.places.data] }
+    const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.main.name, '/bin/sh', '-c'] as const
+    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data.path] }
   }
 
-  async stopped(): Promise<void> {
+  async checks({ slot, run }: ProgramInstance): Promise<Check[]> {
+    if (run.healthcheck === false) return []
+    return imageChecks(await readLayout(slot), [(await this.engine()).name, 'exec', this.main.name])
+  }
+
+  /** A signal to the client would ignore STOPSIGNAL, and podman 4.4 and later would deliver it twice. */
+  async stop({ stopTimeout }: RunSettings, container = this.main): Promise<void> {
+    await stopContainer(await this.engine(), container.name, stopTimeout)
+  }
+
+  async exitCause(container = this.main): Promise<ExitCause | undefined> {
+    return (await container.ranOutOfMemory(await this.engine())) ? 'out-of-memory' : undefined
+  }
+
+  async stopped(container = this.main): Promise<void> {
     const engine = await this.engineIfAny()
     // The program's stop timeout has already passed.
-    if (engine !== undefined) await removeContainer(engine, this.name, 0)
-    await rm(join(this.directory, 'env'), { force: true })
-    await clearScratch(this.places.scratch)
-    await this.places.pins
-      .release()
-      .catch(error => this.init.log.warn({ err: error }, 'cannot clean up after a container'))
+    if (engine !== undefined) await removeContainer(engine, container.name, 0)
+    await container.deleteFiles()
+    await container.releaseVolumes().catch(error => this.warnOfLeftovers(error))
   }
 
   async unload(image: Digest): Promise<void> {
@@ -127,17 +144,13 @@ class ContainerRuntime implements Runtime {
   /** Variables can make a valid setting invalid, so the settings are checked again with this host's values. */
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
-    const mounts = planMounts(workload, this.places.data, this.init.host.releaseUsers)
+    const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
     return { mounts, ports: workload.run.ports.map(publishFlag) }
   }
 
-  private async loadAndFindUser(engine: Engine, { image, slot, run }: ProgramInstance): Promise<ContainerUser> {
-    const layout = await this.images.ensure(engine, image, slot)
-    const user = run.user ?? layout.user
-    const key = `${image}/${user}`
-    if (this.user?.key !== key)
-      this.user = { key, ids: await findUser(engine, this.images.nameOf(image), user, `${this.name}-lookup`) }
-    return this.user.ids
+  private async loaded({ image, slot }: ProgramInstance): Promise<LoadedImage> {
+    const engine = await this.engine()
+    return { engine, name: this.images.nameOf(image), layout: await this.images.ensure(engine, image, slot) }
   }
 
   /** A layer stays with the engine that runs its container, also after the other one was installed. */
@@ -152,14 +165,11 @@ class ContainerRuntime implements Runtime {
 
   /** A host that has lost its engine must still be able to stop and undeploy the app. */
   private engineIfAny(): Promise<Engine | undefined> {
-    return this.engine().catch(error => void this.init.log.warn({ err: error }, 'cannot clean up after a container'))
+    return this.engine().catch(error => void this.warnOfLeftovers(error))
   }
 
-  /** Leaves an unchanged file alone, so that a full disk does not prevent a restart. */
-  private async write(name: string, content: string): Promise<void> {
-    const path = join(this.directory, name)
-    if ((await readFile(path, 'utf8').catch(() => undefined)) !== content)
-      await writeFile(path, content, { mode: 0o600 })
+  private warnOfLeftovers(error: unknown): void {
+    this.init.log.warn({ err: error }, 'cannot clean up after a container')
   }
 }
 
@@ -169,7 +179,3 @@ function publishFlag(port: string): string {
   // Compose allows an IPv6 address without brackets, and the engines do not.
   return `--publish=${port.toLowerCase().replace(/^([^[]*:.*)(:[\d-]*:[^:]+)$/, '[$1]$2')}`
 }
-
-/** A list replaces the image's CMD, as in Compose. A string is run by the shell instead of ENTRYPOINT and CMD. */
-const programArguments = (image: string, command: RunSettings['command'] = []): string[] =>
-  typeof command === 'string' ? ['--entrypoint=/bin/sh', image, '-c', command] : [image, ...command]

@@ -4,21 +4,21 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { FleetError } from '../../../../protocol/index.ts'
 import { environmentWith } from '../../../base/environment.ts'
+import type { IdMap } from './id-map.ts'
 
 const CALL_TIMEOUT_MS = 60_000
 const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 const REMOVAL_WAIT_MS = 5_000
 const REMOVAL_POLL_MS = 200
 
-/** The engines in order of preference, each with a command that succeeds only if the engine works. */
-const PROBES = {
-  podman: '--format={{.Host.Security.Rootless}}',
-  docker: '--format={{json .SecurityOptions}}',
-} as const
-
 export interface Engine {
-  readonly name: keyof typeof PROBES
+  readonly name: 'podman' | 'docker'
+  readonly version: string
   readonly isRootless: boolean
+  readonly canLimit: { readonly memory: boolean; readonly cpus: boolean }
+  readonly cores: number | undefined
+  /** Set under Docker's `--userns-remap`. */
+  readonly idMap?: IdMap
 }
 
 interface CallOptions {
@@ -56,24 +56,10 @@ export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
     () => false,
   )
 
-/** The first engine that works, `preferred` before the other. Throws `refused` if there is none. */
-export async function findEngine(preferred: string | undefined): Promise<Engine> {
-  const problems: string[] = []
-  for (const name of preferred === 'docker' ? (['docker', 'podman'] as const) : (['podman', 'docker'] as const)) {
-    try {
-      const answer = (await call({ name }, ['info', PROBES[name]])).toString().trim()
-      // Docker clients before version 23 exit with 0 when their daemon is down.
-      if (answer !== '' && answer !== 'null') return { name, isRootless: /^true$|name=rootless/.test(answer) }
-      problems.push(`the ${name} daemon does not answer`)
-    } catch (error) {
-      const isMissing = ((error as Error).cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
-      problems.push(isMissing ? `${name} is not installed` : (error as Error).message)
-    }
-  }
-  throw new FleetError(
-    'refused',
-    `this host has no working container engine (${problems.join('; ')}); install podman or docker for fleetd's user`,
-  )
+/** Sends a container its stop signal, and kills it after `graceMs`. Throws if there is no such container. */
+export async function stopContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
+  const seconds = String(Math.ceil(graceMs / 1000))
+  await call(engine, ['stop', '-t', seconds, name], { timeoutMs: graceMs + CALL_TIMEOUT_MS })
 }
 
 /** Stops a container within `graceMs` and removes it. Throws if it may still be there. */
@@ -82,8 +68,7 @@ export async function removeContainer(engine: Engine, name: string, graceMs: num
     (await call(engine, ['ps', '--all', '--quiet', `--filter=name=^/?${name}$`])).toString().trim() !== ''
   if (!(await exists())) return
   // Both can fail because the container is removing itself just now.
-  const seconds = String(Math.ceil(graceMs / 1000))
-  await succeeds(call(engine, ['stop', '-t', seconds, name], { timeoutMs: graceMs + CALL_TIMEOUT_MS }))
+  await succeeds(stopContainer(engine, name, graceMs))
   const deadline = performance.now() + REMOVAL_WAIT_MS
   for (;;) {
     try {

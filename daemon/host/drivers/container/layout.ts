@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import tar from 'tar-stream'
 import * as z from 'zod'
-import { check, FleetError, issueText } from '../../../../protocol/index.ts'
+import { check, FleetError, issueText, settings } from '../../../../protocol/index.ts'
 
 const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 const MAX_MANIFESTS = 1024
@@ -25,7 +25,10 @@ const configSchema = z.object({
   variant: word.default(''),
   config: z
     .object({
-      User: z.string().max(256).optional(),
+      User: z.string().max(256).nullish(),
+      StopSignal: z.string().max(32).nullish(),
+      Healthcheck: settings.healthcheckSchema.nullish(),
+      Shell: z.array(z.string()).nullish(),
       // Podman fills an entry without a value from its own environment, which is the daemon's.
       Env: z.array(z.string().regex(/^[^=]+=/, 'expected NAME=VALUE')).nullish(),
     })
@@ -38,6 +41,11 @@ export interface LayoutImage {
   readonly layers: readonly string[]
   /** The image's USER. Empty: root. */
   readonly user: string
+  /** Empty: SIGTERM. */
+  readonly stopSignal: string
+  readonly healthcheck: settings.Healthcheck | undefined
+  /** What runs a HEALTHCHECK that is a command line. */
+  readonly shell: readonly string[]
 }
 
 const pathOf = ({ digest }: z.infer<typeof descriptor>): string => `blobs/${digest.replace(':', '/')}`
@@ -55,6 +63,13 @@ async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | 
   if (!parsed.success) throw refusal(issueText(parsed.issue))
   return parsed.data
 }
+
+const defaultsOf = ({ config }: z.infer<typeof configSchema>): Omit<LayoutImage, 'config' | 'layers'> => ({
+  user: config?.User ?? '',
+  stopSignal: config?.StopSignal ?? '',
+  healthcheck: config?.Healthcheck ?? undefined,
+  shell: config?.Shell?.length ? config.Shell : ['/bin/sh', '-c'],
+})
 
 /** Throws `refused` if the layout has no image for this host's processor. */
 export async function readLayout(slot: string): Promise<LayoutImage> {
@@ -75,7 +90,7 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
     if (found === undefined || found.os === 'unknown') continue
     const isTooNew = architecture === 'arm' && found.variant > armVersion
     if (found.os === 'linux' && found.architecture === architecture && !isTooNew)
-      return { config, layers: document.layers.map(pathOf), user: found.config?.User ?? '' }
+      return { config, layers: document.layers.map(pathOf), ...defaultsOf(found) }
     others.add([found.os, found.architecture, found.variant].filter(Boolean).join('/'))
   }
   throw new FleetError(

@@ -1,12 +1,10 @@
-import { chmod, lstat, mkdir, realpath } from 'node:fs/promises'
+import { lstat, mkdir } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { FleetError, settings } from '../../../../protocol/index.ts'
 import { erase, openBeneath, type PathHandle } from '../../../../rollout/index.ts'
-import { isRoot } from '../process/accounts.ts'
-import { makeDirectory, prepareData } from '../slots/permissions.ts'
+import { makeDirectory } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
-import type { Engine } from './engine.ts'
-import type { ContainerUser } from './user.ts'
+import { type Access, setMode } from './access.ts'
 import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 
 /** Named volumes are directories in this one, below FLEET_DATA. */
@@ -62,7 +60,8 @@ function mountOf(volume: string, data: string): Mount {
     : { ...mount, kind: 'host', source: path }
 }
 
-export interface MountPlaces {
+interface MountPlaces {
+  /** The real path of FLEET_DATA. */
   readonly data: string
   /** A directory that only the daemon can enter, for `writable` paths. */
   readonly scratch: string
@@ -89,24 +88,15 @@ const stepsTo = (data: string, source: string): string[] =>
     .filter(Boolean)
     .map((_, depth, parts) => join(data, ...parts.slice(0, depth + 1)))
 
-/** Creates the directories and returns the engine's flags. No container of the layer may run meanwhile. */
-export async function prepareMounts(
-  mounts: readonly Mount[],
-  places: MountPlaces,
-  engine: Engine,
-  user: ContainerUser,
-): Promise<string[]> {
-  const access = accessFor(engine, user)
-  await prepareData(places.data, access.owner)
-  const data = await realpath(places.data)
-  if (access.mode !== undefined) await chmod(data, access.mode)
-  await checkSources(mounts, data)
+/** Creates the directories and returns the engine's flags. No container that uses `places.scratch` may run meanwhile. */
+export async function prepareMounts(mounts: readonly Mount[], places: MountPlaces, access: Access): Promise<string[]> {
+  await checkSources(mounts, places.data)
   await clearScratch(places.scratch)
   await places.pins.release()
-  const flags = [...access.flags]
+  const flags: string[] = []
   for (const [position, { kind, source, target, options }] of mounts.entries()) {
     let path = source
-    if (kind === 'data') path = await prepareVolume(`${position}`, source, { ...places, data }, access)
+    if (kind === 'data') path = await prepareVolume(`${position}`, source, places, access)
     if (kind === 'scratch') path = await prepareScratch(`${position}`, places.scratch)
     // `z` lets the container use our directories under SELinux, and does nothing elsewhere.
     const all = kind === 'host' ? options : [...options.filter(option => option === 'ro'), 'z']
@@ -123,10 +113,13 @@ async function prepareVolume(
   access: Access,
 ): Promise<string> {
   const path = join(data, source)
-  const volume = openOrCreate(data, source, access)
+  const volume = openOrCreate(data, source, (access.mode ?? 0o755) & 0o777, access.owner)
   try {
     if (volume === undefined || volume.info.isSymbolicLink())
       throw new FleetError('refused', `cannot mount ${path} through a file or a link; replace that with a directory`)
+    // An image that ran as root may have left it closed.
+    if (access.mode !== undefined && volume.info.isDirectory() && volume.info.uid === process.geteuid?.())
+      await setMode(volume.path, access.mode)
     const parents = [data, ...stepsTo(data, source)].slice(0, -1)
     return (await onlyRootChanges(parents)) || !canPinVolumes() ? path : await pins.add(name, path, volume)
   } finally {
@@ -145,7 +138,7 @@ async function onlyRootChanges(directories: readonly string[]): Promise<boolean>
 
 async function prepareScratch(name: string, scratch: string): Promise<string> {
   await mkdir(scratch, { recursive: true })
-  openOrCreate(scratch, name, { mode: 0o1777 })?.close()
+  openOrCreate(scratch, name, 0o1777)?.close()
   return join(scratch, name)
 }
 
@@ -154,19 +147,5 @@ export async function clearScratch(scratch: string): Promise<void> {
   await erase(scratch).catch(() => undefined)
 }
 
-interface Access {
-  readonly owner?: ContainerUser
-  readonly mode?: number
-}
-
-/** How the container's user gets to write to directories that the daemon creates. */
-function accessFor(engine: Engine, user: ContainerUser): Access & { readonly flags: readonly string[] } {
-  // An image that starts as root hands its directories to its service user itself, and that must not be undone.
-  if (user.uid === 0) return { flags: [] }
-  if (isRoot()) return { owner: user, flags: [] }
-  if (engine.name === 'podman') return { flags: [`--userns=keep-id:uid=${user.uid},gid=${user.gid}`] }
-  return { mode: 0o2770, flags: [`--group-add=${engine.isRootless ? 0 : process.getegid?.()}`] }
-}
-
-const openOrCreate = (root: string, path: string, { owner, mode = 0o755 }: Access): PathHandle | undefined =>
+const openOrCreate = (root: string, path: string, mode: number, owner?: Access['owner']): PathHandle | undefined =>
   openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))

@@ -3,49 +3,79 @@ import tar from 'tar-stream'
 import { FleetError } from '../../../../protocol/index.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 
-/** Ids inside the container. */
+/** The engines refuse a higher id. */
+const MAX_ID = 2 ** 31 - 1
+
+/** Ids inside the container. The engine adds the supplementary groups itself. */
 export interface ContainerUser {
   readonly uid: number
   readonly gid: number
 }
 
-const numeric = (text: string | undefined): number | undefined =>
-  /^\d{1,9}$/.test(text ?? '') ? Number(text) : undefined
+/** Reads a file of the image. Empty if it is missing. */
+export type ImageFile = (path: '/etc/passwd' | '/etc/group') => Promise<string>
+
+const numeric = (text = ''): number | undefined =>
+  /^\+?\d+$/.test(text) && Number(text) <= MAX_ID ? Number(text) : undefined
+
+const entriesOf = (file: string): string[][] =>
+  file
+    .split('\n')
+    .map(line => line.trim())
+    .filter(line => line !== '' && !line.startsWith('#'))
+    .map(line => line.split(':'))
+
+function unknown(kind: 'user' | 'group', name: string): never {
+  throw new FleetError(
+    'refused',
+    `the container image has no ${kind} ${JSON.stringify(name)}; set "user" to one that it has, or to an id`,
+  )
+}
 
 /**
- * The ids of `USER[:GROUP]`. Names are looked up in the image, through a container called `scratch` that never starts.
- * Throws `refused` for a name that the image does not know.
+ * The ids of `[USER][:GROUP]`, by the engines' rules: a number is always an id, the first matching entry counts, and
+ * the group defaults to that of the user's account, or to 0 without one. Throws `refused` for an unknown name.
  */
+export async function resolveUser(user: string, read: ImageFile): Promise<ContainerUser> {
+  const [name = '', group = ''] = user.split(':')
+  // Root can write whatever its group is, so most images need no lookup.
+  if (['', '0', 'root'].includes(name) && group === '') return { uid: 0, gid: 0 }
+  const id = name === '' ? 0 : numeric(name)
+  const accounts = id === undefined || group === '' ? entriesOf(await read('/etc/passwd')) : []
+  const account = accounts.find(fields => (id === undefined ? fields[0] === name : numeric(fields[2]) === id))
+  const uid = id ?? numeric(account?.[2]) ?? unknown('user', name)
+  if (group === '') return { uid, gid: numeric(account?.[3]) ?? 0 }
+  const gid = numeric(group) ?? numeric(entriesOf(await read('/etc/group')).find(([each]) => each === group)?.[2])
+  return { uid, gid: gid ?? unknown('group', group) }
+}
+
+/** Resolves a user in an image, through a container called `scratch` that never starts. */
 export async function findUser(engine: Engine, image: string, user: string, scratch: string): Promise<ContainerUser> {
-  const [name = '', group = ''] = user.split(':').map(part => (part === 'root' ? '0' : part))
-  const known = { uid: numeric(name || '0'), gid: numeric(group || '0') }
-  if (known.uid !== undefined && known.gid !== undefined) return { uid: known.uid, gid: known.gid }
-  await removeContainer(engine, scratch, 0)
-  await call(engine, ['create', `--name=${scratch}`, '--pull=never', '--network=none', '--entrypoint=/none', image])
-  try {
-    const account = known.uid === undefined ? await findEntry(engine, `${scratch}:/etc/passwd`, name) : []
-    const entry = known.gid === undefined ? await findEntry(engine, `${scratch}:/etc/group`, group) : []
-    const uid = known.uid ?? numeric(account[2])
-    const gid = group === '' ? numeric(account[3]) : (known.gid ?? numeric(entry[2]))
-    if (uid !== undefined && gid !== undefined) return { uid, gid }
-    const missing = uid === undefined ? `user ${JSON.stringify(name)}` : `group ${JSON.stringify(group)}`
-    throw new FleetError('refused', `the container image has no ${missing}; set "user" to one that it has, or to an id`)
-  } finally {
+  const create = async (): Promise<void> => {
     await removeContainer(engine, scratch, 0)
+    await call(engine, ['create', `--name=${scratch}`, '--pull=never', '--network=none', '--entrypoint=/none', image])
+  }
+  let created: Promise<void> | undefined
+  try {
+    return await resolveUser(user, async path => {
+      created ??= create()
+      await created
+      return copyFile(engine, `${scratch}:${path}`)
+    })
+  } finally {
+    if (created !== undefined) await removeContainer(engine, scratch, 0)
   }
 }
 
-/** The fields of a line of /etc/passwd or /etc/group. None if the name or the file is missing. */
-async function findEntry(engine: Engine, file: string, name: string): Promise<string[]> {
-  const archive = await call(engine, ['cp', file, '-']).catch((error: Error) => {
-    if (!/no such file|could not (be )?f(ou|i)nd/i.test(error.message)) throw error
+/** The engine resolves links inside the container. Podman needs no flag for that. */
+async function copyFile(engine: Engine, file: string): Promise<string> {
+  const flags = engine.name === 'docker' ? ['--follow-link'] : []
+  const archive = await call(engine, ['cp', ...flags, file, '-']).catch((error: Error) => {
+    if (!/no such (file|container:path)|could not (be )?f(ou|i)nd/i.test(error.message)) throw error
   })
-  if (archive === undefined) return []
+  if (archive === undefined) return ''
   const reader = tar.extract()
   reader.end(archive)
-  for await (const entry of reader) {
-    const lines = (await buffer(entry as AsyncIterable<Uint8Array>)).toString().split('\n')
-    return lines.map(line => line.split(':')).find(fields => fields[0] === name) ?? []
-  }
-  return []
+  for await (const entry of reader) return (await buffer(entry as AsyncIterable<Uint8Array>)).toString()
+  return ''
 }

@@ -14,7 +14,7 @@ type Owner = Pick<Account, 'uid' | 'gid'> | undefined
 /** A walk lets the event loop turn after this many entries. */
 const WALK_BATCH = 128
 
-async function changeTree(start: PathHandle | undefined, change: (entry: PathHandle) => void): Promise<void> {
+export async function changeTree(start: PathHandle | undefined, change: (entry: PathHandle) => void): Promise<void> {
   let count = 0
   for (const [entry] of walkExclusive(start)) {
     change(entry)

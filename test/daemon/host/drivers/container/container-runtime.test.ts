@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { chmod, chown, mkdir, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -176,7 +176,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
 const FAKE_DOCKER = `#!/bin/sh
 PATH=/usr/bin:/bin; cd "$(dirname "$0")"; echo "$*" >> calls
 case $1 in
-  info) [ -e down ] && { echo 'Cannot connect to the Docker daemon' >&2; exit 1; }; echo '["name=seccomp"]' ;;
+  info) [ -e down ] && { echo 'Cannot connect to the Docker daemon' >&2; exit 1; }; cat info.json ;;
   image) [ -e loaded.tar ] ;;
   load) cat > loaded.tar ;;
   rmi) rm loaded.tar ;;
@@ -188,6 +188,8 @@ describe('under a fake docker', () => {
   const inBin = (name: string): string => join(dir, 'bin', name)
   const commandOf = async (instance: ProgramInstance, runtime = runtimeOf()) =>
     (await runtime.invocation(instance)).command
+  const INFO = { ServerVersion: '20.10.24', MemoryLimit: true, CpuCfsQuota: true, NCPU: 4 }
+  const describeEngine = (info: object) => writeFile(inBin('info.json'), JSON.stringify({ ...INFO, ...info }))
 
   beforeEach(async () => {
     const layout = new Layout()
@@ -195,7 +197,44 @@ describe('under a fake docker', () => {
     await writeFiles(slot, layout.files(layout.index(images)))
     await mkdir(join(dir, 'bin'))
     await writeFile(inBin('docker'), FAKE_DOCKER, { mode: 0o755 })
+    await describeEngine({})
     vi.stubEnv('PATH', join(dir, 'bin'))
+  })
+
+  it('refuses an engine that is too old, and names the oldest that works', async () => {
+    await describeEngine({ ServerVersion: '19.03.15' })
+    const podman = (Version: string): Promise<void> => {
+      const info = JSON.stringify({ version: { Version }, host: {} })
+      return writeFile(inBin('podman'), `#!/bin/sh\necho '${info}'`, { mode: 0o755 })
+    }
+    await podman('2.2.1')
+    await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(
+      /podman 2.2.1 is too old; docker 19.03.15 is too old.*at least podman 3.0 or Docker 20.10/,
+    )
+    for (const version of ['3.0.1', '10.0.0-dev']) {
+      await podman(version)
+      await runtimeOf().verify(instanceOf({}))
+    }
+  })
+
+  it('takes Docker for down when its client succeeds without a server', async () => {
+    await describeEngine({ ServerVersion: '' })
+    await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(/the docker daemon does not answer/)
+  })
+
+  it('refuses only the limit that the engine cannot enforce', async () => {
+    await describeEngine({ MemoryLimit: false })
+    await expect(runtimeOf().verify(instanceOf({ resources: { memory: '64M' } }))).rejects.toThrow(
+      /docker cannot enforce resources.memory on this host; enable the kernel's memory cgroup controller/,
+    )
+    expect(await commandOf(instanceOf({ resources: { cpus: 16 } }))).toContain('--cpus=4')
+  })
+
+  it('notices that Docker has restarted with userns-remap, and refuses a user beyond its ranges', async () => {
+    const runtime = runtimeOf()
+    await commandOf(instanceOf({ user: '7:8' }), runtime)
+    await describeEngine({ SecurityOptions: ['name=userns'], DockerRootDir: '/var/lib/docker/700000.800000' })
+    await expect(commandOf(instanceOf({ user: '70000:8' }), runtime)).rejects.toThrow(/no ids for user 70000:8/)
   })
 
   it('says why the host has no working engine', async () => {
@@ -271,5 +310,13 @@ describe('under a fake docker', () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(1000)
     expect(await commandOf(instanceOf({ user: '7' }))).toContain(`--group-add=${process.getegid!()}`)
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
+  })
+
+  it('opens a volume that a root image had to a later user, when the daemon is not root', async () => {
+    vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
+    await commandOf(instanceOf({ volumes: ['db:/db'] }))
+    await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())
+    await commandOf(instanceOf({ volumes: ['db:/db'], user: '7:7' }))
+    expect((await stat(join(data, 'volumes/db'))).mode & 0o777).toBe(0o770)
   })
 })

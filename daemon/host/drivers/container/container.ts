@@ -1,0 +1,143 @@
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import pLimit from 'p-limit'
+import type { RunSettings } from '../../../../protocol/index.ts'
+import type { Invocation } from '../process/program.ts'
+import type { ProgramInstance } from '../runtime.ts'
+import { type AppData, accessFor } from './access.ts'
+import { call, type Engine, removeContainer } from './engine.ts'
+import { containerEnvironment } from './environment.ts'
+import type { LayoutImage } from './layout.ts'
+import { countMemoryKills, limitFlags } from './limits.ts'
+import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
+import { type ContainerUser, findUser } from './user.ts'
+import { VolumePins } from './volume-pins.ts'
+
+/**
+ * The supervisor captures the output and runs the checks, so the engine does neither. Containers may not create device
+ * nodes, because those in FLEET_DATA would work on the host.
+ */
+const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
+const KILLED_EXIT_CODE = '137'
+
+/** An image in an engine's store. */
+export interface LoadedImage {
+  readonly engine: Engine
+  readonly name: string
+  readonly layout: LayoutImage
+}
+
+export interface ContainerInit {
+  readonly name: string
+  /** For its env file and scratch space. Only the daemon can enter it, and no other container uses it. */
+  readonly directory: string
+  readonly data: AppData
+  /** Only the container that serves may hand the app's data to its user. */
+  readonly isMain: boolean
+}
+
+/** One named container of an app, and what the daemon keeps for it on the host. */
+export class Container {
+  readonly name: string
+  private readonly envFile: string
+  private readonly scratch: string
+  private readonly pins: VolumePins
+  /** Lookups share one container name. */
+  private readonly oneLookup = pLimit(1)
+  private user: { readonly key: string; readonly ids: ContainerUser } | undefined
+  private memoryKillsBefore = countMemoryKills()
+
+  constructor(private readonly init: ContainerInit) {
+    this.name = init.name
+    this.envFile = join(init.directory, 'env')
+    this.scratch = join(init.directory, 'scratch')
+    this.pins = new VolumePins(init.name)
+  }
+
+  /** Throws `refused` for a user that the image does not have. */
+  userOf({ engine, name, layout }: LoadedImage, { user = layout.user }: RunSettings): Promise<ContainerUser> {
+    const key = `${name}/${user}`
+    return this.oneLookup(async () => {
+      if (this.user?.key !== key) this.user = { key, ids: await findUser(engine, name, user, `${this.name}-lookup`) }
+      return this.user.ids
+    })
+  }
+
+  /**
+   * Prepares the host, and returns the client's command line. A setting only ever becomes the value in `--flag=value`,
+   * or an argument after the image's name.
+   */
+  async invocation(
+    image: LoadedImage,
+    instance: ProgramInstance,
+    mounts: readonly Mount[],
+    moreFlags: readonly string[],
+  ): Promise<Invocation> {
+    const { engine } = image
+    const { run } = instance
+    const { directory, data, isMain } = this.init
+    // A container outlives a client that crashed.
+    await removeContainer(engine, this.name, run.stopTimeout)
+    const environment = containerEnvironment(instance)
+    const access = accessFor(engine, await this.userOf(image, run))
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    await writeIfChanged(this.envFile, environment.file)
+    const realData = await (isMain ? data.takeOver(access) : data.share(access))
+    const flags = [
+      `--name=${this.name}`,
+      ...settingFlags(image, run),
+      `--env-file=${this.envFile}`,
+      ...environment.flags,
+      ...access.flags,
+      ...(await prepareMounts(mounts, { data: realData, scratch: this.scratch, pins: this.pins }, access)),
+      ...moreFlags,
+    ]
+    this.memoryKillsBefore = countMemoryKills()
+    const program = programArguments(image.name, run.command)
+    return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
+  }
+
+  /** For a container that has exited. Only one with a memory limit is kept for the engine to tell. */
+  async ranOutOfMemory(engine: Engine): Promise<boolean> {
+    const format = '--format={{.State.OOMKilled}} {{.State.ExitCode}}'
+    const state = await call(engine, ['container', 'inspect', format, this.name]).catch(() => '')
+    const [wasKilled, code] = state.toString().trim().split(' ')
+    if (wasKilled === 'true') return code !== '0'
+    // Podman 4 misses the kill with some versions of conmon.
+    return code === KILLED_EXIT_CODE && countMemoryKills() > this.memoryKillsBefore
+  }
+
+  /** Deletes its env file and scratch space. */
+  async deleteFiles(): Promise<void> {
+    await rm(this.envFile, { force: true })
+    await clearScratch(this.scratch)
+  }
+
+  releaseVolumes(): Promise<void> {
+    return this.pins.release()
+  }
+}
+
+function settingFlags({ engine, layout }: LoadedImage, run: RunSettings): string[] {
+  const stopSignal = run.stopSignal ?? layout.stopSignal
+  return [
+    ...FIXED_FLAGS,
+    // A container that removes itself cannot be asked why it ended.
+    ...(run.resources?.memory === undefined ? ['--rm'] : []),
+    // Podman would copy the daemon's proxy settings, passwords included, into the container.
+    ...(engine.name === 'podman' ? ['--http-proxy=false'] : []),
+    `--stop-timeout=${Math.ceil(run.stopTimeout / 1000)}`,
+    ...(stopSignal === '' ? [] : [`--stop-signal=${stopSignal}`]),
+    ...limitFlags(engine, run.resources),
+    ...(run.user === undefined ? [] : [`--user=${run.user}`]),
+  ]
+}
+
+/** A list replaces the image's CMD, as in Compose. A string is run by the shell instead of ENTRYPOINT and CMD. */
+const programArguments = (image: string, command: RunSettings['command'] = []): string[] =>
+  typeof command === 'string' ? ['--entrypoint=/bin/sh', image, '-c', command] : [image, ...command]
+
+/** Leaves an unchanged file alone, so that a full disk does not prevent a restart. */
+export async function writeIfChanged(path: string, content: string): Promise<void> {
+  if ((await readFile(path, 'utf8').catch(() => undefined)) !== content) await writeFile(path, content, { mode: 0o600 })
+}

@@ -1,0 +1,98 @@
+import { readFile } from 'node:fs/promises'
+import * as z from 'zod'
+import { FleetError } from '../../../../protocol/index.ts'
+import { call, type Engine } from './engine.ts'
+import { remappedRanges } from './id-map.ts'
+
+/**
+ * Podman 3.0 is the first whose `info` says whether it is rootless, and whose `cp` works through its socket. Docker
+ * 20.10 is the first with `run --pull`.
+ */
+const OLDEST = { podman: '3.0', docker: '20.10' } as const
+
+const podmanInfo = z.object({
+  version: z.object({ Version: z.string() }),
+  host: z.object({
+    cpus: z.number().optional(),
+    cgroupVersion: z.string().optional(),
+    cgroupControllers: z.array(z.string()).nullish(),
+    security: z.object({ rootless: z.boolean() }).optional(),
+  }),
+})
+
+const dockerInfo = z.object({
+  // Docker clients before version 23 exit with 0 when their daemon is down, and leave this empty.
+  ServerVersion: z.string().min(1),
+  SecurityOptions: z.array(z.string()).nullish(),
+  DockerRootDir: z.string().default(''),
+  MemoryLimit: z.boolean().default(false),
+  CpuCfsQuota: z.boolean().default(false),
+  NCPU: z.number().optional(),
+})
+
+function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
+  const isRootless = host.security?.rootless === true
+  // Early versions do not list the controllers.
+  const has = (controller: string): boolean =>
+    !(isRootless && host.cgroupVersion === 'v1') &&
+    (host.cgroupControllers === undefined || host.cgroupControllers?.includes(controller) === true)
+  const canLimit = { memory: has('memory'), cpus: has('cpu') }
+  return { name: 'podman', version: version.Version, isRootless, canLimit, cores: host.cpus }
+}
+
+async function describeDocker(info: z.infer<typeof dockerInfo>): Promise<Engine> {
+  const has = (option: string): boolean => info.SecurityOptions?.includes(`name=${option}`) === true
+  const engine: Engine = {
+    name: 'docker',
+    version: info.ServerVersion,
+    isRootless: has('rootless'),
+    canLimit: { memory: info.MemoryLimit, cpus: info.CpuCfsQuota },
+    cores: info.NCPU,
+  }
+  // Docker tells the ids of a container's root only through the name of its directory.
+  const [, uid, gid] = /\/(\d+)\.(\d+)$/.exec(info.DockerRootDir) ?? []
+  if (!has('userns') || uid === undefined) return engine
+  const rangesIn = async (file: string, root: number) =>
+    remappedRanges(await readFile(file, 'utf8').catch(() => ''), root)
+  const [uids, gids] = await Promise.all([rangesIn('/etc/subuid', Number(uid)), rangesIn('/etc/subgid', Number(gid))])
+  return { ...engine, idMap: { uids, gids } }
+}
+
+/** Throws, with the cause, unless the engine works. */
+export async function probeEngine(name: Engine['name']): Promise<Engine> {
+  const answer = await call({ name }, ['info', '--format={{json .}}']).catch((error: Error) => {
+    const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
+    throw isMissing ? new Error(`${name} is not installed`) : error
+  })
+  const engine = await describe(name, answer.toString()).catch(() => undefined)
+  if (engine === undefined)
+    throw new Error(name === 'docker' ? 'the docker daemon does not answer' : 'cannot read what "podman info" prints')
+  if (isOlderThan(engine, OLDEST[name])) throw new Error(`${name} ${engine.version} is too old`)
+  return engine
+}
+
+async function describe(name: Engine['name'], answer: string): Promise<Engine> {
+  const info: unknown = JSON.parse(answer)
+  return name === 'podman' ? describePodman(podmanInfo.parse(info)) : describeDocker(dockerInfo.parse(info))
+}
+
+/** False for a version without a number, such as a development build. */
+export const isOlderThan = ({ version }: Pick<Engine, 'version'>, wanted: string): boolean =>
+  /^\d+\.\d+/.test(version) && version.localeCompare(wanted, 'en', { numeric: true }) < 0
+
+/** The first engine that works, `preferred` before the other. Throws `refused` if there is none. */
+export async function findEngine(preferred: string | undefined): Promise<Engine> {
+  const problems: string[] = []
+  for (const name of preferred === 'docker' ? (['docker', 'podman'] as const) : (['podman', 'docker'] as const)) {
+    try {
+      return await probeEngine(name)
+    } catch (error) {
+      problems.push((error as Error).message)
+    }
+  }
+  throw new FleetError(
+    'refused',
+    `this host has no working container engine (${problems.join('; ')}); install podman or docker for fleetd's user ` +
+      `(at least podman ${OLDEST.podman} or Docker ${OLDEST.docker})`,
+  )
+}

@@ -1,0 +1,43 @@
+import { settings } from '../../../../protocol/index.ts'
+import type { Check } from '../checks/health.ts'
+import type { LayoutImage } from './layout.ts'
+
+/** Docker's defaults, except that it waits 5 s between the probes of a start period. */
+const DEFAULTS = { intervalMs: 30_000, timeoutMs: 30_000, retries: 3, startIntervalMs: 1_000 }
+/** Each probe starts the engine's client, so an image may not ask for a shorter pause. */
+const MIN_INTERVAL_MS = 100
+const MAX_TIME_MS = 24 * 3_600_000
+const MAX_SHOWN_CHARS = 120
+
+const toMillis = (nanoseconds: number | null | undefined, otherwise: number): number =>
+  nanoseconds != null && nanoseconds > 0 ? Math.min(MAX_TIME_MS, Math.ceil(nanoseconds / 1e6)) : otherwise
+
+/** The image's HEALTHCHECK, if it has one. `exec` is the command that runs a program in its container. */
+export function imageChecks(
+  { healthcheck, shell }: Pick<LayoutImage, 'healthcheck' | 'shell'>,
+  exec: readonly string[],
+): Check[] {
+  const command = settings.healthcheckCommand(healthcheck)
+  if (healthcheck === undefined || command === undefined) return []
+  const { Interval, Timeout, StartPeriod, StartInterval, Retries } = healthcheck
+  const interval = Math.max(MIN_INTERVAL_MS, toMillis(Interval, DEFAULTS.intervalMs))
+  const failures = Retries != null && Retries > 0 ? Retries : DEFAULTS.retries
+  const startup = {
+    // Docker's last try comes this late. Probing more often until then must not fail a container that it would accept.
+    period: toMillis(StartPeriod, 0) + failures * interval,
+    interval: Math.max(MIN_INTERVAL_MS, Math.min(interval, toMillis(StartInterval, DEFAULTS.startIntervalMs))),
+  }
+  const text = [command].flat().join(' ').replace(/\s+/g, ' ')
+  return [
+    {
+      name: 'HEALTHCHECK',
+      exec: text.length > MAX_SHOWN_CHARS ? `${text.slice(0, MAX_SHOWN_CHARS)}…` : text,
+      argv: [...exec, ...(typeof command === 'string' ? [...shell, command] : command)],
+      interval,
+      timeout: toMillis(Timeout, DEFAULTS.timeoutMs),
+      failures,
+      successes: 1,
+      startup,
+    },
+  ]
+}

@@ -1,0 +1,57 @@
+import { describe, expect, it } from 'vitest'
+import { advance, UNKNOWN } from '../../../../../daemon/host/drivers/checks/health.ts'
+import { imageChecks } from '../../../../../daemon/host/drivers/container/healthcheck.ts'
+import type { settings } from '../../../../../protocol/index.ts'
+
+const SECOND_NS = 1e9
+const checksOf = (healthcheck: settings.Healthcheck | undefined, shell = ['/bin/sh', '-c']) =>
+  imageChecks({ healthcheck, shell }, ['exec'])
+
+describe("an image's HEALTHCHECK", () => {
+  it("runs CMD as it is, and CMD-SHELL in the image's shell", () => {
+    expect(checksOf({ Test: ['CMD', '/check', 'a b'] })[0]!.argv).toEqual(['exec', '/check', 'a b'])
+    expect(checksOf({ Test: ['CMD-SHELL', 'a | b'] }, ['bash', '-c'])[0]!.argv).toEqual(['exec', 'bash', '-c', 'a | b'])
+  })
+
+  it.each([undefined, {}, { Test: [] }, { Test: ['NONE'] }, { Test: ['CMD'] }, { Test: ['HTTP', '/'] }])(
+    'is no check as %j',
+    healthcheck => expect(checksOf(healthcheck)).toEqual([]),
+  )
+
+  it("has Docker's defaults, and keeps its times within bounds", () => {
+    const Test = ['CMD', 'true']
+    expect(checksOf({ Test, Interval: 0, Retries: 0 })).toMatchObject([{ interval: 30e3, timeout: 30e3, failures: 3 }])
+    expect(checksOf({ Test, Timeout: 5 * SECOND_NS, Retries: 7 })).toMatchObject([{ timeout: 5000, failures: 7 }])
+    expect(checksOf({ Test, Interval: 1, Timeout: 9e18 })).toMatchObject([{ interval: 100, timeout: 86_400_000 }])
+  })
+
+  /** The second at which each verdict is reached, for a container that works at the times that `works` accepts. */
+  function verdicts(healthcheck: settings.Healthcheck, works: (second: number) => boolean): Record<string, number> {
+    const [check] = checksOf({ Test: ['CMD', 'check'], ...healthcheck })
+    const reached: Record<string, number> = {}
+    for (let now = 0, tally = UNKNOWN; now < 600_000; ) {
+      const next = advance(tally, works(now / 1000) ? undefined : 'exit 1', check!, now)
+      tally = next.tally
+      if (tally.verdict !== 'waiting') reached[tally.verdict] ??= now / 1000
+      now += next.wait
+    }
+    return reached
+  }
+
+  it('passes within a second of a working container, although its interval is 30 s', () => {
+    expect(verdicts({}, second => second >= 34.5)).toEqual({ passing: 35 })
+  })
+
+  it('fails no sooner than in Docker, which tries last after the start period and all retries', () => {
+    expect(verdicts({}, () => false)).toEqual({ failing: 92 })
+    expect(verdicts({ StartPeriod: 60 * SECOND_NS }, () => false)).toEqual({ failing: 152 })
+  })
+
+  it('ends the start period with the first success, and then keeps its interval', () => {
+    expect(verdicts({ StartPeriod: 500 * SECOND_NS }, second => second < 10)).toEqual({ passing: 0, failing: 90 })
+  })
+
+  it('keeps its start interval', () => {
+    expect(verdicts({ StartInterval: 10 * SECOND_NS }, second => second > 1)).toEqual({ passing: 10 })
+  })
+})

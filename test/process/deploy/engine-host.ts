@@ -1,0 +1,64 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll } from 'vitest'
+import { busyboxImage, type Files, privatePodman, tarOf, writeFiles } from '../../support/containers.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { startDocker } from '../../support/docker.ts'
+import { deploy, PATIENT, webFleet } from './fleet.ts'
+
+export type EngineKind = 'podman' | 'docker' | 'docker with userns-remap'
+
+export interface ContainerRelease {
+  /** The image's command, which by default waits for SIGTERM afterwards. */
+  readonly script?: string
+  readonly files?: Files
+  readonly config?: object
+  readonly run?: object
+  readonly rollout?: object
+}
+
+async function startEngine(kind: EngineKind, dir: string): Promise<{ within: string[]; close(): Promise<void> }> {
+  if (kind === 'podman') return { within: [], close: await privatePodman({ hasNetwork: false }) }
+  const docker = await startDocker({ remapsUsers: kind !== 'docker' })
+  // The daemon prefers a podman that works.
+  await writeFiles(dir, { 'broken.conf': '[' })
+  return { within: [...docker.within, `CONTAINERS_CONF=${join(dir, 'broken.conf')}`], close: docker.close }
+}
+
+/** A fleet of one host with this engine, for the tests of a `describe`. Each app has the volume `state:/state`. */
+export function useEngineHost(kind: EngineKind) {
+  let box: Sandbox
+  let host: Daemon
+  let closeEngine: () => Promise<void>
+  beforeAll(async () => {
+    box = await sandbox()
+    const { within, close } = await startEngine(kind, box.dir)
+    closeEngine = close
+    ;[host] = await webFleet(box, 1, () => ({ within }))
+  }, 180_000)
+  afterAll(async () => {
+    // First the daemon, which would start its containers again.
+    host.kill('SIGKILL')
+    await host.exited()
+    await closeEngine()
+    await box.close()
+  }, 120_000)
+  const inState = (app: string, file: string): string => join(host.dir, 'data', app, 'volumes/state', file)
+
+  return {
+    daemon: () => host,
+    async restartDaemon(): Promise<void> {
+      host = await host.restart()
+    },
+    state: (app: string, file: string) => readFile(inState(app, file), 'utf8'),
+    touch: (app: string, file: string) => writeFile(inState(app, file), ''),
+    async deploy(name: string, release: ContainerRelease, ...flags: string[]) {
+      const { script = '', files = {}, config, run, rollout = PATIENT } = release
+      const Cmd = ['/bin/busybox', 'sh', '-ec', `trap 'exit 0' TERM\n${script}\nsleep 3600 & wait`]
+      const apps = join(box.dir, 'apps', name)
+      await writeFiles(apps, { 'image.tar': await tarOf(await busyboxImage(files, { Cmd, ...config })) })
+      const file = { name, source: 'oci-archive:image.tar', run: { volumes: ['state:/state'], ...run }, rollout }
+      return deploy(host, apps, file, ...flags)
+    },
+  }
+}
