@@ -13,6 +13,7 @@ import {
   type PerImageSettings,
   type RunnerContext,
 } from './base-driver.ts'
+import { ENGINE_FILES } from './container/container-runtime.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
 import type { ProgramHost, ProgramInstance, Variables } from './runtime.ts'
@@ -204,11 +205,12 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const undeployed = workload?.runtime === 'nothing'
     const run = this.started?.instance.run ?? workload?.run ?? this.configured?.run ?? DEFAULT_RUN
     const writable = run.writable.map(path => path.replace(/\/$/, ''))
+    const leftByEngine = workload?.runtime === 'container' ? ENGINE_FILES : []
     const comparable = this.configured !== undefined && workload !== undefined && !undeployed
     return {
       ...run,
       checks: [...run.checks, ...(this.started?.imageChecks ?? [])],
-      drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable] },
+      drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable, ...leftByEngine] },
       shell: this.started?.shell,
       fromRelease: this.configured === undefined,
       changed: comparable && !isSameWorkload(workload, this.configured),
