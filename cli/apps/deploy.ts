@@ -31,6 +31,7 @@ import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
 import { withSource } from './source.ts'
+import { warnIfUnchecked } from './unchecked.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
   readonly version?: string
@@ -83,8 +84,7 @@ export async function deploy(context: Context, place: string | undefined, option
         'refused',
         `${file.path}: ${placement == null ? 'rollout.select' : 'placement'} matches no host of group ${group}; see "fleetctl members"`,
       )
-    if (file.run.checks.length === 0)
-      warn(context, `${file.path} has no run.checks, so the release counts as healthy as long as it keeps running`)
+    await warnIfUnchecked(context, file, measured)
     if (signer === undefined) return done ?? showPlan(context, candidate, hosts)
     const pace = output === undefined ? asked : paceForExport(asked, hosts, done === 0)
     await publish(context, signer, candidate.measured, candidate.manifest)
