@@ -124,6 +124,7 @@ ${hasNetwork ? '' : 'netns = "none"'}
 runtime = "runc"
 cgroup_manager = "cgroupfs"
 events_logger = "none"
+exit_command_delay = 1
 tmp_dir = "${dir}/tmp"
 `,
     'storage.conf': `[storage]\ndriver = "vfs"\ngraphroot = "${dir}/graph"\nrunroot = "${dir}/run"\n`,

@@ -1,12 +1,16 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { afterAll, beforeAll } from 'vitest'
 import { busyboxImage, type Files, privatePodman, tarOf, writeFiles } from '../../support/containers.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { startDocker } from '../../support/docker.ts'
+import { eventually } from '../../support/wait.ts'
 import { deploy, PATIENT, webFleet } from './fleet.ts'
 
-export type EngineKind = 'podman' | 'docker' | 'docker with userns-remap'
+export type EngineKind = 'podman' | "podman's socket" | 'docker' | 'docker with userns-remap'
 
 export interface ContainerRelease {
   /** The image's command, which by default waits for SIGTERM afterwards. */
@@ -17,8 +21,32 @@ export interface ContainerRelease {
   readonly rollout?: object
 }
 
-async function startEngine(kind: EngineKind, dir: string): Promise<{ within: string[]; close(): Promise<void> }> {
+interface RunningEngine {
+  /** Put before the daemon's command. */
+  readonly within: readonly string[]
+  close(): Promise<void>
+}
+
+/** As under the Debian package. */
+async function startPodmanService(socket: string): Promise<RunningEngine> {
+  const closePodman = await privatePodman({ hasNetwork: false })
+  const service = spawn('podman', ['system', 'service', '--time=0', `unix://${socket}`], {
+    cwd: dirname(socket),
+    stdio: 'ignore',
+  })
+  const exited = once(service, 'exit')
+  await eventually("podman's socket", () => existsSync(socket))
+  const close = async (): Promise<void> => {
+    service.kill('SIGKILL')
+    await exited
+    await closePodman()
+  }
+  return { within: ['env', `CONTAINER_HOST=unix://${socket}`], close }
+}
+
+async function startEngine(kind: EngineKind, dir: string): Promise<RunningEngine> {
   if (kind === 'podman') return { within: [], close: await privatePodman({ hasNetwork: false }) }
+  if (kind === "podman's socket") return startPodmanService(join(dir, 'podman.sock'))
   const docker = await startDocker({ remapsUsers: kind !== 'docker' })
   // The daemon prefers a podman that works.
   await writeFiles(dir, { 'broken.conf': '[' })

@@ -1,4 +1,5 @@
-// To test another version of podman, put it first in PATH.
+// To test another version of podman, put it first in PATH. From 4.4 on, a client of podman's socket passes SIGTERM
+// on twice.
 import { describe, expect, test } from 'vitest'
 import { PODMAN_NEEDS } from '../../support/containers.ts'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
@@ -7,7 +8,7 @@ import { eventually } from '../../support/wait.ts'
 import { type EngineKind, useEngineHost } from './engine-host.ts'
 import { expectExit, httpCheck } from './fleet.ts'
 
-const KINDS: EngineKind[] = ['podman', 'docker', 'docker with userns-remap']
+const KINDS: EngineKind[] = ['podman', "podman's socket", 'docker', 'docker with userns-remap']
 const DOOMED = { minHealthy: '200ms', deadline: '10s' }
 
 describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)('under %s', { timeout: 240_000 }, kind => {
@@ -83,7 +84,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)('under %s',
     expect(host.daemon().log()).toContain('the program ended (exit 137)')
   })
 
-  test.skipIf(kind === 'podman')('a published port answers its check', async () => {
+  test.skipIf(kind.startsWith('podman'))('a published port answers its check', async () => {
     const run = { ports: ['8080:80'], checks: [httpCheck(8080)] }
     expectExit(await host.deploy('web', { script: 'httpd -h /www', files: { 'www/index.html': 'hello' }, run }), 0)
   })

@@ -9,13 +9,13 @@ import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
 import { AppData, accessFor } from './access.ts'
 import { Container, type LoadedImage, writeIfChanged } from './container.ts'
-import { type Engine, removeContainer, stopContainer } from './engine.ts'
+import { type Engine, removeContainer, stopArguments, stopContainer } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
 import { findEngine, probeEngine } from './find-engine.ts'
 import { imageChecks } from './healthcheck.ts'
 import { EngineImages } from './images.ts'
 import { readLayout } from './layout.ts'
-import { limitFlags } from './limits.ts'
+import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
 
 /** What podman's monitor leaves in the client's directory, which is the slot. It is not drift. */
@@ -23,10 +23,12 @@ export const ENGINE_FILES = ['oom']
 
 /** A container of an app beside the one that serves. It publishes no ports, and hands no data to its user. */
 export interface OneOffContainer {
-  /** Runs `instance.run.command`, also of a release that is not current. `flags` are such as `--interactive`. */
-  invocation(instance: ProgramInstance, flags?: readonly string[]): Promise<Invocation>
-  /** Sends its stop signal, and kills it after `run.stopTimeout`. Rejects if there is no such container. */
-  stop(run: RunSettings): Promise<void>
+  /** Runs `instance.run.command`, also in a slot that is not current. `stopCommand` stops it in place of a signal. */
+  invocation(
+    instance: ProgramInstance,
+    streams: { readonly hasInput: boolean; readonly hasTerminal: boolean },
+  ): Promise<Invocation & { readonly stopCommand: readonly string[] }>
+  /** Never rejects. */
   exitCause(): Promise<ExitCause | undefined>
   /** Kills and removes it, with its env file, scratch space and pinned volumes. Also after a restart of the daemon. */
   remove(): Promise<void>
@@ -60,7 +62,15 @@ export class ContainerRuntime implements Runtime {
   async verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void> {
     await checkSources(this.plan(workload).mounts, this.data.path)
     this.found = await findEngine(await this.lastEngine())
-    limitFlags(this.found, workload.run.resources)
+  }
+
+  async limitProblem({ resources }: RunSettings): Promise<string | undefined> {
+    if (resources === undefined) return undefined
+    // A missing engine is reported when the container is verified or started.
+    return this.engine().then(
+      engine => limitProblem(engine, resources),
+      () => undefined,
+    )
   }
 
   async isConfined(): Promise<boolean> {
@@ -99,10 +109,13 @@ export class ContainerRuntime implements Runtime {
   oneOff(id: string, directory: string): OneOffContainer {
     const container = new Container({ name: `${this.main.name}-run-${id}`, directory, data: this.data, isMain: false })
     return {
-      invocation: async (instance, flags = []) =>
-        container.invocation(await this.loaded(instance), instance, this.plan(instance).mounts, flags),
-      stop: run => this.stop(run, container),
-      exitCause: () => this.exitCause(container),
+      invocation: async (instance, { hasInput, hasTerminal }) => {
+        const image = await this.loaded(instance)
+        const flags = [...(hasInput ? ['--interactive'] : []), ...(hasTerminal ? ['--tty'] : [])]
+        const stopCommand = [image.engine.name, ...stopArguments(container.name, instance.run.stopTimeout)]
+        return { ...(await container.invocation(image, instance, this.plan(instance).mounts, flags)), stopCommand }
+      },
+      exitCause: () => this.exitCause(container).catch(() => undefined),
       remove: () => this.stopped(container),
     }
   }
@@ -119,9 +132,9 @@ export class ContainerRuntime implements Runtime {
     return imageChecks(await readLayout(slot), [(await this.engine()).name, 'exec', this.main.name])
   }
 
-  /** A signal to the client would ignore STOPSIGNAL, and podman 4.4 and later would deliver it twice. */
-  async stop({ stopTimeout }: RunSettings, container = this.main): Promise<void> {
-    await stopContainer(await this.engine(), container.name, stopTimeout)
+  /** A signal to the client would ignore STOPSIGNAL, and through its socket podman 4.4 and later sends it twice. */
+  async stop({ stopTimeout }: RunSettings): Promise<void> {
+    await stopContainer(await this.engine(), this.main.name, stopTimeout)
   }
 
   async exitCause(container = this.main): Promise<ExitCause | undefined> {

@@ -56,10 +56,16 @@ export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
     () => false,
   )
 
+export const stopArguments = (name: string, graceMs: number): string[] => [
+  'stop',
+  '-t',
+  String(Math.ceil(graceMs / 1000)),
+  name,
+]
+
 /** Sends a container its stop signal, and kills it after `graceMs`. Throws if there is no such container. */
 export async function stopContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
-  const seconds = String(Math.ceil(graceMs / 1000))
-  await call(engine, ['stop', '-t', seconds, name], { timeoutMs: graceMs + CALL_TIMEOUT_MS })
+  await call(engine, stopArguments(name, graceMs), { timeoutMs: graceMs + CALL_TIMEOUT_MS })
 }
 
 /** Stops a container within `graceMs` and removes it. Throws if it may still be there. */

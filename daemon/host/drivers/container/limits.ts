@@ -1,22 +1,21 @@
 import { readFileSync } from 'node:fs'
-import { FleetError, type RunSettings } from '../../../../protocol/index.ts'
+import type { RunSettings } from '../../../../protocol/index.ts'
 import type { Engine } from './engine.ts'
 
 const CONTROLLERS = { memory: 'memory', cpus: 'cpu' } as const
 
-/** The flags for `run.resources`. Throws `refused` for a limit that the engine would drop or fail on. */
+/** Which limits the engine cannot enforce, with the remedy. Undefined if there are none. */
+export function limitProblem(engine: Engine, resources: RunSettings['resources'] = {}): string | undefined {
+  const missing = (['memory', 'cpus'] as const).filter(key => resources[key] !== undefined && !engine.canLimit[key])
+  if (missing.length === 0) return undefined
+  const remedy = engine.isRootless ? 'use cgroup v2, and delegate that to its user' : 'enable that in the kernel'
+  return `${engine.name} has no ${missing.map(key => CONTROLLERS[key]).join(' or ')} cgroup controller; ${remedy}`
+}
+
+/** The flags for `run.resources`, without those that the engine would fail on. */
 export function limitFlags(engine: Engine, resources: RunSettings['resources'] = {}): string[] {
-  for (const key of ['memory', 'cpus'] as const) {
-    if (resources[key] === undefined || engine.canLimit[key]) continue
-    const remedy = engine.isRootless
-      ? `delegate the ${CONTROLLERS[key]} controller of cgroup v2 to its user`
-      : `enable the kernel's ${CONTROLLERS[key]} cgroup controller`
-    throw new FleetError(
-      'refused',
-      `${engine.name} cannot enforce resources.${key} on this host; ${remedy}, or remove the limit`,
-    )
-  }
-  const { memory, cpus } = resources
+  const memory = engine.canLimit.memory ? resources.memory : undefined
+  const cpus = engine.canLimit.cpus ? resources.cpus : undefined
   return [
     // Otherwise the engines allow as much again in swap.
     ...(memory === undefined ? [] : [`--memory=${memory}`, `--memory-swap=${memory}`]),

@@ -35,7 +35,7 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefined } = {}): Runtime {
+function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefined } = {}) {
   const host = {
     variables: async () => ({}),
     dataDirectory: () => data,
@@ -222,12 +222,14 @@ describe('under a fake docker', () => {
     await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(/the docker daemon does not answer/)
   })
 
-  it('refuses only the limit that the engine cannot enforce', async () => {
+  it('says which limit the engine cannot enforce, and applies the other', async () => {
     await describeEngine({ MemoryLimit: false })
-    await expect(runtimeOf().verify(instanceOf({ resources: { memory: '64M' } }))).rejects.toThrow(
-      /docker cannot enforce resources.memory on this host; enable the kernel's memory cgroup controller/,
+    const instance = instanceOf({ resources: { memory: '64M', cpus: 16 } })
+    expect(await runtimeOf().limitProblem(instance.run)).toBe(
+      'docker has no memory cgroup controller; enable that in the kernel',
     )
-    expect(await commandOf(instanceOf({ resources: { cpus: 16 } }))).toContain('--cpus=4')
+    expect((await commandOf(instance)).filter(flag => /^--(memory|cpus)/.test(flag))).toEqual(['--cpus=4'])
+    expect(await runtimeOf().limitProblem(instanceOf({ resources: { cpus: 1 } }).run)).toBeUndefined()
   })
 
   it('notices that Docker has restarted with userns-remap, and refuses a user beyond its ranges', async () => {

@@ -14,6 +14,7 @@ import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
 import { busyboxImage, type Files, PODMAN_NEEDS, privatePodman, writeFiles } from '../../../../support/containers.ts'
 import { DOCKER_NEEDS, startDocker } from '../../../../support/docker.ts'
 import { lacks } from '../../../../support/needs.ts'
+import { eventually } from '../../../../support/wait.ts'
 
 async function useDocker(): Promise<() => Promise<void>> {
   const docker = await startDocker()
@@ -93,7 +94,9 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     await expect(runtime.activate(instanceOf({}))).rejects.toThrow(/image has no user "app"/)
   })
 
-  it('runs a one-off container with input, and does not disturb the main one', { timeout: 120_000 }, async () => {
+  it('runs a one-off container with input or a terminal, and does not disturb the main one', {
+    timeout: 120_000,
+  }, async () => {
     const { dir, data, runtime, instanceOf } = await appOf({}, { User: 'app' })
     const run = { writable: ['tmp'], ports: engine === 'docker' ? ['8080:80'] : [] }
     const serve = "trap 'cat /tmp/own >$FLEET_DATA/kept; exit' TERM; echo main >/tmp/own; echo up; sleep 100 & wait"
@@ -102,9 +105,22 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
 
     const oneOff = runtime.oneOff('1', join(dir, 'run-1'))
     const command = 'test ! -e /tmp/own && id -u && cat'
-    const client = start(await oneOff.invocation(instanceOf({ ...run, command, user: '7' }), ['--interactive']))
+    const client = start(
+      await oneOff.invocation(instanceOf({ ...run, command, user: '7' }), { hasInput: true, hasTerminal: false }),
+    )
     client.stdin.end('typed')
     expect(await text(client.stdout)).toBe('7\ntyped')
+    const waiting = instanceOf({
+      ...run,
+      command: "trap 'echo stopped; exit' TERM; test -t 0 && echo up; sleep 100 & wait",
+    })
+    const terminal = await oneOff.invocation(waiting, { hasInput: false, hasTerminal: true })
+    const { stdout } = start(terminal)
+    let output = ''
+    stdout.on('data', chunk => (output += chunk))
+    await eventually('a terminal', () => output.includes('up'))
+    await once(start({ command: terminal.stopCommand, env: {} }), 'exit')
+    await eventually('the stop signal', () => output.includes('stopped'))
     await oneOff.remove()
 
     await runtime.stop(served.run)
