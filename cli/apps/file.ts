@@ -241,6 +241,7 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
       const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')}; write \${${unset}:-default}, or $$ for a dollar sign`
       if (unset !== undefined) context.addIssue({ code: 'custom', path: ['run', 'env', name], message })
     }
+    if (run.healthcheck !== undefined) report('healthcheck', 'only a container image has one; use run.checks')
   })
 
 function unknownVariables(value: unknown, path: PropertyKey[]): { path: PropertyKey[]; name: string }[] {

@@ -15,6 +15,7 @@ import {
   type RunnerContext,
 } from './base-driver.ts'
 import { foreignAnswer } from './checks/port-owner.ts'
+import { ENGINE_FILES } from './container/container-runtime.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
 import { DEFAULT_STOP } from './process/stop-order.ts'
@@ -234,11 +235,12 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const undeployed = workload?.runtime === 'nothing'
     const run = this.started?.instance.run ?? workload?.run ?? this.configured?.run ?? DEFAULT_RUN
     const writable = run.writable.map(path => path.replace(/\/$/, ''))
+    const leftByEngine = workload?.runtime === 'container' ? ENGINE_FILES : []
     const comparable = this.configured !== undefined && workload !== undefined && !undeployed
     return {
       ...run,
       checks: [...run.checks, ...(this.started?.imageChecks ?? [])],
-      drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable] },
+      drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable, ...leftByEngine] },
       shell: this.started?.shell,
       fromRelease: this.configured === undefined,
       changed: comparable && !isSameWorkload(workload, this.configured),

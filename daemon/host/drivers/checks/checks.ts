@@ -1,7 +1,7 @@
-import type { CheckConfig, Health } from '../../../../protocol/index.ts'
+import type { Health } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { pause } from '../../../base/time-limit.ts'
-import { addResult, type CheckTally, healthOf, UNKNOWN } from './health.ts'
+import { advance, type Check, type CheckTally, healthOf, UNKNOWN } from './health.ts'
 import { probe } from './probes.ts'
 
 /** Runs a program's health checks, each at its own interval. */
@@ -18,9 +18,9 @@ export interface Checks {
  * turn a pass into a failure. It is asked until it has accepted one.
  */
 export function createChecks(
-  configs: readonly CheckConfig[],
+  configs: readonly Check[],
   onChange: () => void,
-  foreignAnswer?: (check: CheckConfig) => Promise<string | undefined>,
+  foreignAnswer?: (check: Check) => Promise<string | undefined>,
 ): Checks {
   let tallies: CheckTally[] = configs.map(() => UNKNOWN)
   let life = new AbortController()
@@ -31,16 +31,18 @@ export function createChecks(
   const repeat = async (index: number, shell: Shell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
     let isOwn = false
+    const since = performance.now()
     while (!signal.aborted) {
       let problem = await probe(config, shell, signal)
       if (problem === undefined && !isOwn) problem = await foreignAnswer?.(config)
       isOwn ||= problem === undefined
       if (signal.aborted) return
       const before = health()
-      tallies[index] = addResult(tallies[index]!, problem, config)
+      const { tally, wait } = advance(tallies[index]!, problem, config, performance.now() - since)
+      tallies[index] = tally
       const after = health()
       if (after.health !== before.health || after.reason !== before.reason) onChange()
-      await pause(config.interval, signal)
+      await pause(wait, signal)
     }
   }
 

@@ -1,0 +1,34 @@
+import { readFileSync } from 'node:fs'
+import type { RunSettings } from '../../../../protocol/index.ts'
+import type { Engine } from './engine.ts'
+
+const CONTROLLERS = { memory: 'memory', cpus: 'cpu' } as const
+
+/** Which limits the engine cannot enforce, with the remedy. Undefined if there are none. */
+export function limitProblem(engine: Engine, resources: RunSettings['resources'] = {}): string | undefined {
+  const missing = (['memory', 'cpus'] as const).filter(key => resources[key] !== undefined && !engine.canLimit[key])
+  if (missing.length === 0) return undefined
+  const remedy = engine.isRootless ? 'use cgroup v2, and delegate that to its user' : 'enable that in the kernel'
+  return `${engine.name} has no ${missing.map(key => CONTROLLERS[key]).join(' or ')} cgroup controller; ${remedy}`
+}
+
+/** The flags for `run.resources`, without those that the engine would fail on. */
+export function limitFlags(engine: Engine, resources: RunSettings['resources'] = {}): string[] {
+  const memory = engine.canLimit.memory ? resources.memory : undefined
+  const cpus = engine.canLimit.cpus ? resources.cpus : undefined
+  return [
+    // Otherwise the engines allow as much again in swap.
+    ...(memory === undefined ? [] : [`--memory=${memory}`, `--memory-swap=${memory}`]),
+    // Docker refuses more cores than the host has, and a value that is not a whole number of nanocores.
+    ...(cpus === undefined ? [] : [`--cpus=${Number(Math.min(cpus, engine.cores || cpus).toFixed(3))}`]),
+  ]
+}
+
+/** How many processes the kernel has killed for lack of memory since it booted. 0 if it does not tell. */
+export function countMemoryKills(): number {
+  try {
+    return Number(/^oom_kill (\d+)$/m.exec(readFileSync('/proc/vmstat', 'latin1'))?.[1] ?? 0)
+  } catch {
+    return 0
+  }
+}
