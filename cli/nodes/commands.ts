@@ -102,6 +102,7 @@ export const MEMBERS: readonly Spec[] = [
   {
     usage: 'services [name]',
     summary: 'List service instances with their address, health and weight',
+    flags: [{ flags: '--group <group>', help: 'only the instances of this group' }],
     example: `fleetctl services web
     an instance with weight 0 is about to stop and gets no new traffic`,
     load: async () => services,

@@ -8,6 +8,7 @@ import { stamp } from '../output/text.ts'
 const SERVICES_COLUMNS: readonly TableColumn<ServiceInstance>[] = [
   { head: 'SERVICE', cell: instance => instance.service },
   { head: 'NODE', cell: instance => instance.nodeName },
+  { head: 'GROUP', cell: instance => instance.group, spare: true },
   { head: 'ADDRESS', cell: ({ addresses, port }) => addresses.map(host => hostPort(host, port)).join(' ') },
   { head: 'PROTOCOL', cell: instance => instance.protocol, spare: true },
   { head: 'ZONE', cell: instance => instance.zone, spare: true },
@@ -24,13 +25,19 @@ const SERVICES_COLUMNS: readonly TableColumn<ServiceInstance>[] = [
 
 const hostPort = (host: string, port: number): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
-export async function services(context: Context, name: string | undefined): Promise<undefined> {
+export async function services(
+  context: Context,
+  name: string | undefined,
+  { group }: { group?: string },
+): Promise<undefined> {
   const query = name === undefined ? {} : { service: name }
-  const { services } = await context.client.call('GET /v1/services', { query })
+  // Filtered here, because older daemons refuse the parameter.
+  const all = await context.client.call('GET /v1/services', { query })
+  const services = all.services.filter(instance => instance.group === (group ?? instance.group))
   context.show({ services }, () =>
     services.length > 0
       ? table(SERVICES_COLUMNS, services, context.paint, context.width)
-      : `no member offers ${name === undefined ? 'a service' : name}`,
+      : `no member${group === undefined ? '' : ` of group ${group}`} offers ${name === undefined ? 'a service' : name}`,
   )
   return
 }

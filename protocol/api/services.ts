@@ -3,6 +3,7 @@ import { label, nodeId, tags } from '../statements/fields.ts'
 import { serviceName } from '../statements/member.ts'
 import { list } from './fields.ts'
 import { memberStatus, serviceStateSchema } from './fleet.ts'
+import type { Route } from './route.ts'
 
 /** One node's instance of a service. */
 export const serviceInstanceSchema = z.object({
@@ -22,9 +23,30 @@ export const serviceInstanceSchema = z.object({
 })
 export type ServiceInstance = z.infer<typeof serviceInstanceSchema>
 
-export const servicesQuerySchema = z.strictObject({ service: serviceName.optional() })
+export const servicesQuerySchema = z.strictObject({ service: serviceName.optional(), group: label.optional() })
 export const servicesViewSchema = z.object({ services: list(serviceInstanceSchema) })
 export type ServicesView = z.infer<typeof servicesViewSchema>
+
+const dnsQuerySchema = z.strictObject({
+  /** A DNS message, as in RFC 8484. */
+  query: z.base64url().max(2048),
+  /** How the response will reach its client, which limits its size. */
+  transport: z.enum(['udp', 'tcp']),
+})
+const dnsResponseSchema = z.object({
+  response: z.string(),
+  /** The daemon has just started, and may not know every instance yet. */
+  starting: z.boolean(),
+})
+export type DnsResponse = z.infer<typeof dnsResponseSchema>
+
+export const DNS_ROUTES = {
+  'GET /v1/dns': {
+    summary: 'Answer a DNS query for a name under .fleet. Both messages are in base64url',
+    query: dnsQuerySchema,
+    result: dnsResponseSchema,
+  },
+} as const satisfies Record<string, Route>
 
 /** Prometheus's HTTP service discovery: an array of groups, each with the labels of its targets. */
 export const scrapeTargetsSchema = list(

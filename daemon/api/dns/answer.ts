@@ -1,16 +1,17 @@
 import type { Answer, Question } from 'dns-packet'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { isReachable, type Random } from '../../../protocol/index.ts'
-import { hostsOf, instancesOf } from '../../host/services/index.ts'
+import { hostsOf } from '../../host/services/index.ts'
+import { rankedInstances } from './subset.ts'
 
 export const ZONE = 'fleet'
 /** Zero seconds: answers change with health, so resolvers must not cache them. */
 const TTL = 0
-/** Keeps responses to a reasonable packet size. */
-const MAX_ANSWERS = 64
+/** Bounds the work for one query. This many addresses fit into the 4,800 bytes that musl reads over TCP. */
+const MAX_ANSWERS = 256
 
 /** Names with children and no records. NXDOMAIN would tell a resolver that nothing exists below them (RFC 8020). */
-const BRANCHES = new Set(['node', 'service', '_tcp.service', '_udp.service'])
+const BRANCHES = new Set(['', 'node', 'service', '_tcp.service', '_udp.service'])
 
 /** Response codes of RFC 1035, 4.1.1. */
 export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemented: 4, refused: 5 } as const
@@ -18,6 +19,8 @@ export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemente
 export interface DnsResult {
   readonly rcode: number
   readonly answers: readonly Answer[]
+  /** The same answers, with those first that stay if not all fit. */
+  readonly ranked?: readonly Answer[]
   readonly additionals: readonly Answer[]
   /** Holds the SOA record in a negative answer (RFC 2308). */
   readonly authorities: readonly Answer[]
@@ -40,24 +43,67 @@ const SOA: Answer = {
 }
 const none = (rcode: number): DnsResult => ({ rcode, answers: [], additionals: [], authorities: [SOA] })
 
-/** Answers one question. Names are case-insensitive (RFC 4343). */
-export function answer({ name: asked, type }: Question, members: readonly MemberSnapshot[], random: Random): DnsResult {
-  const name = asked.toLowerCase().replace(/\.$/, '')
-  if (name !== ZONE && !name.endsWith(`.${ZONE}`))
-    return { rcode: RCODE.refused, answers: [], additionals: [], authorities: [] }
-  if (name === ZONE)
-    return type === 'SOA' ? { rcode: RCODE.ok, answers: [SOA], additionals: [], authorities: [] } : none(RCODE.ok)
-  const labels = name.slice(0, -ZONE.length - 1)
-  if (BRANCHES.has(labels)) return none(RCODE.ok)
-  const node = /^(.+)\.node$/.exec(labels)?.[1]
-  if (node !== undefined) return ofNode(node, asked, type, members)
-  const [, strict, protocol, plain] = /^(?:_([a-z0-9-]+)\._(tcp|udp)|([a-z0-9-]+))\.service$/.exec(labels) ?? []
-  const service = strict ?? plain
-  return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, asked, type, members, random)
+interface Lookup {
+  readonly question: Question
+  readonly members: readonly MemberSnapshot[]
+  readonly random: Random
+  readonly self: string
+  /** Undefined for the whole fleet. */
+  readonly group?: string
 }
 
-function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberSnapshot[]): DnsResult {
-  const present = members.filter(isReachable)
+/** Answers one question. Names are case-insensitive (RFC 4343). `self` chooses the subset of a large service. */
+export function answer(question: Question, members: readonly MemberSnapshot[], random: Random, self = ''): DnsResult {
+  const name = question.name.replace(/\.$/, '')
+  if (name.toLowerCase() === ZONE)
+    return question.type === 'SOA' ? { ...none(RCODE.ok), answers: [SOA], authorities: [] } : none(RCODE.ok)
+  const labels = below(ZONE, name)
+  if (labels === undefined) return { ...none(RCODE.refused), authorities: [] }
+  const lookup = { question, members, random, self }
+  // Names of groups and nodes may have dots, and a group may be called `node`, so a name can have several readings.
+  const results = [
+    ofLabels(labels, lookup),
+    ...groupsIn(labels, members).map(group => ofLabels(below(group, labels)!, { ...lookup, group })),
+  ]
+  const found = results.find(({ answers }) => answers.length > 0) ?? results.find(({ rcode }) => rcode === RCODE.ok)
+  return found ?? none(groupsOf(members).some(group => below(labels, group) !== undefined) ? RCODE.ok : RCODE.unknown)
+}
+
+/** What precedes `parent` in a name, which is empty for `parent` itself. Undefined for a name elsewhere. */
+function below(parent: string, name: string): string | undefined {
+  if (!`.${name}`.toLowerCase().endsWith(`.${parent}`.toLowerCase())) return undefined
+  return name.slice(0, -parent.length - 1)
+}
+
+/** The groups that a name ends with. Of two that differ only in case, just the one that is spelled as asked. */
+function groupsIn(labels: string, members: readonly MemberSnapshot[]): readonly string[] {
+  const groups = groupsOf(members).filter(group => below(group, labels) !== undefined)
+  const exact = groups.filter(group => labels.endsWith(group))
+  return groups.filter(group => !exact.some(other => other !== group && other.length === group.length))
+}
+
+function groupsOf(members: readonly MemberSnapshot[]): readonly string[] {
+  const groups = knownGroups.get(members) ?? [
+    ...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group)),
+  ]
+  knownGroups.set(members, groups)
+  return groups
+}
+const knownGroups = new WeakMap<readonly MemberSnapshot[], readonly string[]>()
+
+/** Answers for what is left of a name without the zone and the group. */
+function ofLabels(asked: string, lookup: Lookup): DnsResult {
+  const labels = asked.toLowerCase()
+  if (BRANCHES.has(labels)) return none(RCODE.ok)
+  const node = below('node', labels)
+  if (node !== undefined) return ofNode(node, lookup)
+  const [, strict, protocol, plain] = /^(?:_([a-z0-9-]+)\._(tcp|udp)|([a-z0-9-]+))\.service$/.exec(labels) ?? []
+  const service = strict ?? plain
+  return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, lookup)
+}
+
+function ofNode(node: string, { question: { name: asked, type }, members, group }: Lookup): DnsResult {
+  const present = members.filter(member => isReachable(member) && member.group === (group ?? member.group))
   const found = present.filter(({ name, id }) => name.toLowerCase() === node || id.toLowerCase() === node)
   // A member named `web.eu` makes `eu.node.fleet` a name with children.
   if (found.length === 0)
@@ -70,35 +116,28 @@ function ofNode(node: string, asked: string, type: Question['type'], members: re
   return some(answers)
 }
 
-function ofService(
-  service: string,
-  protocol: string | undefined,
-  asked: string,
-  type: Question['type'],
-  members: readonly MemberSnapshot[],
-  random: Random,
-): DnsResult {
-  const all = instancesOf(members).filter(
-    instance => instance.service === service && (protocol === undefined || instance.protocol === protocol),
+function ofService(service: string, protocol: string | undefined, lookup: Lookup): DnsResult {
+  const { question, members, random, self, group } = lookup
+  const { name, type } = question
+  const all = rankedInstances(members, service, self).filter(
+    instance => instance.protocol === (protocol ?? instance.protocol) && instance.group === (group ?? instance.group),
   )
-  const available = random.shuffle(all.filter(instance => instance.available)).slice(0, MAX_ANSWERS)
   // A service without a healthy instance still exists, so it gets an empty answer and not NXDOMAIN.
-  if (available.length === 0) return none(all.length === 0 ? RCODE.unknown : RCODE.ok)
-  const hosts = ({ addresses }: { addresses: readonly string[] }) => ({
-    v4: addresses.find(host => !host.includes(':')),
-    v6: addresses.find(host => host.includes(':')),
-  })
-  if (type !== 'SRV') return some(available.flatMap(instance => addressesOf(asked, type, hosts(instance))))
-  // Targets use node ids, because names need not be unique.
-  const targetOf = ({ node }: { node: string }): string => `${node}.node.${ZONE}`
-  const answers = available.map((instance): Answer => {
-    const { port, weight } = instance
-    return { type: 'SRV', name: asked, ttl: TTL, data: { priority: 0, weight, port, target: targetOf(instance) } }
-  })
-  const additionals = available.flatMap(instance =>
-    (['A', 'AAAA'] as const).flatMap(kind => addressesOf(targetOf(instance), kind, hosts(instance))),
-  )
-  return { ...some(answers), additionals }
+  if (all.length === 0) return none(RCODE.unknown)
+  const ranked: Answer[] = []
+  const additionals: Answer[] = []
+  for (const { available, addresses, node, port, weight } of all) {
+    if (ranked.length === MAX_ANSWERS) break
+    if (!available) continue
+    const hosts = { v4: addresses.find(host => !host.includes(':')), v6: addresses.find(host => host.includes(':')) }
+    if (type === 'SRV') {
+      // Targets use node ids, because names need not be unique.
+      const target = `${node}.node.${ZONE}`
+      ranked.push({ type, name, ttl: TTL, data: { priority: 0, weight, port, target } })
+      additionals.push(...addressesOf(target, 'A', hosts), ...addressesOf(target, 'AAAA', hosts))
+    } else ranked.push(...addressesOf(name, type, hosts))
+  }
+  return { ...some(random.shuffle([...ranked])), ranked, additionals }
 }
 
 function some(answers: readonly Answer[]): DnsResult {

@@ -8,22 +8,21 @@ import {
   TRUNCATED_RESPONSE,
 } from 'dns-packet'
 import { type DnsResult, RCODE } from './answer.ts'
+import { encodeCompressed, HEADER_BYTES } from './compress.ts'
 
-/**
- * UDP response sizes: the limit without EDNS (RFC 1035, 4.2.1), and the largest that avoids fragmentation (DNS flag day
- * 2020).
- */
-const UDP_SIZE = { min: 512, max: 1232 }
+/** The limit over UDP without EDNS (RFC 1035, 4.2.1). */
+const MIN_UDP_BYTES = 512
+/** The largest responses. 1,232 bytes avoid fragmentation (DNS flag day 2020), which does no harm within one host. */
+const MAX_BYTES = { udp: 1232, 'local-udp': 8192, tcp: 65_535 }
+export type Transport = keyof typeof MAX_BYTES
 /** The largest query packet that is parsed. A name has at most 255 bytes. */
 export const MAX_QUERY_BYTES = 1024
-/** Bytes before the first question (RFC 1035, 4.1.1). */
-const HEADER_BYTES = 12
 const QUERY_BITS = 0x0100 // The RD bit, which is copied into the response (RFC 1035, 4.1.1).
 
 /** Builds the response to a packet. Returns undefined for responses, and for packets that are too short or too long. */
 export function respond(
   packet: Uint8Array,
-  transport: 'udp' | 'tcp',
+  transport: Transport,
   find: (question: Question) => DnsResult,
 ): Uint8Array | undefined {
   // QR is the first bit of the header's third byte.
@@ -46,41 +45,48 @@ export function respond(
   const edns = query.additionals?.find(record => record.type === 'OPT')
   const found =
     question.class === 'IN' ? find(question) : { rcode: RCODE.refused, answers: [], additionals: [], authorities: [] }
-  const limit =
-    transport === 'tcp'
-      ? 65_535
-      : Math.min(
-          UDP_SIZE.max,
-          Math.max(UDP_SIZE.min, edns !== undefined && 'udpPayloadSize' in edns ? edns.udpPayloadSize : 0),
-        )
-  const made = (change: Partial<DnsResult>, flags: number): Uint8Array => {
-    const { answers, additionals, authorities } = { ...found, ...change }
-    const opt = edns === undefined ? [] : [edns0()]
-    return encode({
-      type: 'response',
+  const accepted = Math.max(MIN_UDP_BYTES, edns !== undefined && 'udpPayloadSize' in edns ? edns.udpPayloadSize : 0)
+  const limit = transport === 'tcp' ? MAX_BYTES.tcp : Math.min(MAX_BYTES[transport], accepted)
+  const opt = edns === undefined ? [] : [edns0()]
+  const made = (result: DnsResult, flags: number): Uint8Array =>
+    encodeCompressed({
+      ...result,
       id,
       flags: flags | found.rcode,
-      questions: [question],
-      answers: [...answers],
-      authorities: [...authorities],
-      additionals: [...additionals, ...opt],
+      question,
+      additionals: [...result.additionals, ...opt],
     })
-  }
-  const whole = made({}, echoed)
+  const whole = made(found, echoed)
   if (whole.byteLength <= limit) return whole
-  // Dropping additional records does not count as truncation (RFC 2181, 9).
-  const bare = made({ additionals: [] }, echoed)
-  if (bare.byteLength <= limit) return bare
-  // Send as many answers as fit, because not every client retries over TCP.
+  const truncated = transport !== 'tcp' && wantsTruncation(question, edns !== undefined) ? TRUNCATED_RESPONSE : 0
   const cut = (count: number): Uint8Array =>
-    made({ answers: found.answers.slice(0, count), additionals: [], authorities: [] }, echoed | TRUNCATED_RESPONSE)
-  let [fits, tooMany] = [0, found.answers.length]
+    made(firstOf(found, count), echoed | (count < found.answers.length ? truncated : 0))
+  let [fits, tooMany] = [0, found.answers.length + 1]
   while (tooMany - fits > 1) {
     const middle = (fits + tooMany) >> 1
     if (cut(middle).byteLength <= limit) fits = middle
     else tooMany = middle
   }
   return cut(fits)
+}
+
+/**
+ * Whether to set the TC bit on a partial answer. HAProxy, which always uses EDNS, discards addresses that have it and
+ * does not retry, but accepts such SRV records. nginx and glibc do not use EDNS and retry over TCP, as Go does, and
+ * musl before 1.2.4 uses what it got.
+ */
+const wantsTruncation = ({ type }: Question, hasEdns: boolean): boolean => !hasEdns || (type !== 'A' && type !== 'AAAA')
+
+/** The best `count` answers. Each SRV target keeps one address, or HAProxy would have to ask for every target. */
+function firstOf({ rcode, answers, ranked = answers, additionals, authorities }: DnsResult, count: number): DnsResult {
+  const kept = new Set(ranked.slice(0, count))
+  const targets = new Set([...kept].flatMap(record => (record.type === 'SRV' ? [record.data.target] : [])))
+  return {
+    rcode,
+    answers: answers.filter(record => kept.has(record)),
+    additionals: additionals.filter(({ name }) => targets.delete(name)),
+    authorities,
+  }
 }
 
 /**
@@ -105,7 +111,7 @@ function roundTrips(packet: Uint8Array, question: Question): boolean {
 const edns0 = (): Answer => ({
   type: 'OPT',
   name: '.',
-  udpPayloadSize: UDP_SIZE.max,
+  udpPayloadSize: MAX_BYTES.udp,
   extendedRcode: 0,
   ednsVersion: 0,
   flags: 0,

@@ -5,7 +5,7 @@ import type { Dns } from './server.ts'
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'config' | 'now'>
-  readonly cluster: Pick<ClusterDeps, 'members'>
+  readonly cluster: Pick<ClusterDeps, 'members' | 'network'>
 }
 
 /** Loads and starts the DNS server if `--dns` is set. */
@@ -13,7 +13,14 @@ export async function serveDns({ node, cluster }: Deps, random: Random, log: Log
   if (node.config.dns === undefined) return undefined
   const { createDns } = await import('./index.ts')
   const members = () => cluster.members()?.members() ?? []
-  const dns = await createDns({ address: node.config.dns, members, now: node.now, random, log })
+  const dns = await createDns({
+    address: node.config.dns,
+    self: cluster.network.self,
+    members,
+    now: node.now,
+    random,
+    log,
+  })
   log.info({ address: dns.address }, `DNS is served on ${dns.address}`)
   return dns
 }

@@ -1,18 +1,18 @@
 import { createSocket, type RemoteInfo } from 'node:dgram'
 import { type AddressInfo, createServer, isIPv6, type Socket } from 'node:net'
 import type { Logger } from 'pino'
-import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, type Millis, type Random } from '../../../protocol/index.ts'
+import { FleetError } from '../../../protocol/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
+import { isLoopback } from '../../network/address.ts'
 import { endpointOf, isLocalHost, parseAddress } from '../../network/index.ts'
-import { answer } from './answer.ts'
-import { MAX_QUERY_BYTES, respond } from './packets.ts'
+import { MAX_QUERY_BYTES } from './packets.ts'
 import { createRateLimiter } from './rate-limit.ts'
+import { createResponder, type ResponderInit } from './responder.ts'
 
 /** Queries over these limits are dropped; resolvers retry. */
 const RATES = { each: { perSecond: 100, burst: 200 }, all: { perSecond: 1_000, burst: 2_000 }, maxClients: 1_024 }
-/** How long the member list is cached. Listing a large fleet for every query would be too slow. */
-const MEMBERS_CACHE_MS = 100
+/** Caddy asks over TCP for each request that it holds, and fails the request if it is then turned away. */
+const LOCAL_TCP_RATES = { ...RATES, all: { perSecond: 10_000, burst: 20_000 } }
 /** The maximum number of TCP connections, and their idle timeout in milliseconds. */
 const TCP = { connections: 64, idle: 10_000 }
 
@@ -22,30 +22,25 @@ export interface Dns {
   close(): Promise<void>
 }
 
-export interface DnsInit {
+export interface DnsInit extends ResponderInit {
   /** `HOST:PORT`. */
   readonly address: string
-  readonly members: () => readonly MemberSnapshot[]
-  readonly now: () => Millis
-  readonly random: Random
   readonly log: Logger
 }
 
 /** Serves DNS over UDP and TCP on one port. Throws `unavailable` if it cannot listen there. */
-export async function createDns({ address, members, now, random, log }: DnsInit): Promise<Dns> {
+export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns> {
   const { host, port } = endpointOf(parseAddress(address))
-  const limiter = createRateLimiter(RATES)
-  let known: { readonly at: Millis; readonly members: readonly MemberSnapshot[] } | undefined
-  const recent = (): readonly MemberSnapshot[] => {
-    if (known === undefined || now() - known.at >= MEMBERS_CACHE_MS) known = { at: now(), members: members() }
-    return known.members
-  }
+  const limiters = { localTcp: createRateLimiter(LOCAL_TCP_RATES), other: createRateLimiter(RATES) }
+  const respond = createResponder(init)
   const reply = (packet: Uint8Array, transport: 'udp' | 'tcp', from: string | undefined): Uint8Array | undefined => {
     // Ignore public source addresses: they may be spoofed for a reflection attack, and the member list is private.
     const client = from?.replace(/%.*$/, '').replace(/^::ffff:/, '')
-    if (client === undefined || !isLocalHost(client) || !limiter.take(now(), client)) return undefined
+    if (client === undefined || !isLocalHost(client)) return undefined
+    const limiter = transport === 'tcp' && isLoopback(client) ? limiters.localTcp : limiters.other
+    if (!limiter.take(init.now(), client)) return undefined
     try {
-      return respond(packet, transport, question => answer(question, recent(), random))
+      return respond(packet, transport === 'udp' && isLoopback(client) ? 'local-udp' : transport)
     } catch (error) {
       log.error({ err: error }, 'failed to answer a DNS query')
       return undefined

@@ -17,8 +17,10 @@ interface Deps extends MemberActionDeps {
 export function memberHandlers(deps: Deps) {
   const { network } = deps.cluster
   const { members, find } = memberFinder(deps.cluster)
-  const instances = (name: string | undefined) =>
-    instancesOf(members().members()).filter(({ service }) => name === undefined || service === name)
+  const instances = (only: { service?: string | undefined; group?: string | undefined }) =>
+    instancesOf(members().members()).filter(
+      ({ service, group }) => service === (only.service ?? service) && group === (only.group ?? group),
+    )
 
   const listMembers = (): MembersResult => {
     const all = members().members()
@@ -60,8 +62,8 @@ export function memberHandlers(deps: Deps) {
       for await (const change of watchMembers(async () => listMembers().members, signal)) await update(change)
       return undefined
     },
-    'GET /v1/services': ({ query }) => ({ services: instances(query.service) }),
-    'GET /v1/sd/prometheus': ({ query }) => scrapeTargets(instances(query.service)),
+    'GET /v1/services': ({ query }) => ({ services: instances(query) }),
+    'GET /v1/sd/prometheus': ({ query }) => scrapeTargets(instances(query)),
     'GET /v1/promises'({ query }) {
       const node = query.node === undefined ? undefined : find(query.node).id
       return { promises: promisesOf(members().members()).filter(each => node === undefined || each.node === node) }

@@ -115,6 +115,7 @@ let dns: Dns
 beforeAll(async () => {
   dns = await createDns({
     address: '127.0.0.1:0',
+    self: 'n1',
     members: () => Array.from({ length: 60 }, (_, n) => host(n + 1)),
     now: () => Date.now() as Millis,
     random,
