@@ -30,6 +30,7 @@ import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
+import { warnOfSharedServices } from './shared-services.ts'
 import { withSource } from './source.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
@@ -76,6 +77,7 @@ export async function deploy(context: Context, place: string | undefined, option
     const done = await withoutRollout(context, candidate, options)
     if (done === undefined) assertVersionFree(candidate, namesakes)
     await warnOfLeftRunning(context, candidate)
+    await warnOfSharedServices(context, group, Object.keys(file.run.services))
     if (done !== undefined && (done !== 0 || output === undefined)) return done
     const hosts = await preflight(context, { group, layer, placement }, candidate.manifest)
     if (hosts.length === 0)
