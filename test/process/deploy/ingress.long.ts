@@ -1,0 +1,145 @@
+import { readFileSync } from 'node:fs'
+import { request as plain } from 'node:http'
+import { Agent, request } from 'node:https'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { ServiceInstance } from '../../../protocol/index.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { copyIngress, startPebble } from '../../support/ingress.ts'
+import { lacks } from '../../support/needs.ts'
+import { freePort } from '../../support/ports.ts'
+import { addressOf, deploy, expectExit, httpCheck, LONG_ENOUGH_TO_FAIL, untilAlive, writeFiles } from './fleet.ts'
+
+const PER_SECOND = 100
+const SOON = { timeout: 90_000, interval: 200 }
+/** It leads to the first host only, so the certificate authority sends every challenge there. */
+const DOMAIN = 'n0.node.fleet'
+
+/** Echoes the body and records it. It closes the connection of /crash without an answer. */
+const SERVER = `
+const { VERSION, PORT, FLEET_ADDRESS, FLEET_DATA } = process.env
+if (VERSION === 'exits') process.exit(1)
+const server = require('node:http').createServer(async (request, response) => {
+  const body = await require('node:stream/consumers').text(request)
+  if (request.method === 'POST') require('node:fs').appendFileSync(FLEET_DATA + '/posts', (body || request.url) + '\\n')
+  if (request.url === '/crash') return request.socket.destroy()
+  response.statusCode = VERSION === 'unhealthy' ? 500 : 200
+  setTimeout(() => response.end(VERSION + ' ' + body), 10)
+})
+server.listen(PORT, FLEET_ADDRESS)
+process.on('SIGTERM', () => server.close())
+`
+
+describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress', { timeout: 300_000 }, () => {
+  let box: Sandbox
+  let first: Daemon
+  let pebble: Awaited<ReturnType<typeof startPebble>>
+  let agent: Agent
+  let ports: Record<'app' | 'http' | 'https', number>
+
+  /** One request, never repeated. Resolves with its body, or with what went wrong. */
+  const send = (method: string, body = '', { host = 0, path = '/' } = {}) =>
+    new Promise<string>(resolve => {
+      const target = { host: addressOf(host), port: ports.https, servername: DOMAIN, headers: { host: DOMAIN } }
+      request({ ...target, method, path, agent }, async response => {
+        const answer = await text(response).catch(() => 'cut off')
+        resolve(response.statusCode === 200 ? answer : `failed with ${response.statusCode}`)
+      })
+        .on('error', error => resolve(`failed: ${error.message}`))
+        .end(body)
+    })
+
+  function release(VERSION: string, more = {}) {
+    const directory = writeFiles(join(box.dir, 'shop'), { 'server.js': SERVER, 'package.json': '{}' })
+    const run = { command: 'node server.js', env: { VERSION, PORT: ports.app }, checks: [httpCheck(ports.app)] }
+    const services = { web: { port: ports.app } }
+    return deploy(first, directory, { name: 'shop', group: 'prod', run: { ...run, services }, ...more })
+  }
+
+  const posts = (): string[] => readFileSync(join(first.dir, 'data/shop/posts'), 'utf8').trim().split('\n')
+
+  async function addHost(index: number, group: string): Promise<void> {
+    const { token } = await first.json<{ token: string }>('invite', '--group', group)
+    await box.start({ name: `n${index}`, group, join: [token], listen: [`${addressOf(index)}:${await freePort()}`] })
+    await untilAlive(first, index + 1)
+  }
+
+  beforeAll(async () => {
+    box = await sandbox()
+    ports = { app: await freePort(), http: await freePort(), https: await freePort() }
+    const DNS = `127.0.0.1:${await freePort()}`
+    first = await box.start({ name: 'n0', group: 'prod', init: true, flags: ['--dns', DNS] })
+    pebble = await startPebble(box.dir, DNS, ports.http)
+    agent = new Agent({ keepAlive: true, ca: pebble.root })
+    const listen = { BIND: '${FLEET_ADDRESS}', HTTP_PORT: ports.http, HTTPS_PORT: ports.https }
+    const ingress = copyIngress(join(box.dir, 'ingress'), { DOMAIN, SERVICE: 'web', DNS, ...listen, ...pebble.env })
+    expectExit(await release('v1'), 0)
+    expectExit(await first.ctl('deploy', ingress), 0)
+  }, 300_000)
+  afterAll(async () => {
+    agent?.destroy()
+    pebble?.stop()
+    await box.close()
+  })
+
+  test('obtains a certificate over ACME, and redirects HTTP', async () => {
+    await expect.poll(() => send('GET'), SOON).toBe('v1 ')
+    const location = await new Promise(resolve =>
+      plain({ host: addressOf(0), port: ports.http, path: '/a?b', headers: { host: DOMAIN } }, response =>
+        resolve(response.resume().headers.location),
+      ).end(),
+    )
+    expect(location).toBe(`https://${DOMAIN}/a?b`)
+  })
+
+  test('on one host, a deploy and the rollback of broken releases lose no request', async () => {
+    const sent: Promise<string>[] = []
+    const bodyOf = (index: number): string => (index % 2 === 0 ? '' : `post-${index}`)
+    const began = performance.now()
+    const load = setInterval(() => {
+      while (sent.length < ((performance.now() - began) / 1000) * PER_SECOND)
+        sent.push(send(sent.length % 2 === 0 ? 'GET' : 'POST', bodyOf(sent.length)))
+    }, 10)
+    onTestFinished(() => clearInterval(load))
+    expectExit(await release('v2'), 0)
+    for (const broken of ['unhealthy', 'exits']) {
+      expectExit(await release(broken, { rollout: LONG_ENOUGH_TO_FAIL }), 3)
+      expect(await send('GET')).toBe('v2 ')
+    }
+    clearInterval(load)
+    const answers = await Promise.all(sent)
+
+    console.log(`ingress: ${answers.length} requests`)
+    const failed = answers.filter((answer, index) => answer.replace(/^v[12] /, '') !== bodyOf(index))
+    expect([...new Set(failed)], `${failed.length} failed`).toEqual([])
+    expect(new Set(answers.map(answer => answer.slice(0, 2)))).toEqual(new Set(['v1', 'v2']))
+    expect(posts()).toHaveLength(Math.floor(answers.length / 2))
+  })
+
+  test('does not repeat a POST that reached the app', async () => {
+    expect(await send('POST', '', { path: '/crash' })).toBe('failed with 502')
+    expect(posts().filter(post => post === '/crash')).toHaveLength(1)
+  })
+
+  test('a second host gets its certificate although the challenge goes to the first', async () => {
+    await addHost(1, 'prod')
+    await expect.poll(() => send('GET', '', { host: 1 }), SOON).toBe('v2 ')
+  })
+
+  test("a service of the same name in another group gets a warning, and none of this group's requests", async () => {
+    await addHost(2, 'staging')
+    const staged = await release('staging', { group: 'staging' })
+    expectExit(staged, 0)
+    expect(staged.stderr).toMatch(/service web is also in group prod, .* use web\.service\.staging\.fleet/)
+    const nodes = async (...flags: string[]) =>
+      (await first.json<{ services: ServiceInstance[] }>('services', 'web', ...flags)).services
+        .filter(({ available }) => available)
+        .map(({ nodeName }) => nodeName)
+    await expect.poll(() => nodes(), SOON).toEqual(['n0', 'n1', 'n2'])
+    expect(await nodes('--group', 'staging')).toEqual(['n2'])
+    const answers = new Set<string>()
+    for (let count = 0; count < 50; count++) answers.add(await send('GET'))
+    expect([...answers]).toEqual(['v2 '])
+  })
+})
