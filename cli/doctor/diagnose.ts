@@ -3,6 +3,7 @@ import { HOST } from './host.ts'
 import { HOLDERS } from './images.ts'
 import { INVITES } from './invites.ts'
 import { ISOLATION } from './isolation.ts'
+import { NAMES } from './names.ts'
 import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
@@ -17,6 +18,7 @@ const CHECKS: readonly Check[] = [
   TARGETS,
   HOLDERS,
   ...RELEASES_AND_SETTINGS,
+  NAMES,
   ISOLATION,
   INVITES,
 ]

@@ -61,6 +61,8 @@ export const checkupSchema = z.object({
   user: z.object({ uid: counter, name: z.string() }).optional(),
   /** Whether the host can close a program's inherited descriptors, and protects hard links. Only under a root daemon. */
   protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
+  /** Whether fleetd-resolver is on, and the error code if a lookup of this node then fails. Older daemons omit it. */
+  names: z.object({ resolver: z.boolean(), error: z.string().nullable() }).optional(),
   /** A new sample of members each time; all of them in a small fleet. */
   peers: list(peerCheckSchema),
 })

@@ -50,6 +50,7 @@ export const ROUTES = {
     query: services.servicesQuerySchema,
     result: services.scrapeTargetsSchema,
   },
+  ...services.DNS_ROUTES,
   'GET /v1/promises': {
     summary: 'List host promises and their state',
     query: promises.promisesQuerySchema,

@@ -5,6 +5,7 @@ import type { ApiHandlers } from '../http/index.ts'
 import { appHandlers } from './apps.ts'
 import { auditHandlers } from './audit.ts'
 import { bundleHandlers } from './bundles.ts'
+import { dnsHandlers } from './dns.ts'
 import { driftHandlers } from './drift.ts'
 import { eventHandlers } from './events.ts'
 import { imageHandlers, replicaHandlers } from './images.ts'
@@ -24,6 +25,7 @@ export { createDeployers } from './deployer-checks.ts'
 export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...nodeHandlers(deps),
   ...memberHandlers(deps),
+  ...dnsHandlers(deps),
   ...policyHandlers(deps),
   ...inviteHandlers(deps),
   ...eventHandlers(deps),

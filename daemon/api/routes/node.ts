@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type Info, parseToken } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { checkNames } from '../../host/resolver/index.ts'
+import { hostsOf } from '../../host/services/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
@@ -44,7 +46,12 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     'GET /v1/info': info,
     'GET /v1/version': () => ({ version: node.version, api: 1, node: process.version }),
     'GET /readyz': () => ({ ready: true, reason: trust.authority() === undefined ? 'it belongs to no fleet yet' : '' }),
-    'GET /v1/checkup': (_, signal) => cluster.checkup.run(signal),
+    async 'GET /v1/checkup'(_, signal) {
+      // A node is in DNS once it is a member with an IP address.
+      const { v4, v6 } = hostsOf(cluster.members()?.find(network.self)?.addresses ?? [])
+      const names = (v4 ?? v6) === undefined ? undefined : checkNames(`${network.self}.node.fleet`)
+      return { ...(await cluster.checkup.run(signal)), names: await names }
+    },
     async 'POST /v1/claim'({ body: { chain, token } }) {
       if (trust.authority() !== undefined)
         throw new FleetError('refused', `this daemon is a member of fleet ${trust.demand().fleet.slice(0, 12)} already`)

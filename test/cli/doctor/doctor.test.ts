@@ -109,6 +109,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'holders: no host waits for an image that no live member has',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
+    'names: not checked on alpha',
     'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
     'invites: this daemon is too old to list them',
   ])
@@ -117,6 +118,21 @@ test('a fleet with which all is well has no findings, and every check says what 
 test('does not vouch for the users of apps if the daemon is too old to check them', () => {
   const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
   expect(good).toContain('too old to check whether apps share a user')
+})
+
+test('reports a host on which fleet names do not resolve although its resolver is on', () => {
+  expect(found(facts({ checkup: { names: { resolver: true, error: 'ENOTFOUND' } } }))).toEqual([
+    expect.stringMatching(
+      /^names problem: .*do not resolve on alpha \(ENOTFOUND\).*systemctl restart fleetd-resolver$/,
+    ),
+  ])
+})
+
+test('mentions a resolver that is off and a service of two groups, without a finding', () => {
+  const services = [{ name: 'db', port: 5432, protocol: 'tcp', health: 'passing', weight: 100 } as const]
+  const members = [{ ...ALPHA, services }, { ...BETA, services, group: 'staging' }, GAMMA, DELTA]
+  const checked = diagnose(facts({ members, checkup: { names: { resolver: false, error: null } } }))
+  expect(checked.find(({ check }) => check === 'names')!.good).toMatch(/is off on alpha.*several groups offer db,/)
 })
 
 test('members that refused a document of a newer release are named together, with the remedy', () => {

@@ -1,0 +1,39 @@
+import { isReachable } from '../../protocol/member-status.ts'
+import { type Check, type Facts, names } from './types.ts'
+
+/** The services that several groups offer. That is no fault as long as their callers name the group. */
+function sharedServices({ members }: Facts): string[] {
+  const groups = new Map<string, Set<string>>()
+  for (const { group, services } of members.filter(isReachable))
+    for (const { name } of services) groups.set(name, (groups.get(name) ?? new Set<string>()).add(group))
+  return [...groups].flatMap(([name, { size }]) => (size > 1 ? [name] : [])).sort()
+}
+
+function resolverSummary({ info, checkup }: Facts): string {
+  if (checkup.names === undefined) return `not checked on ${info.name}`
+  return checkup.names.resolver
+    ? `names under .fleet resolve on ${info.name}`
+    : `fleetd-resolver is off on ${info.name}; for names under .fleet, run /usr/share/fleetd/set-resolver on`
+}
+
+export const NAMES: Check = {
+  name: 'names',
+  inspect({ info, checkup }) {
+    const error = checkup.names?.error ?? null
+    if (error === null) return []
+    return [
+      {
+        severity: 'problem',
+        what: `names under .fleet do not resolve on ${info.name} (${error}), so its programs cannot find services`,
+        mend: 'Restart fleetd-resolver. If that does not help, its log says why: journalctl -u fleetd-resolver.',
+        on: info.name,
+        run: 'systemctl restart fleetd-resolver',
+      },
+    ]
+  },
+  good(facts) {
+    const shared = sharedServices(facts)
+    const advice = `; several groups offer ${names(shared)}, so use NAME.service.GROUP.fleet`
+    return resolverSummary(facts) + (shared.length > 0 ? advice : '')
+  },
+}

@@ -1,0 +1,32 @@
+import { randomInt } from 'node:crypto'
+import { FleetError, seededRandom } from '../../../protocol/index.ts'
+import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { Responder } from '../dns/responder.ts'
+import type { ApiHandlers } from '../http/index.ts'
+
+/** How long a daemon that has just started may need to learn the members and their health again. */
+const STARTING_MS = 5_000
+
+interface Deps {
+  readonly node: Pick<NodeDeps, 'now'>
+  readonly cluster: Pick<ClusterDeps, 'members' | 'network'>
+}
+
+/** The route through which fleetd-resolver asks for fleet names. */
+export function dnsHandlers({ node: { now }, cluster }: Deps) {
+  const startedAt = now()
+  const members = () => cluster.members()?.members() ?? []
+  let responder: Promise<Responder> | undefined
+  const load = async (): Promise<Responder> => {
+    const { createResponder } = await import('../dns/responder.ts')
+    return createResponder({ self: cluster.network.self, members, now, random: seededRandom(randomInt(2 ** 32)) })
+  }
+  return {
+    async 'GET /v1/dns'({ query: { query, transport } }) {
+      responder ??= load()
+      const response = (await responder)(Buffer.from(query, 'base64url'), transport === 'udp' ? 'local-udp' : 'tcp')
+      if (response === undefined) throw new FleetError('bad-input', 'query: expected a DNS query of up to 1,024 bytes')
+      return { response: Buffer.from(response).toString('base64url'), starting: now() - startedAt < STARTING_MS }
+    },
+  } satisfies Partial<ApiHandlers>
+}

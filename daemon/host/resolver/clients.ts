@@ -1,0 +1,30 @@
+import { BlockList } from 'node:net'
+import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
+
+const CONTAINER_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+)$/
+/** A bridge appears with its first container, so an unknown client makes the list be read again, at most this often. */
+const REREAD_MS = 50
+
+type Interfaces = NodeJS.Dict<Pick<NetworkInterfaceInfo, 'address' | 'family' | 'cidr'>[]>
+
+/**
+ * Tells whether an IPv4 address is this host's or one of its containers'. A neighbour on the LAN can send to the
+ * resolver's address too. If it forges such a source, the response does not leave the host.
+ */
+export function ownClients(read: () => Interfaces = networkInterfaces): (address: string) => boolean {
+  let known = { at: performance.now(), list: listOf(read()) }
+  return address => {
+    if (known.list.check(address)) return true
+    if (performance.now() - known.at >= REREAD_MS) known = { at: performance.now(), list: listOf(read()) }
+    return known.list.check(address)
+  }
+}
+
+function listOf(interfaces: Interfaces): BlockList {
+  const list = new BlockList()
+  list.addSubnet('127.0.0.0', 8)
+  for (const [name, addresses = []] of Object.entries(interfaces))
+    for (const { address, cidr } of addresses.filter(({ family }) => family === 'IPv4'))
+      list.addSubnet(address, CONTAINER_BRIDGE.test(name) && cidr !== null ? Number(cidr.split('/')[1]) : 32)
+  return list
+}

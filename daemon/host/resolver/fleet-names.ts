@@ -1,0 +1,71 @@
+import { Agent, get } from 'node:http'
+import { json } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { DnsResponse } from '../../../protocol/api/index.ts'
+import { addressedTo, failure, hasAnswers, type Query, RCODE } from './messages.ts'
+
+/** A response is reused for this long, so that a busy client costs the daemon ten queries a second. */
+const FRESH_MS = 100
+/** How long to wait for the daemon if there is an earlier response to give, and if there is none. */
+const PATIENCE_MS = { known: 500, unknown: 4_000 }
+const RETRY_MS = 100
+const MAX_RESPONSES = 2_000
+const MAX_CONNECTIONS = 4
+/** The daemon reads no longer query. */
+const MAX_QUERY_BYTES = 1024
+
+export type AskDaemon = (query: Query, signal: AbortSignal) => Promise<DnsResponse>
+
+/** Answers for names under `fleet.`. While the daemon is away, it repeats the daemon's last response (RFC 8767). */
+export class FleetNames {
+  private readonly responses = new Map<string, { readonly at: number; readonly response: Buffer }>()
+
+  constructor(private readonly ask: AskDaemon) {}
+
+  /** Never rejects. */
+  async answer(query: Query): Promise<Buffer> {
+    if (query.packet.byteLength > MAX_QUERY_BYTES) return failure(query, RCODE.refused)
+    const key = query.transport + query.packet.toString('latin1', 2)
+    const last = this.responses.get(key)
+    if (last !== undefined && performance.now() - last.at < FRESH_MS) return addressedTo(query, last.response)
+    const response = await (last === undefined ? this.first(query) : this.refresh(query, last.response))
+    if (response === undefined) return failure(query, RCODE.failed)
+    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
+    this.responses.delete(key)
+    this.responses.set(key, { at: performance.now(), response })
+    if (this.responses.size > MAX_RESPONSES) this.responses.delete(this.responses.keys().next().value!)
+    return addressedTo(query, response)
+  }
+
+  /** Waits for a daemon that is restarting. */
+  private async first(query: Query): Promise<Buffer | undefined> {
+    for (const signal = AbortSignal.timeout(PATIENCE_MS.unknown); !signal.aborted; await sleep(RETRY_MS)) {
+      const result = await this.ask(query, signal).catch(() => undefined)
+      if (result !== undefined) return bytesOf(result)
+    }
+    return undefined
+  }
+
+  private async refresh(query: Query, last: Buffer): Promise<Buffer> {
+    const result = await this.ask(query, AbortSignal.timeout(PATIENCE_MS.known)).catch(() => undefined)
+    if (result === undefined) return last
+    const response = bytesOf(result)
+    return result.starting && !hasAnswers(response) ? last : response
+  }
+}
+
+const bytesOf = ({ response }: DnsResponse): Buffer => Buffer.from(response, 'base64url')
+
+/** Asks through the API's socket. It needs no setting, and unlike a port, no app can take it over. */
+export function daemonAt(socketPath: string): AskDaemon {
+  const agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS })
+  return ({ packet, transport }, signal) =>
+    new Promise((resolve, reject) => {
+      const path = `/v1/dns?transport=${transport}&query=${packet.toString('base64url')}`
+      get({ socketPath, path, agent, signal }, response => {
+        if (response.statusCode === 200) return resolve(json(response) as Promise<DnsResponse>)
+        response.resume()
+        reject(new Error(`fleetd answered with status ${response.statusCode}`))
+      }).on('error', reject)
+    })
+}

@@ -1,0 +1,52 @@
+// The program of fleetd-resolver.service. Its argument is the daemon's API socket, or `--undo` to restore resolv.conf.
+import { execFileSync } from 'node:child_process'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { DNS_PORT, LOOPBACK_ADDRESS, RESOLVER_ADDRESS } from './address.ts'
+import { ownClients } from './clients.ts'
+import { daemonAt, FleetNames } from './fleet-names.ts'
+import { ResolvFile } from './resolv-file.ts'
+import { routeFleetNames } from './resolved.ts'
+import { type ResolverInit, startResolver } from './server.ts'
+import { forward } from './upstream.ts'
+
+/** systemd-resolved may be installed, or lose its settings, at any time. */
+const RESOLVED_POLL_MS = 5_000
+
+/** Logs a cause once, although the operation is retried. */
+function reporter(operation: string): (error: unknown) => void {
+  let last = ''
+  return error => {
+    const { message } = error as Error
+    if (message !== last) process.stderr.write(`cannot ${operation}: ${message}\n`)
+    last = message
+  }
+}
+
+async function run(file: ResolvFile, socket: string): Promise<never> {
+  const names = new FleetNames(daemonAt(socket))
+  const upstream = () => file.nameServers().map(host => ({ host, port: DNS_PORT }))
+  const init: Omit<ResolverInit, 'host'> = {
+    port: DNS_PORT,
+    isOwnClient: ownClients(),
+    answerFleetName: query => names.answer(query),
+    forward: query => forward(query, upstream()),
+  }
+  await Promise.all([RESOLVER_ADDRESS, LOOPBACK_ADDRESS].map(host => startResolver({ ...init, host }))).catch(error => {
+    reporter('serve DNS; if this host has another name server, make it listen on its own addresses only')(error)
+    process.exit(1)
+  })
+  process.once('SIGTERM', () => {
+    file.stop()
+    process.exit(0)
+  })
+  file.start()
+  const report = reporter('configure systemd-resolved')
+  await routeFleetNames().catch(report)
+  if (process.env.NOTIFY_SOCKET !== undefined) execFileSync('systemd-notify', ['--ready'])
+  for (;;) await sleep(RESOLVED_POLL_MS).then(routeFleetNames).catch(report)
+}
+
+const [, , argument = '/var/lib/fleetd/fleetd.sock'] = process.argv
+const file = new ResolvFile('/etc/resolv.conf', reporter('change /etc/resolv.conf'))
+if (argument === '--undo') file.stop()
+else await run(file, argument)

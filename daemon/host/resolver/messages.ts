@@ -1,0 +1,72 @@
+// The little that the resolver reads of DNS messages (RFC 1035, 4.1). It passes on everything else unparsed.
+
+const HEADER_BYTES = 12
+const MAX_LABEL_BYTES = 63
+const TYPE_AND_CLASS_BYTES = 4
+const RESPONSE_BIT = 0x8000
+const RECURSION_DESIRED_BIT = 0x0100
+const RECURSION_AVAILABLE_BIT = 0x0080
+
+export const RCODE = { failed: 2, refused: 5 } as const
+export type Transport = 'udp' | 'tcp'
+
+export interface Query {
+  readonly packet: Buffer
+  readonly transport: Transport
+  /** The last label of its name, in lower case. */
+  readonly topLabel: string
+  /** The offset after its question. */
+  readonly end: number
+}
+
+/** Undefined for anything but a query with one question. */
+export function parseQuery(packet: Buffer, transport: Transport): Query | undefined {
+  if (packet.byteLength < HEADER_BYTES || isResponse(packet) || packet.readUInt16BE(4) !== 1) return undefined
+  let [at, topLabel] = [HEADER_BYTES, '']
+  for (let length = packet[at]; length !== 0; length = packet[at]) {
+    if (length === undefined || length > MAX_LABEL_BYTES) return undefined
+    topLabel = packet.toString('latin1', at + 1, at + 1 + length).toLowerCase()
+    at += 1 + length
+  }
+  const end = at + 1 + TYPE_AND_CLASS_BYTES
+  return end <= packet.byteLength ? { packet, transport, topLabel, end } : undefined
+}
+
+const isResponse = (packet: Buffer): boolean => (packet.readUInt16BE(2) & RESPONSE_BIT) !== 0
+
+export const isResponseTo = ({ packet }: Query, response: Buffer): boolean =>
+  response.byteLength >= HEADER_BYTES && isResponse(response) && response.readUInt16BE(0) === packet.readUInt16BE(0)
+
+export const hasAnswers = (response: Buffer): boolean => response.readUInt16BE(6) > 0
+
+/** Whether another name server may do better. */
+export const isFailure = (response: Buffer): boolean => Object.values<number>(RCODE).includes(response[3]! & 0x0f)
+
+export function failure({ packet, end }: Query, rcode: number): Buffer {
+  const response = Buffer.from(packet.subarray(0, end)).fill(0, 6, HEADER_BYTES)
+  response.writeUInt16BE(RESPONSE_BIT | (packet.readUInt16BE(2) & RECURSION_DESIRED_BIT) | rcode, 2)
+  return response
+}
+
+/** A copy of a response for this query. It offers recursion, or dig and nslookup would go on to the next server. */
+export function addressedTo({ packet }: Query, response: Buffer): Buffer {
+  const copy = Buffer.concat([packet.subarray(0, 2), response.subarray(2)])
+  copy.writeUInt16BE(copy.readUInt16BE(2) | RECURSION_AVAILABLE_BIT, 2)
+  return copy
+}
+
+/** Over TCP, each message follows its length (RFC 1035, 4.2.2). */
+export const framed = (message: Buffer): Buffer =>
+  Buffer.concat([Buffer.from([message.byteLength >> 8, message.byteLength & 0xff]), message])
+
+export async function* messagesOf(stream: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let held = Buffer.alloc(0)
+  for await (const part of stream) {
+    held = Buffer.concat([held, part])
+    while (held.byteLength >= 2 && held.byteLength >= 2 + held.readUInt16BE(0)) {
+      const end = 2 + held.readUInt16BE(0)
+      yield held.subarray(2, end)
+      held = held.subarray(end)
+    }
+  }
+}

@@ -1,0 +1,81 @@
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { pipeline } from 'node:stream/promises'
+import { failure, framed, messagesOf, parseQuery, type Query, RCODE, type Transport } from './messages.ts'
+
+/** Open queries of one client and of all. They also end a loop with a name server that forwards to this one. */
+const MAX_OPEN = { each: 500, all: 2_000 }
+const MAX_CONNECTIONS = 256
+const IDLE_MS = 10_000
+
+export interface ResolverInit {
+  readonly host: string
+  readonly port: number
+  isOwnClient(address: string): boolean
+  /** These two never reject. */
+  answerFleetName(query: Query): Promise<Buffer>
+  forward(query: Query): Promise<Buffer>
+}
+
+type Reply = (packet: Buffer, transport: Transport, client: string) => Promise<Buffer | undefined>
+
+/** Serves UDP and TCP. Rejects if it cannot listen. */
+export async function startResolver(init: ResolverInit): Promise<{ readonly port: number; close(): void }> {
+  const reply = replier(init)
+  const tcp = createServer({ allowHalfOpen: true }, socket => {
+    if (init.isOwnClient(socket.remoteAddress ?? '')) serve(socket, reply)
+    else socket.destroy()
+  })
+  tcp.maxConnections = MAX_CONNECTIONS
+  await once(tcp.listen(init.port, init.host), 'listening')
+  const { port } = tcp.address() as AddressInfo
+  const udp = createSocket('udp4').on('message', async (packet, from) => {
+    const response = await reply(packet, 'udp', from.address)
+    // Send errors are ignored; the client retries. A forged packet may have port 0, on which `send` throws.
+    if (response !== undefined && from.port > 0) udp.send(response, from.port, from.address, () => undefined)
+  })
+  await once(udp.bind(port, init.host), 'listening')
+  return {
+    port,
+    close() {
+      tcp.close()
+      udp.close()
+    },
+  }
+}
+
+function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply {
+  const open = new Map<string, number>()
+  let total = 0
+  const count = (client: string, change: number): void => {
+    total += change
+    open.set(client, (open.get(client) ?? 0) + change)
+    if (open.get(client) === 0) open.delete(client)
+  }
+  return async (packet, transport, client) => {
+    const query = parseQuery(packet, transport)
+    if (query === undefined) return undefined
+    // A refusal is no longer than the query, and sends a client on to its next name server at once.
+    if (!isOwnClient(client)) return failure(query, RCODE.refused)
+    if (total >= MAX_OPEN.all || (open.get(client) ?? 0) >= MAX_OPEN.each) return failure(query, RCODE.failed)
+    count(client, 1)
+    const response = await (query.topLabel === 'fleet' ? answerFleetName(query) : forward(query))
+    count(client, -1)
+    return response
+  }
+}
+
+function serve(socket: Socket, reply: Reply): void {
+  const client = socket.remoteAddress ?? ''
+  async function* responses(): AsyncGenerator<Buffer> {
+    // The client may close its side before it has read the last response.
+    for await (const packet of messagesOf(socket.iterator({ destroyOnReturn: false }))) {
+      const response = await reply(packet, 'tcp', client)
+      if (response === undefined) return
+      yield framed(response)
+    }
+  }
+  socket.setTimeout(IDLE_MS, () => socket.destroy()).on('error', () => undefined)
+  pipeline(responses, socket).catch(() => socket.destroy())
+}

@@ -1,0 +1,114 @@
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { buffer } from 'node:stream/consumers'
+import { decode, encode } from 'dns-packet'
+import fc from 'fast-check'
+import { expect, onTestFinished, test } from 'vitest'
+import { ownClients } from '../../../../daemon/host/resolver/clients.ts'
+import { FleetNames } from '../../../../daemon/host/resolver/fleet-names.ts'
+import { failure, framed, parseQuery, type Query, RCODE } from '../../../../daemon/host/resolver/messages.ts'
+import { type ResolverInit, startResolver } from '../../../../daemon/host/resolver/server.ts'
+import { forward, type NameServer } from '../../../../daemon/host/resolver/upstream.ts'
+import { freePort } from '../../../support/ports.ts'
+import { queryFor, read } from '../../api/dns/support.ts'
+
+const HOST = '127.0.0.1'
+const SOON = { timeout: 20_000, interval: 20 }
+
+function responseTo({ packet }: Query, ...addresses: string[]): Buffer {
+  const { id, questions = [] } = decode(packet)
+  const answers = addresses.map(data => ({ type: 'A', name: questions[0]!.name, data }) as const)
+  return encode({ type: 'response', id, questions, answers })
+}
+
+async function start(init: Partial<ResolverInit>): Promise<NameServer> {
+  const { port, close } = await startResolver({
+    ...{ host: HOST, port: await freePort(), isOwnClient: () => true },
+    answerFleetName: async query => responseTo(query, '192.0.2.1'),
+    forward: async query => responseTo(query, query.transport === 'udp' ? '192.0.2.2' : '192.0.2.3'),
+    ...init,
+  })
+  onTestFinished(close)
+  return { host: HOST, port }
+}
+
+async function overUdp({ port }: NameServer, name: string) {
+  const socket = createSocket('udp4')
+  socket.send(queryFor(name), port, HOST)
+  const [response] = await once(socket, 'message').finally(() => socket.close())
+  return read(response)
+}
+
+const overTcp = ({ port }: NameServer, name: string): Promise<Buffer> =>
+  buffer(connect(port, HOST).end(framed(queryFor(name))))
+
+test('fleet names are answered here, and others go upstream over the transport that they came by', async () => {
+  const upstream = await start({ answerFleetName: async query => failure(query, RCODE.refused) })
+  const resolver = await start({ forward: query => forward(query, [upstream]) })
+  expect((await overUdp(resolver, 'db.service.prod.FLEET')).data).toEqual(['192.0.2.1'])
+  expect((await overUdp(resolver, 'fleet.example.com')).data).toEqual(['192.0.2.2'])
+  expect(read((await overTcp(resolver, 'example.com')).subarray(2)).data).toEqual(['192.0.2.3'])
+})
+
+test('a name server that is down, silent or failing is passed over', async () => {
+  const down = { host: HOST, port: await freePort() }
+  const silent = await start({ forward: () => new Promise(() => undefined) })
+  const failing = await start({ forward: async query => failure(query, RCODE.failed) })
+  const query = parseQuery(queryFor('example.com'), 'udp')!
+  expect(read(await forward(query, [down, silent, failing, await start({})])).data).toEqual(['192.0.2.2'])
+  expect(read(await forward({ ...query, transport: 'tcp' }, [down, failing])).rcode).toBe(RCODE.failed)
+})
+
+test('a client from another host is refused', async () => {
+  const resolver = await start({ isOwnClient: () => false })
+  for (const name of ['example.com', 'db.service.fleet'])
+    expect(await overUdp(resolver, name)).toMatchObject({ rcode: RCODE.refused, data: [] })
+  expect(await overTcp(resolver, 'example.com').catch(() => [])).toHaveLength(0)
+})
+
+test('its clients are this host and its containers, also on a new bridge, and not its neighbours', async () => {
+  const on = (address: string, bits: number) => [{ address, family: 'IPv4', cidr: `${address}/${bits}` } as const]
+  const interfaces = { eth0: on('10.0.0.5', 24), br0: on('10.1.0.1', 24), docker0: on('172.17.0.1', 16) }
+  const isOwn = ownClients(() => interfaces)
+  const clients = ['127.0.0.1', '10.0.0.5', '172.17.0.2', '10.0.0.6', '10.1.0.2', '10.88.0.2', '198.51.100.1', '']
+  expect(clients.filter(isOwn)).toEqual(['127.0.0.1', '10.0.0.5', '172.17.0.2'])
+  Object.assign(interfaces, { podman0: on('10.88.0.1', 16) })
+  await expect.poll(() => isOwn('10.88.0.2'), SOON).toBe(true)
+})
+
+test('no packet makes the parser throw, or gets a refusal longer than itself', () => {
+  const good = queryFor('db.service.fleet')
+  const changed = fc.tuple(fc.nat(good.length), fc.nat(good.length), fc.nat(255))
+  fc.assert(
+    fc.property(changed, ([length, at, value]) => {
+      const packet = Buffer.from(good.map((byte, index) => (index === at ? value : byte)).subarray(0, length))
+      const query = parseQuery(packet, 'udp')
+      if (query !== undefined) expect(failure(query, RCODE.refused).length).toBeLessThanOrEqual(packet.length)
+    }),
+    { numRuns: 2_000 },
+  )
+})
+
+test('the last answer is repeated while the daemon is down or starting, and a new name waits for it', async () => {
+  let daemon: { addresses: string[]; starting: boolean } | undefined
+  let asked = 0
+  const names = new FleetNames(async query => {
+    asked += 1
+    if (daemon === undefined) throw new Error('connection refused')
+    return { response: responseTo(query, ...daemon.addresses).toString('base64url'), starting: daemon.starting }
+  })
+  const lookUp = async () => read(await names.answer(parseQuery(queryFor('db.service.fleet'), 'udp')!)).data
+  const whenDaemonIs = async (state: typeof daemon) => {
+    daemon = state
+    const before = asked
+    await expect.poll(() => lookUp().then(() => asked), SOON).toBeGreaterThan(before)
+    return lookUp()
+  }
+  const waiting = lookUp()
+  daemon = { addresses: ['192.0.2.1'], starting: false }
+  expect(await waiting).toEqual(['192.0.2.1'])
+  expect(await whenDaemonIs(undefined)).toEqual(['192.0.2.1'])
+  expect(await whenDaemonIs({ addresses: [], starting: true })).toEqual(['192.0.2.1'])
+  expect(await whenDaemonIs({ addresses: [], starting: false })).toEqual([])
+})
