@@ -27,8 +27,11 @@ const APART = {
   'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
 }
 
-/** Programs that the daemon starts. Maps each source to its file beside the daemon. */
-const HELPERS = { 'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js' }
+/** Programs that the daemon or systemd starts. Maps each source to its file beside the daemon. */
+const HELPERS = {
+  'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js',
+  'daemon/host/resolver/main.ts': 'fleetd-resolver.js',
+}
 
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
 const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']

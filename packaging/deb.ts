@@ -40,6 +40,7 @@ function writeSystemFiles(tree: string, runtime: Runtime | undefined): void {
   for (const [program, path] of Object.entries(MANIFEST.bin))
     symlinkSync(`../lib/fleetd/${basename(path)}`, join(tree, 'usr/bin', program))
   put(tree, 'usr/lib/systemd/system/fleetd.service', readFileSync(source('fleetd.service')))
+  put(tree, 'usr/lib/systemd/system/fleetd-resolver.service', readFileSync(source('fleetd-resolver.service')))
   put(tree, 'etc/fleetd/fleetd.yaml', readFileSync(source('fleetd.yaml')))
   if (existsSync(source('share'))) cpSync(source('share'), join(tree, 'usr/share/fleetd'), { recursive: true })
   put(tree, 'usr/share/man/man1/fleetctl.1.gz', gzipSync(fleetctl(), { level: 9 }))

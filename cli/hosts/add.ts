@@ -16,6 +16,7 @@ import { type Fleet, memberAmong, resumedFleet, saveContext, selectedFleet } fro
 import { type Host, logIn } from './host.ts'
 import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } from './join.ts'
 import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
+import { enableResolver } from './resolver.ts'
 
 /** Logins or uploads at a time. By default sshd, on a bastion too, drops connections while ten are logging in. */
 const CONCURRENCY = 8
@@ -27,6 +28,7 @@ interface Options {
   readonly tag?: Readonly<Record<string, string>>
   readonly package?: readonly string[]
   readonly newFleet?: string
+  readonly resolver?: boolean
 }
 
 /** One run of the command. */
@@ -204,6 +206,8 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
       `its data directory belongs to fleet ${short(info.fleet)}; run this again to use that`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
+  // Before it joins, so that its first containers get the resolver. A member's is left as it is.
+  if (info.fleet === null && job.options.resolver !== false) await enableResolver(job.context, host)
   return name === undefined || info.name === name ? info : host.rename(name)
 }
 

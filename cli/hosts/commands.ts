@@ -18,6 +18,7 @@ export const HOST: Group = {
           help: 'the Debian package, once per architecture (default: fleetd_*_ARCH.deb in ., ./packages or the checkout)',
           parse: collect,
         },
+        { flags: '--no-resolver', help: 'leave their resolver alone; names under .fleet then do not resolve there' },
         { flags: '--new-fleet <context>', help: 'create another fleet, and save it as this context' },
       ],
       example: `fleetctl host add root@alpha root@beta admin@192.0.2.12:2222 --group web

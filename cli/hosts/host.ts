@@ -11,6 +11,7 @@ import { type ApiClient, createClient } from '../connection/client.ts'
 import { addressOf, nameOf, type SshTarget, startScript } from '../connection/ssh/index.ts'
 import type { Context } from '../context.ts'
 import type { DebianPackage } from './packages.ts'
+import { ENABLE_RESOLVER } from './resolver.ts'
 import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
 
 /** A host that fleetctl is logged in to. Everything shares one SSH connection. */
@@ -27,6 +28,7 @@ export interface Host {
   start(): Promise<Info>
   /** Restarts the daemon with another node name. */
   rename(name: string): Promise<Info>
+  enableResolver(): Promise<void>
   close(): Promise<void>
 }
 
@@ -62,6 +64,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       install: deb => run(INSTALL, [String(deb.bytes), installed ?? ''], createReadStream(deb.path)),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
+      enableResolver: () => run(ENABLE_RESOLVER, []),
       async close() {
         await client.close()
         await master.stop()

@@ -72,6 +72,27 @@ test('a member is left as it is, even by a newer package, and a lost context is 
   expect(contexts().contexts.default?.fleet).toBe(alpha.fake.authority!.fleet)
 })
 
+function giveResolver({ root }: StandInHost, script = 'echo "set-resolver $1" >>"$ROOT/log"'): void {
+  mkdirSync(join(root, 'usr/share/fleetd'), { recursive: true })
+  writeFileSync(join(root, 'usr/share/fleetd/set-resolver'), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
+}
+
+test('the resolver is turned on for a new host, but not for a member or with --no-resolver', async () => {
+  const hosts = [alpha, beta, await world.host('gamma')]
+  for (const host of hosts) giveResolver(host)
+  await found(alpha)
+  expect([(await add(['alpha', 'beta'])).code, (await add(['gamma', '--no-resolver'])).code]).toEqual([0, 0])
+  expect(hosts.map(host => host.log().includes('set-resolver on'))).toEqual([false, true, false])
+})
+
+test('a host whose resolver cannot be set up joins with a warning', async () => {
+  giveResolver(alpha, 'echo "port 53 is in use"; exit 1')
+  expect(await add(['alpha'])).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/names under \.fleet will not resolve.*port 53 is in use/),
+  })
+})
+
 test('a member of another group is reported', async () => {
   await found(alpha)
   expect(await add(['alpha', '--group', 'db'])).toMatchObject({

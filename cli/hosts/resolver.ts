@@ -1,0 +1,25 @@
+import { toFleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+
+const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
+
+/** Older packages have no resolver. */
+export const ENABLE_RESOLVER = `[ ! -x ${SET_RESOLVER} ] || ${SET_RESOLVER} on`
+
+/** Makes fleet names resolve on a host. A failure is only a warning, since the host can be a member without them. */
+export async function enableResolver(
+  context: Context,
+  host: { readonly name: string; enableResolver(): Promise<void> },
+): Promise<void> {
+  await host.enableResolver().catch((error: unknown) => {
+    context.signal.throwIfAborted()
+    const cause = toFleetError(error).message
+    printWarnings(context, [
+      plain(
+        `names under .fleet will not resolve on ${host.name} (${cause}); fix that, and run "${SET_RESOLVER} on" there`,
+      ),
+    ])
+  })
+}

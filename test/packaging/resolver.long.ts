@@ -1,0 +1,174 @@
+import { execFileSync, spawn } from 'node:child_process'
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
+import { busyboxImage, tarOf } from '../support/containers.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
+import { installFromMirror, put } from './debian-host.ts'
+
+// One Debian host from "host add", on a LAN with a router that knows one name. The tests build on each other.
+
+const [ROUTER, HOST, OUTSIDE] = ['192.0.2.1', '192.0.2.11', '198.51.100.7']
+const [FLEET_NAME, OTHER_NAME] = ['db.service.prod.fleet', 'www.example.com']
+const RESOLV_CONF = `search example.com\nnameserver ${ROUTER}\n`
+const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
+const SOON = { timeout: 60_000, interval: 200 }
+const ROLLOUT = { minHealthy: '1s', deadline: '60s' }
+
+/** The booted Debian has no cgroup controllers. */
+const CONTAINERS_CONF = `[containers]
+default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
+default_sysctls = []
+pids_limit = 0
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+`
+
+describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox'))(
+  'names on a host from "host add"',
+  { timeout: 400_000 },
+  () => {
+    const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
+    let debian: Debian
+    let world: World
+    let router: Host
+
+    const lookUp = (name: string): string => debian.attempt('getent', 'ahostsv4', name).output.split(' ')[0]!
+    const both = (): string[] => [lookUp(FLEET_NAME), lookUp(OTHER_NAME)]
+    const resolvConf = (): string => debian.run('cat', '/etc/resolv.conf')
+    const doctor = (): string => debian.attempt('fleetctl', 'doctor').output.replace(/\s+/g, ' ')
+    const deploy = async (file: { name: string } & Record<string, unknown>): Promise<void> => {
+      put(debian, `root/${file.name}/deploy.yaml`, stringify({ ...file, rollout: ROLLOUT }))
+      await debian.shell(`fleetctl deploy ${file.name}`)
+    }
+
+    async function deployContainer(name: string): Promise<void> {
+      const lookUps = [FLEET_NAME, OTHER_NAME].map(each => `busybox nslookup -type=a ${each}`).join('; ')
+      const Cmd = [
+        'sh',
+        '-c',
+        `trap exit TERM; { cat /etc/resolv.conf; ${lookUps}; } >$FLEET_DATA/out; sleep 999 & wait`,
+      ]
+      put(debian, `root/${name}/image.tar`, await tarOf(await busyboxImage({}, { Cmd })))
+      await deploy({ name, source: 'oci-archive:image.tar', run: {} })
+      const output = () => readFileSync(join(debian.root, 'var/lib/fleetd/data', name, 'out'), 'utf8')
+      await expect.poll(output, SOON).toMatch(new RegExp(`Address: ${HOST}[^]*Address: ${OUTSIDE}`))
+      expect(output().match(/^nameserver.*/gm)).toEqual(['nameserver 169.254.53.53'])
+      await debian.shell(`fleetctl undeploy ${name}`)
+    }
+
+    beforeAll(async () => {
+      debian = await bootDebian()
+      world = createWorld()
+      router = world.host('router')
+      const inHost = (command: string) => execFileSync('nsenter', ['-t', debian.pid(), '-n', 'sh', '-ec', command])
+      router.run('ip', 'link', 'add', 'lan', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', debian.pid())
+      router.run('sh', '-ec', `ip address add ${ROUTER}/24 dev lan; ip link set lan up`)
+      inHost(`ip address add ${HOST}/24 dev eth0; ip link set eth0 up; ip route add default via ${ROUTER}`)
+      // The engines need these for their bridges. They apply to the host's network namespace only.
+      debian.run('sh', '-ec', 'mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net')
+      const dnsmasq = ['dnsmasq', '-d', '-C', '/dev/null', '-R', '-h', `--host-record=${OTHER_NAME},${OUTSIDE}`]
+      spawn(router.within[0]!, [...router.within.slice(1), ...dnsmasq, '--local=/#/'], { stdio: 'ignore' })
+      put(debian, 'etc/resolv.conf', RESOLV_CONF)
+      debian.run('hostname', 'alpha')
+      copyFileSync(
+        await makeDeb({ version: '1.0.0', architecture: ownArchitecture(), out }),
+        join(debian.root, 'root/new.deb'),
+      )
+      await debian.shell(`ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; cp .ssh/id_ed25519.pub .ssh/authorized_keys
+        ssh-keyscan -t ed25519 ${HOST} >.ssh/known_hosts; dpkg-deb -x new.deb laptop`)
+    }, 900_000)
+    afterAll(async () => {
+      world?.close()
+      await debian?.close()
+      rmSync(out, { recursive: true, force: true })
+    }, 120_000)
+
+    test('resolve for programs with no further step', async () => {
+      await debian.shell(`laptop/usr/bin/fleetctl host add root@${HOST} --group prod --package new.deb
+        fleetctl context use local`)
+      put(debian, 'root/db/version', '1')
+      const command = 'getent ahostsv4 alpha.node.${FLEET_GROUP}.fleet && exec sleep 9999'
+      await deploy({ name: 'db', source: '.', run: { command, services: { db: { port: 5432, drain: '1ms' } } } })
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+      expect(lookUp('www')).toBe(OUTSIDE)
+      expect(doctor()).toContain('names under .fleet resolve on alpha')
+      expect(debian.run('fleetctl', '--format', 'json', 'info')).not.toContain('169.254.53.53')
+    })
+
+    test('are not served to a neighbour', () => {
+      router.run('ip', 'route', 'add', '169.254.53.53', 'via', HOST)
+      for (const name of [FLEET_NAME, OTHER_NAME])
+        expect(router.run('dig', '@169.254.53.53', name)).toContain('REFUSED')
+    })
+
+    test('resolve again after a DHCP client has replaced resolv.conf', async () => {
+      put(debian, 'etc/resolv.conf.new', RESOLV_CONF)
+      debian.run('mv', '/etc/resolv.conf.new', '/etc/resolv.conf')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
+    test('keep resolving while fleetd is stopped', () => {
+      debian.run('systemctl', 'stop', 'fleetd')
+      expect(both()).toEqual([HOST, OUTSIDE])
+      debian.run('systemctl', 'start', 'fleetd')
+    })
+
+    test('are reported by doctor while the resolver is stopped, which leaves other names working', async () => {
+      debian.run('systemctl', 'stop', 'fleetd-resolver')
+      expect([resolvConf(), ...both()]).toEqual([RESOLV_CONF, '', OUTSIDE])
+      expect(doctor()).toContain('names under .fleet do not resolve on alpha')
+      debian.run('systemctl', 'restart', 'fleetd-resolver')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
+    test('can be turned off, and an upgrade keeps them off', async () => {
+      debian.run(SET_RESOLVER, 'off')
+      await debian.shell('dpkg -i new.deb')
+      expect([debian.run(SET_RESOLVER), resolvConf(), ...both()]).toEqual(['off\n', RESOLV_CONF, '', OUTSIDE])
+      debian.run(SET_RESOLVER, 'on')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
+    test('resolve in a Docker container', async () => {
+      const settings = { 'storage-driver': 'vfs', iptables: false, 'exec-opts': ['native.cgroupdriver=cgroupfs'] }
+      put(debian, 'etc/docker/daemon.json', JSON.stringify(settings))
+      installFromMirror(debian, 'docker.io')
+      await deployContainer('in-docker')
+    })
+
+    test('resolve through systemd-resolved, which keeps its own servers and its file', async () => {
+      put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\n`)
+      installFromMirror(debian, 'systemd-resolved')
+      debian.run('systemctl', 'start', 'systemd-resolved')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+      expect(resolvConf().match(/^nameserver.*/gm)).toEqual(['nameserver 127.0.0.53'])
+      debian.run('systemctl', 'restart', 'systemd-resolved')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
+    test('resolve in a podman container', async () => {
+      put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
+      const storage = 'driver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"'
+      put(debian, 'etc/containers/storage.conf', `[storage]\n${storage}\n`)
+      installFromMirror(debian, 'podman')
+      await deployContainer('in-podman')
+    })
+
+    test('leave nothing behind when the package is removed', async () => {
+      debian.run('rm', '/etc/resolv.conf')
+      put(debian, 'etc/resolv.conf', RESOLV_CONF)
+      await expect.poll(resolvConf, SOON).toContain('169.254.53.53')
+      await debian.shell('dpkg --remove fleetd')
+      expect([resolvConf(), ...both()]).toEqual([RESOLV_CONF, '', OUTSIDE])
+      expect(debian.run('resolvectl') + debian.run('cat', '/proc/net/dev')).not.toContain('fleet')
+      expect(debian.run('find', '/etc/systemd', '-name', 'fleetd-resolver*')).toBe('')
+    })
+  },
+)
