@@ -2,6 +2,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import { resolverFlags } from '../../resolver/index.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
@@ -94,6 +95,7 @@ class ContainerRuntime implements Runtime {
       `--env-file=${join(this.directory, 'env')}`,
       ...environment.flags,
       ...ports,
+      ...resolverFlags(),
       ...(await prepareMounts(mounts, this.places, engine, user)),
       ...(run.user === undefined ? [] : [`--user=${run.user}`]),
     ]
