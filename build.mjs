@@ -27,9 +27,10 @@ const APART = {
   'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
 }
 
-/** Programs that the daemon starts. Maps each source to its file beside the daemon. */
+/** Programs that the daemon or systemd starts. Maps each source to its file beside the daemon. */
 const HELPERS = {
   'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js',
+  'daemon/host/resolver/main.ts': 'fleetd-resolver.js',
   'daemon/host/drivers/tasks/runner-main.ts': 'fleetd-task-runner.js',
 }
 

@@ -39,7 +39,7 @@ function writeSystemFiles(tree: string, runtime: Runtime | undefined): void {
   mkdirSync(join(tree, 'usr/bin'), { recursive: true })
   for (const [program, path] of Object.entries(MANIFEST.bin))
     symlinkSync(`../lib/fleetd/${basename(path)}`, join(tree, 'usr/bin', program))
-  for (const unit of ['fleetd.service', 'fleetd-programs.service'])
+  for (const unit of ['fleetd.service', 'fleetd-programs.service', 'fleetd-resolver.service'])
     put(tree, `usr/lib/systemd/system/${unit}`, readFileSync(source(unit)))
   put(tree, 'etc/fleetd/fleetd.yaml', readFileSync(source('fleetd.yaml')))
   if (existsSync(source('share'))) cpSync(source('share'), join(tree, 'usr/share/fleetd'), { recursive: true })

@@ -22,6 +22,7 @@ import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
+import { warnOfSharedServices } from './shared-services.ts'
 import { withSource } from './source.ts'
 import { assertVersionFree, namesakesOf } from './versions.ts'
 import { warnIfUnchecked } from './unchecked.ts'
@@ -71,6 +72,7 @@ export async function deploy(context: Context, place: string | undefined, option
     const done = await withoutRollout(context, candidate, options)
     if (done === undefined) assertVersionFree(candidate, namesakes)
     await warnOfLeftRunning(context, candidate)
+    await warnOfSharedServices(context, group, Object.keys(file.run.services))
     if (done !== undefined && (done !== 0 || output === undefined)) return done
     const hosts = await preflight(context, { group, layer, placement }, candidate.manifest)
     if (hosts.length === 0)

@@ -2,6 +2,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pLimit from 'p-limit'
 import type { RunSettings } from '../../../../protocol/index.ts'
+import { resolverFlags } from '../../resolver/index.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ProgramInstance } from '../runtime.ts'
 import { type AppData, accessFor } from './access.ts'
@@ -90,6 +91,7 @@ export class Container {
       ...environment.flags,
       ...access.flags,
       ...(await prepareMounts(mounts, { data: realData, scratch: this.scratch, pins: this.pins }, access)),
+      ...resolverFlags(),
       ...moreFlags,
     ]
     this.memoryKillsBefore = countMemoryKills()

@@ -1,9 +1,9 @@
 import { dirname } from 'node:path'
-import { FleetError } from '../../../../protocol/index.ts'
+import { FleetError, type RunSettings } from '../../../../protocol/index.ts'
 import { handOverPrivateFiles } from '../../../../rollout/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { diskError, isUnwritable } from '../../../base/state/index.ts'
-import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
+import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
@@ -13,6 +13,9 @@ import { LimitGroup } from './limits.ts'
 function unlessUnwritable(error: unknown): void {
   if (!isUnwritable(diskError(error, ''))) throw error
 }
+
+const argumentsOf = (command: RunSettings['command'] = []): string[] =>
+  typeof command === 'string' ? ['/bin/sh', '-c', command] : command
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
 export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
@@ -44,6 +47,23 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     }
   }
 
+  function oneOff(id: string): OneOff {
+    const own = new LimitGroup(`run-${id}`)
+    return {
+      async invocation(instance) {
+        const { command, writable, drift, resources } = instance.run
+        const { cwd: _cwd, ...context } = await shell(instance)
+        const { account } = context
+        await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
+        // The program of another user may still be using its data.
+        if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
+        return { ...context, command: argumentsOf(command), cgroup: await own.create(resources) }
+      },
+      exitCause: async () => ((await own.ranOutOfMemory()) ? 'out-of-memory' : undefined),
+      remove: () => own.remove(),
+    }
+  }
+
   return {
     async verify(workload) {
       if (workload.run.command === undefined) throw new FleetError('refused', 'the release has no run.command')
@@ -61,7 +81,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       if (account !== undefined) await handOverPrivateFiles(instance.slot, account)
     },
     async invocation(instance) {
-      const { command = [], writable, drift } = instance.run
+      const { command, writable, drift } = instance.run
       const { cwd: _cwd, ...context } = await shell(instance)
       const { account } = context
       // The user can change without a rollout, as when an unprivileged daemon becomes root.
@@ -69,22 +89,9 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
         await handOverPrivateFiles(instance.slot, account).catch(unlessUnwritable)
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
       await prepareData(data, account).catch(unlessUnwritable)
-      const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
-      return { ...context, command: argv, lowPorts: instance.fromRelease }
+      return { ...context, command: argumentsOf(command), lowPorts: instance.fromRelease }
     },
-    oneOff: () => ({
-      async invocation(instance) {
-        const { command = [], writable, drift } = instance.run
-        const { cwd: _cwd, ...context } = await shell(instance)
-        const { account } = context
-        await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
-        // The program of another user may still be using its data.
-        if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
-        return { ...context, command: typeof command === 'string' ? ['/bin/sh', '-c', command] : command }
-      },
-      exitCause: async () => undefined,
-      remove: async () => undefined,
-    }),
+    oneOff,
     shell,
     // A program without its limits is better than none, and `limitProblem` reports it.
     limit: ({ resources }) =>
