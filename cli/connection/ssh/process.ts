@@ -3,6 +3,7 @@ import type { Readable, Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError } from '../../../protocol/errors.ts'
 import { nameOf, type SshTarget } from './address.ts'
+import { remoteCommand } from './command.ts'
 
 export interface SshOptions {
   /** The environment in which ssh is found and run. */
@@ -44,8 +45,6 @@ const SETTINGS = [
   'ServerAliveInterval=15',
 ].flatMap(setting => ['-o', setting])
 
-export const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
-
 /** Runs `script` with sh on the target, with `args` as $1 and so on. Arguments are visible to all users of both hosts. */
 export function startScript(
   target: SshTarget,
@@ -54,7 +53,7 @@ export function startScript(
   { env, flags = [], signal }: SshOptions,
 ): RemoteScript {
   signal.throwIfAborted()
-  const command = `exec sh -c ${[script, 'fleetctl', ...args].map(quote).join(' ')}`
+  const command = remoteCommand(script, args)
   const login = [...(target.user ? ['-l', target.user] : []), ...(target.port ? ['-p', String(target.port)] : [])]
   const child = spawn('ssh', ['-T', ...flags, ...SETTINGS, ...login, '--', target.host, command], { env })
   const kill = (): void => {

@@ -25,7 +25,7 @@ export ROOT="$WORLD/hosts/$2"
 [ -d "$ROOT" ] || { echo "ssh: connect to host $2 port 22: Connection refused" >&2; exit 255; }
 echo "a greeting from the login shell"
 export HOME="$ROOT" TMPDIR="$ROOT"
-exec sh -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|etc)/(fleetd|systemd)#$ROOT&#g")"`
+exec "\${LOGIN_SHELL:-sh}" -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|etc)/(fleetd|systemd)#$ROOT&#g")"`
 
 /** The daemon of version 0.0.1 does not start. */
 const PROGRAMS = {
