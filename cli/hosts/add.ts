@@ -192,7 +192,7 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
   const differs = deb !== undefined && (host.installed === undefined || deb.version !== host.installed)
   if (differs && info?.fleet == null) {
     printStep(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
-    await host.install(deb)
+    await host.install(deb, text => printStep(job, `${host.name}: ${text}`))
     info = undefined
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
     printStep(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)

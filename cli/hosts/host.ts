@@ -2,6 +2,7 @@ import { createReadStream } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,6 +11,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import { type ApiClient, createClient } from '../connection/client.ts'
 import { addressOf, nameOf, type SshTarget, startScript } from '../connection/ssh/index.ts'
 import type { Context } from '../context.ts'
+import { LOCK_TIMEOUT_S, lockReporter } from './dpkg-lock.ts'
 import type { DebianPackage } from './packages.ts'
 import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
 
@@ -22,7 +24,8 @@ export interface Host {
   /** Whether its data directory holds a membership. */
   readonly hasJoined: boolean
   readonly client: ApiClient
-  install(deb: DebianPackage): Promise<void>
+  /** `say` is told while another program holds dpkg's lock. */
+  install(deb: DebianPackage, say: (text: string) => void): Promise<void>
   /** Starts the daemon unless it runs, and waits until it answers. */
   start(): Promise<Info>
   /** Restarts the daemon with another node name. */
@@ -46,9 +49,15 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
     const [architecture = '', membership, installed] = await master.ready()
     const ssh = { env, flags: shared('no') }
     const client = createClient({ endpoint: { address: addressOf(target) }, timeout: REQUEST_TIMEOUT_MS, signal, ssh })
-    const run = async (script: string, args: readonly string[], input = Readable.from([])): Promise<void> => {
+    const run = async (
+      script: string,
+      args: readonly string[],
+      input = Readable.from([]),
+      onLine?: (line: string) => void,
+    ): Promise<void> => {
       const remote = startScript(target, RUN_AS_ROOT, [script, ...args], { ...ssh, signal })
-      remote.stdout.resume()
+      if (onLine === undefined) remote.stdout.resume()
+      else createInterface(remote.stdout).on('line', onLine)
       // The script notices input that is cut short, and its own error says more.
       const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
       if (error !== undefined) throw error
@@ -59,7 +68,8 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       installed,
       hasJoined: membership === 'joined',
       client,
-      install: deb => run(INSTALL, [String(deb.bytes), installed ?? ''], createReadStream(deb.path)),
+      install: ({ bytes, path }, say) =>
+        run(INSTALL, [`${bytes}`, installed ?? '', `${LOCK_TIMEOUT_S}`], createReadStream(path), lockReporter(say)),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
       async close() {

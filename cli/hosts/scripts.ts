@@ -1,5 +1,6 @@
 // The shell scripts that `host add` runs on a host. They need only systemd, dpkg and coreutils.
 import { AS_ROOT, READY } from '../connection/ssh/index.ts'
+import { DPKG_WHEN_FREE } from './dpkg-lock.ts'
 
 /**
  * Prints the architecture, whether the host has joined a fleet, and the installed version. Then keeps the SSH
@@ -21,14 +22,20 @@ if as_root test -e /var/lib/fleetd/state/fleet; then membership=joined; else mem
 echo ${READY} "$(dpkg --print-architecture)" "$membership" "$version"
 exec cat >/dev/null`
 
-/** Runs $1 as root, with the remaining arguments. Its output goes to standard error, which is shown if it fails. */
+/**
+ * Runs $1 as root, with the remaining arguments. Its output goes to standard error, which is shown if it fails. What it
+ * writes to descriptor 3 reaches fleetctl at once.
+ */
 export const RUN_AS_ROOT = `${AS_ROOT}
 script=$1
 shift
-as_root sh -ec "PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "$@" >&2`
+as_root sh -ec "exec 3>&1 >&2; PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "$@"`
 
-/** Installs the package on standard input, which has $1 bytes, unless it has the installed version $2. */
-export const INSTALL = `
+/**
+ * Installs the package on standard input, which has $1 bytes, unless it has the installed version $2. Waits up to $3
+ * seconds for dpkg's lock.
+ */
+export const INSTALL = `${DPKG_WHEN_FREE}
 file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX")
 trap 'rm -f "$file"' EXIT
 trap 'exit 1' HUP INT PIPE TERM
@@ -37,7 +44,8 @@ cat >"$file"
 name=$(dpkg-deb --field "$file" Package)
 [ "$name" = fleetd ] || { echo "the package is $name, not fleetd"; exit 1; }
 [ "$(dpkg-deb --field "$file" Version)" != "$2" ] || exit 0
-DEBIAN_FRONTEND=noninteractive dpkg --force-confdef --force-confold --install "$file" </dev/null >/dev/null`
+export DEBIAN_FRONTEND=noninteractive
+dpkg_when_free "$3" --force-confdef --force-confold --install "$file"`
 
 const startOrExplain = (verb: string): string =>
   `systemctl ${verb} fleetd.service || { journalctl --unit fleetd --lines 8 --output cat --no-pager; exit 1; }`
