@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { bundleNative } from '../build.mjs'
+import { endOfLifeWarning } from './end-of-life.ts'
 import { texts } from './licences.ts'
 import { ARCHITECTURES, type Architecture } from './native.ts'
 import { MANIFEST, OUT, ROOT, run } from './project.ts'
@@ -33,6 +34,8 @@ export async function writePrograms(
   put(directory, 'package.json', `${JSON.stringify({ name: MANIFEST.name, version, type: 'module' })}\n`)
   await bundleNative(directory, ARCHITECTURES[architecture])
   if (runtime === undefined) return
+  const warning = endOfLifeWarning(runtime.version, new Date())
+  if (warning !== undefined) process.stderr.write(`warning: ${warning}\n`)
   copyFileSync(runtime.path, join(directory, 'node'))
   chmodSync(join(directory, 'node'), 0o755)
 }

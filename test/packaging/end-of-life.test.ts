@@ -1,0 +1,17 @@
+import { expect, test } from 'vitest'
+import { endOfLifeWarning } from '../../packaging/end-of-life.ts'
+
+test.each([
+  ['20.20.2', '2026-04-30'],
+  ['22.12.0', '2027-04-30'],
+  ['24.1.0', '2028-04-30'],
+  ['25.0.0', '2026-06-01'],
+  ['26.1.0', '2029-04-30'],
+  ['27.0.0', '2030-04-30'],
+])('a package with Node %s gets a warning after %s', (version, lastDay) => {
+  const end = Date.parse(`${lastDay}T23:59:59Z`)
+  expect(endOfLifeWarning(version, new Date(end))).toBeUndefined()
+  expect(endOfLifeWarning(version, new Date(end + 1000))).toMatch(
+    new RegExp(`Node ${version}.*end of life on ${lastDay}; .*--node`),
+  )
+})
