@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { constants } from 'node:fs'
-import { lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
-import { homedir } from 'node:os'
-import { dirname, isAbsolute, join } from 'node:path'
+import { mkdir, open, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { sha256 } from '../../../protocol/index.ts'
+import { cacheDirectory, trim } from './cache-directory.ts'
 import type { BuildRecord } from './known-chunks.ts'
 
 /** Change it together with the record's fields or the meaning of an identity. */
@@ -11,8 +11,6 @@ const FORMAT = 1
 const MAX_FILES = 64
 const MAX_BYTES = 256 * 1024 * 1024
 const CHECKSUM_BYTES = 64
-/** A record, or what a build that was killed left of one. */
-const FILE_NAME = /^[0-9a-f]{64}(\.[0-9a-f-]{36})?$/
 
 /** The record of the last build of one source. It only saves time, so none of these ever fails. */
 export interface BuildCache {
@@ -25,24 +23,13 @@ const ignore = (): undefined => undefined
 
 /** Undefined if the user has no cache directory, or has turned the cache off. */
 export function openBuildCache(env: NodeJS.ProcessEnv, kind: string, location: string): BuildCache | undefined {
-  const directory = directoryOf(env)
+  const directory = cacheDirectory(env, 'builds')
   if (directory === undefined) return undefined
   const file = join(directory, sha256(Buffer.from(`${FORMAT} ${kind} ${location}`)))
   return {
     load: () => load(file).catch(ignore),
     save: record => save(file, record).catch(ignore),
     forget: () => rm(file, { force: true }).catch(ignore),
-  }
-}
-
-function directoryOf(env: NodeJS.ProcessEnv): string | undefined {
-  if (/^(off|no|false|0)$/i.test(env.FLEETCTL_BUILD_CACHE?.trim() ?? '')) return undefined
-  try {
-    const base = isAbsolute(env.XDG_CACHE_HOME ?? '') ? env.XDG_CACHE_HOME! : join(env.HOME ?? homedir(), '.cache')
-    return isAbsolute(base) ? join(base, 'fleetctl', 'builds') : undefined
-  } catch {
-    // A user without an entry in /etc/passwd has no home.
-    return undefined
   }
 }
 
@@ -73,26 +60,5 @@ async function save(file: string, record: BuildRecord): Promise<void> {
   } finally {
     await rm(temporary, { force: true })
   }
-  await trim(dirname(file))
-}
-
-/** Removes the oldest records beyond the limits. */
-async function trim(directory: string): Promise<void> {
-  const paths = (await readdir(directory)).filter(name => FILE_NAME.test(name)).map(name => join(directory, name))
-  const found = await Promise.all(
-    paths.map(path =>
-      lstat(path).then(
-        info => [{ path, info }],
-        () => [],
-      ),
-    ),
-  )
-  let bytes = 0
-  for (const [index, { path, info }] of found
-    .flat()
-    .sort((a, b) => b.info.mtimeMs - a.info.mtimeMs)
-    .entries()) {
-    bytes += info.size
-    if (index >= MAX_FILES || bytes > MAX_BYTES) await rm(path, { force: true })
-  }
+  await trim(dirname(file), { files: MAX_FILES, bytes: MAX_BYTES })
 }

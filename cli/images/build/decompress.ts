@@ -3,8 +3,9 @@ import { pipeline, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
+import { FleetError } from '../../../protocol/errors.ts'
 
-export type ArchiveCompression = 'gzip' | 'zstd' | 'xz'
+export type ArchiveCompression = 'gzip' | 'zstd' | 'xz' | 'bzip2'
 
 const PIECE_BYTES = 64 * 1024
 /** Each frame that ends may give one empty result, and a frame has at least 8 bytes. */
@@ -14,6 +15,7 @@ const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
 export function compressionOf(head: Buffer): ArchiveCompression | undefined {
   const magic = head.toString('hex', 0, 6)
   if (magic.startsWith('1f8b')) return 'gzip'
+  if (/^425a683[1-9]3141/.test(magic)) return 'bzip2'
   // pzstd starts with a skippable frame.
   if (/^(28b52ffd|5.2a4d18)/.test(magic)) return 'zstd'
   return magic === 'fd377a585a00' ? 'xz' : undefined
@@ -27,6 +29,7 @@ export async function compressionOfFile(path: string): Promise<ArchiveCompressio
 export function decompress(path: string, compression: ArchiveCompression | undefined): AsyncIterable<Uint8Array> {
   if (compression === 'zstd') return unzstd(path)
   if (compression === 'xz') return unxz(path)
+  if (compression === 'bzip2') return unbzip2(path)
   const input = createReadStream(path)
   // An error reaches the reader through the last stream.
   return compression === undefined ? input : pipeline(input, createGunzip({ chunkSize: PIECE_BYTES }), () => undefined)
@@ -41,6 +44,23 @@ async function* unxz(path: string): AsyncGenerator<Uint8Array> {
     throw new Error('xz cannot decode it; its BCJ filters and SHA-256 check are not supported', { cause })
   } finally {
     input.destroy()
+  }
+}
+
+/** Engines load such archives, but they are too rare to bundle a decoder for. */
+async function* unbzip2(path: string): AsyncGenerator<Uint8Array> {
+  // The bundle replaces imports of this module, to keep it out of fleetctl's start-up.
+  const { spawn } = process.getBuiltinModule('node:child_process')
+  const child = spawn('bzip2', ['-dc', '--', path], { stdio: ['ignore', 'pipe', 'ignore'] })
+  const exited = new Promise<number | null | Error>(done => child.once('error', done).once('close', done))
+  try {
+    yield* child.stdout
+    const result = await exited
+    if (result instanceof Error)
+      throw new FleetError('bad-input', 'it is compressed with bzip2, which is not installed; install it')
+    if (result !== 0) throw new Error('bzip2 cannot decode it')
+  } finally {
+    child.kill()
   }
 }
 

@@ -1,13 +1,9 @@
 import { stat } from 'node:fs/promises'
-import { posix, resolve } from 'node:path'
-import type { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import tar from 'tar-stream'
+import { resolve } from 'node:path'
 import * as z from 'zod'
 import { FleetError } from '../../../../protocol/index.ts'
-import { assertFits } from '../../../../protocol/tree/index.ts'
 import type { ContentBlob } from '../content.ts'
-import { compressionOfFile, decompress } from '../decompress.ts'
+import { extract, type Files, SAVE_AGAIN } from './archive-files.ts'
 import type { BlobStore } from './blobs.ts'
 import {
   addJson,
@@ -15,35 +11,28 @@ import {
   type ContainerOrigin,
   describe,
   indexSchema,
+  isImageEntry,
   MEDIA_TYPE,
+  manifestSchema,
   parseAs,
 } from './image.ts'
 
-const MAX_ENTRIES = 20_000
-const MAX_LINKS = 8
-const SAVE_AGAIN = 'write it again with "docker save" or "podman save"'
-
 /** The manifest.json of `docker save`. */
 const savedSchema = z.array(
-  z.object({ Config: z.string(), RepoTags: z.array(z.string()).nullish(), Layers: z.array(z.string()).nullable() }),
+  z.object({ Config: z.string(), RepoTags: z.array(z.string()).nullish(), Layers: z.array(z.string()).nullish() }),
 )
-
-/** Looks up a path of the archive. */
-type Files = (path: string) => ContentBlob | undefined
+type Saved = z.infer<typeof savedSchema>[number]
 
 /** `location` is `FILE`, or `FILE:NAME` for one of several images. The content decides the format, not the prefix. */
 export async function openArchive(location: string, directory: string, store: BlobStore): Promise<ContainerOrigin> {
   const { path, name } = await locate(location, directory)
-  const files = await extract(path, store)
-  const fetch = async ({ digest, size }: BlobDescriptor): Promise<ContentBlob> => {
-    const blob = store.get(digest)
-    if (blob?.size === size) return blob
-    throw new FleetError('corrupt', `${digest} is missing from the archive or damaged; ${SAVE_AGAIN}`)
+  const archive = new ImageArchive(await extract(path, store), store)
+  return {
+    ...(await archive.rootOf(name || undefined)),
+    has: entry => archive.has(entry),
+    isComplete: entry => archive.isComplete(entry),
+    fetch: async entry => archive.blobOf(entry),
   }
-  const listed = await layoutRoot(files, store, name)
-  const root = listed === undefined ? await savedRoot(files, store, name) : await fetch(listed)
-  // A damaged manifest is there under its name, and must not pass for a platform that was left out.
-  return { root, fetch, has: ({ digest }) => files(`blobs/${digest.replace(':', '/')}`) !== undefined }
 }
 
 async function locate(location: string, directory: string): Promise<{ path: string; name?: string }> {
@@ -57,87 +46,126 @@ async function locate(location: string, directory: string): Promise<{ path: stri
   throw new FleetError('bad-input', `there is no file ${resolve(directory, file)}`)
 }
 
-const normal = (path: string): string => posix.join('/', path)
+/** Docker writes `nginx:1` where podman writes `docker.io/library/nginx:1`, or `localhost/nginx:1` for its own. */
+const shortName = (name: string): string =>
+  name.replace(/^(docker\.io\/(library\/)?|library\/|localhost\/)/, '').replace(/:latest$/, '')
 
-/** Files are stored by digest, so no name in the archive ever becomes a path on this machine. */
-async function extract(path: string, store: BlobStore): Promise<Files> {
-  const compression = await compressionOfFile(path)
-  const entries = new Map<string, ContentBlob | string>()
-  const reader = tar.extract()
-  const consume = async (): Promise<void> => {
-    let count = 0
-    let bytes = 0
-    for await (const entry of reader) {
-      if (++count > MAX_ENTRIES) throw new FleetError('bad-input', `it has too many files for an image; ${SAVE_AGAIN}`)
-      const { name, type, linkname, size = 0 } = entry.header
-      bytes += size
-      assertFits(bytes, 'its content')
-      if (type === 'file') entries.set(normal(name), await store.add(entry as AsyncIterable<Uint8Array>))
-      else entry.resume()
-      if (type === 'symlink') entries.set(normal(name), posix.resolve(posix.dirname(normal(name)), linkname ?? ''))
-      if (type === 'link') entries.set(normal(name), normal(linkname ?? ''))
+/** The images called `name`, or else those whose name ends in it. `@0` is the first, as for podman. */
+function named<T>(images: readonly T[], namesOf: (image: T) => readonly string[], name: string): T[] {
+  if (/^@\d+$/.test(name)) return images.filter((_, at) => at === Number(name.slice(1)))
+  const tests = [
+    (each: string) => each === name,
+    (each: string) => shortName(each) === shortName(name),
+    (each: string) => shortName(each).endsWith(`/${name.replace(/:latest$/, '')}`),
+  ]
+  return tests.map(test => images.filter(image => namesOf(image).some(test))).find(found => found.length > 0) ?? []
+}
+
+function noChoice(count: number, names: readonly string[], name: string | undefined): FleetError {
+  const problem = name === undefined ? `it holds ${count} images` : `it has no image named ${name}`
+  const choices =
+    names.length === 0 ? '' : `FILE:NAME with one of ${JSON.stringify([...new Set(names)].slice(0, 20))}, or `
+  return new FleetError('bad-input', `${problem}; write ${choices}FILE:@0 for the first`)
+}
+
+const namesOfEntry = ({ annotations }: BlobDescriptor): string[] =>
+  ['io.containerd.image.name', 'org.opencontainers.image.ref.name'].flatMap(key => annotations?.[key] ?? [])
+const namesOfSaved = ({ RepoTags }: Saved): string[] => RepoTags ?? []
+const distinct = <T>(items: readonly T[], keyOf: (item: T) => string): T[] => [
+  ...new Map(items.map(item => [keyOf(item), item])).values(),
+]
+
+/** An OCI layout, what `docker save` wrote before Docker 25, or both at once, as it writes since. */
+class ImageArchive {
+  constructor(
+    private readonly files: Files,
+    private readonly store: BlobStore,
+  ) {}
+
+  /** By name, so that a damaged object does not pass for a platform that was left out. */
+  has({ digest }: BlobDescriptor): boolean {
+    return this.files(`blobs/${digest.replace(':', '/')}`) !== undefined
+  }
+
+  /** With containerd's image store, Docker may save the manifest of a platform without its layers. */
+  async isComplete(entry: BlobDescriptor): Promise<boolean> {
+    const manifest = await this.manifestOf(entry)
+    return manifest === undefined || [manifest.config, ...manifest.layers].every(each => this.has(each))
+  }
+
+  blobOf({ digest, size }: BlobDescriptor): ContentBlob {
+    const blob = this.store.get(digest)
+    if (blob?.size === size) return blob
+    throw new FleetError('corrupt', `${digest} is missing from the archive or damaged; ${SAVE_AGAIN}`)
+  }
+
+  async rootOf(name: string | undefined): Promise<Pick<ContainerOrigin, 'root' | 'firstNamed'>> {
+    const listed = ((await this.read('index.json', indexSchema))?.manifests ?? []).filter(isImageEntry)
+    const entries = distinct(name === undefined ? listed : named(listed, namesOfEntry, name), ({ digest }) => digest)
+    const [first] = entries
+    if (first === undefined) return { root: await this.savedRoot(name, listed.flatMap(namesOfEntry)) }
+    if (entries.length === 1) return { root: await this.repaired(first) }
+    const isOneImage = new Set(entries.map(entry => namesOfEntry(entry)[0])).size === 1
+    if (isOneImage && entries.every(entry => entry.platform !== undefined)) {
+      const root = await addJson(this.store, { schemaVersion: 2, manifests: entries })
+      return { root, firstNamed: name === undefined ? undefined : first.digest }
     }
+    if (name !== undefined) return { root: await this.repaired(first) }
+    throw noChoice(entries.length, listed.flatMap(namesOfEntry), name)
   }
-  const feeding = pipeline(decompress(path, compression), reader as unknown as Writable)
-  await Promise.all([consume(), feeding]).catch((error: Error) => {
-    if (error instanceof FleetError) throw error
-    throw new FleetError('bad-input', `it is not a complete tar archive (${error.message}); ${SAVE_AGAIN}`)
-  })
-  return name => {
-    let entry = entries.get(normal(name))
-    for (let links = 0; typeof entry === 'string' && links < MAX_LINKS; links++) entry = entries.get(entry)
-    return typeof entry === 'string' ? undefined : entry
+
+  private async read<T>(path: string, schema: z.ZodType<T>): Promise<T | undefined> {
+    const blob = this.files(path)
+    return blob && parseAs(schema, await this.store.json(blob, path), path)
   }
-}
 
-/** The only image, or the one that is called `name`. */
-function pick<T>(images: readonly T[], namesOf: (image: T) => readonly string[], name: string | undefined): T {
-  const isNamed = (each: string): boolean => [name, `${name}:latest`].some(end => `/${each}`.endsWith(`/${end}`))
-  const found = name ? images.filter(image => namesOf(image).some(isNamed)) : images
-  if (found.length === 1 || (name && found.length > 0)) return found[0]!
-  const names = JSON.stringify(images.flatMap(namesOf).slice(0, 20))
-  const problem = name ? `it has no image named ${name}` : `it holds ${images.length} images`
-  throw new FleetError('bad-input', `${problem}; write FILE:NAME with one of ${names}`)
-}
-
-/** The image of an OCI layout, which `docker save` also writes since Docker 25. */
-async function layoutRoot(
-  files: Files,
-  store: BlobStore,
-  name: string | undefined,
-): Promise<BlobDescriptor | undefined> {
-  const index = files('index.json')
-  if (index === undefined) return undefined
-  const manifests = parseAs(indexSchema, await store.json(index, 'index.json'), 'index.json').manifests ?? []
-  if (manifests.length === 0) return undefined
-  const namesOf = ({ annotations }: BlobDescriptor): string[] =>
-    ['io.containerd.image.name', 'org.opencontainers.image.ref.name'].flatMap(key => annotations?.[key] ?? [])
-  if (name) return pick(manifests, namesOf, name)
-  const distinct = [...new Map(manifests.map(entry => [entry.digest, entry])).values()]
-  const isOneImage = new Set(distinct.map(entry => namesOf(entry)[0])).size === 1
-  if (distinct.length > 1 && isOneImage && distinct.every(entry => entry.platform !== undefined))
-    return describe(MEDIA_TYPE.index, index)
-  return pick(distinct, namesOf, undefined)
-}
-
-/** Writes the manifest that the older layout of `docker save` lacks. */
-async function savedRoot(files: Files, store: BlobStore, name: string | undefined): Promise<ContentBlob> {
-  const list = files('manifest.json')
-  if (list === undefined)
-    throw new FleetError(
-      'bad-input',
-      `it has neither index.json nor manifest.json, so it is not an image ("docker export" writes none); ${SAVE_AGAIN}`,
-    )
-  const saved = parseAs(savedSchema, await store.json(list, 'manifest.json'), 'manifest.json')
-  const image = pick(saved, ({ RepoTags }) => RepoTags ?? [], name)
-  const file = (path: string, digest?: string): ContentBlob => {
-    const blob = files(path)
-    if (blob !== undefined && (digest === undefined || digest === blob.digest)) return blob
-    throw new FleetError('corrupt', `${JSON.stringify(path)} is missing from the archive or damaged; ${SAVE_AGAIN}`)
+  /** Undefined for an index, and for what cannot be read, which is reported if it is needed. */
+  private async manifestOf({ digest }: BlobDescriptor): Promise<z.infer<typeof manifestSchema> | undefined> {
+    const blob = this.store.get(digest)
+    return manifestSchema.safeParse(blob && (await this.store.json(blob, 'the manifest').catch(() => undefined))).data
   }
-  const config = file(image.Config, /[0-9a-f]{64}/.exec(image.Config)?.[0])
-  // `collectImage` decompresses the layers that need it, and verifies them all.
-  const layers = (image.Layers ?? []).map(path => describe(MEDIA_TYPE.layer, file(path)))
-  const manifest = { mediaType: MEDIA_TYPE.manifest, config: describe(MEDIA_TYPE.config, config), layers }
-  return addJson(store, { schemaVersion: 2, ...manifest })
+
+  /** Docker 25.0 saved OCI manifests with wrong layers. `docker load` reads manifest.json, which is right. */
+  private async repaired(entry: BlobDescriptor): Promise<ContentBlob> {
+    const manifest = await this.manifestOf(entry)
+    const all = await this.read('manifest.json', savedSchema).catch(() => undefined)
+    const saved =
+      manifest && all?.find(({ Config }) => `sha256:${this.files(Config)?.digest}` === manifest.config.digest)
+    if (manifest === undefined || saved === undefined) return this.blobOf(entry)
+    const actual = (saved.Layers ?? []).map(path => `sha256:${this.files(path)?.digest}`)
+    const stated = manifest.layers.map(({ digest }) => digest)
+    const isWrong =
+      stated.length < actual.length ||
+      manifest.layers.some(({ digest, size }) => this.store.get(digest)?.size !== size) ||
+      stated.some((digest, at) => digest !== actual[at] && actual.includes(digest))
+    return isWrong ? this.manifestFor(saved) : this.blobOf(entry)
+  }
+
+  private async savedRoot(name: string | undefined, otherNames: readonly string[]): Promise<ContentBlob> {
+    const saved = await this.read('manifest.json', savedSchema)
+    if (saved === undefined && this.files('index.json') === undefined)
+      throw new FleetError(
+        'bad-input',
+        `it has neither index.json nor manifest.json, so it is not an image ("docker export" writes none); ${SAVE_AGAIN}`,
+      )
+    const all = saved ?? []
+    const found =
+      name === undefined ? distinct(all, ({ Config }) => Config) : named(all, namesOfSaved, name).slice(0, 1)
+    if (found.length === 1) return this.manifestFor(found[0]!)
+    if (name === undefined && found.length === 0) throw new FleetError('bad-input', `it holds no image; ${SAVE_AGAIN}`)
+    throw noChoice(found.length, [...otherNames, ...all.flatMap(namesOfSaved)], name)
+  }
+
+  /** Writes the OCI manifest for an entry of manifest.json. */
+  private manifestFor({ Config, Layers }: Saved): Promise<ContentBlob> {
+    const file = (path: string, digest?: string): ContentBlob => {
+      const blob = this.files(path)
+      if (blob !== undefined && (digest === undefined || digest === blob.digest)) return blob
+      throw new FleetError('corrupt', `${JSON.stringify(path)} is missing from the archive or damaged; ${SAVE_AGAIN}`)
+    }
+    const config = describe(MEDIA_TYPE.config, file(Config, /[0-9a-f]{64}/.exec(Config)?.[0]))
+    // `collectImage` decompresses the layers that need it, and verifies them all.
+    const layers = (Layers ?? []).map(path => describe(MEDIA_TYPE.layer, file(path)))
+    return addJson(this.store, { schemaVersion: 2, mediaType: MEDIA_TYPE.manifest, config, layers })
+  }
 }

@@ -1,13 +1,16 @@
-import http, { type IncomingMessage } from 'node:http'
-import https from 'node:https'
+import { Agent, type Dispatcher, EnvHttpProxyAgent, Pool } from 'undici'
 import { FleetError } from '../../../../protocol/index.ts'
+import { assertUsable, isExempt, type ProxySettings, proxyIn } from './proxy.ts'
+import { TransientError } from './retry.ts'
 
 const IDLE_TIMEOUT_MS = 30_000
 const MAX_REDIRECTS = 5
 const MAX_ANSWER_BYTES = 256 * 1024
+/** A host that has never answered is more likely mistyped than restarting. */
+const RETRIES_FOR_STRANGERS = 2
 
 export interface RegistryRequest {
-  readonly accept?: string | undefined
+  readonly headers?: Readonly<Record<string, string>>
   readonly authorization?: string | undefined
   /** Makes it a POST. */
   readonly form?: URLSearchParams
@@ -17,7 +20,10 @@ export interface Response {
   readonly status: number
   /** After redirects. */
   readonly url: URL
-  readonly body: IncomingMessage
+  header(name: string): string | undefined
+  /** Throws `TransientError` if the connection breaks. */
+  readonly body: AsyncIterable<Uint8Array>
+  discard(): void
 }
 
 export const isLoopback = ({ hostname }: URL): boolean => /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)
@@ -29,66 +35,133 @@ export function assertAllowed(url: URL, registry: URL): void {
   throw new FleetError('refused', `the registry points to ${url.protocol}//${url.host}, which ${why}`)
 }
 
-/** Follows redirects. Credentials go only to the origin that they were meant for. */
-export async function request(
-  first: URL,
-  options: RegistryRequest,
-  registry: URL,
-  signal: AbortSignal,
-): Promise<Response> {
-  let url = first
-  for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
-    assertAllowed(url, registry)
-    const body = await send(url, url.origin === first.origin ? options : { accept: options.accept }, signal)
-    const status = body.statusCode ?? 0
-    const { location } = body.headers
-    if (status < 300 || status > 399 || location === undefined) return { status, url, body }
-    body.destroy()
-    url = new URL(location, url)
+/** The connections to a registry, its token server and its storage. `signal` closes them. */
+export class HttpClient {
+  private readonly proxy: ProxySettings | undefined
+  private readonly direct: Dispatcher
+  private proxied: Dispatcher | undefined
+  private readonly answered = new Set<string>()
+
+  constructor(
+    private readonly registry: URL,
+    env: NodeJS.ProcessEnv,
+    private readonly signal: AbortSignal,
+  ) {
+    this.proxy = proxyIn(env)
+    this.direct = new Agent(this.agentOptions())
   }
-  throw new FleetError('unavailable', `${first.host} redirects more than ${MAX_REDIRECTS} times`)
+
+  /** Follows redirects itself, since undici would neither check each target nor keep a form from another origin. */
+  async request(first: URL, options: RegistryRequest): Promise<Response> {
+    let url = first
+    for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
+      assertAllowed(url, this.registry)
+      const response = await this.send(url, url.origin === first.origin ? options : { headers: options.headers ?? {} })
+      const location = response.header('location')
+      if (response.status < 300 || response.status > 399 || location === undefined) return response
+      response.discard()
+      if (!URL.canParse(location, url.href))
+        throw new FleetError('unavailable', `${url.host} redirects to no valid URL`)
+      url = new URL(location, url)
+    }
+    throw new FleetError('unavailable', `${first.host} redirects more than ${MAX_REDIRECTS} times`)
+  }
+
+  private async send(url: URL, { headers, authorization, form }: RegistryRequest): Promise<Response> {
+    const sent = this.dispatcherFor(url).request({
+      origin: url.origin,
+      path: url.pathname + url.search,
+      method: form ? 'POST' : 'GET',
+      headers: {
+        'user-agent': 'fleetctl',
+        ...headers,
+        ...(authorization && { authorization }),
+        ...(form && { 'content-type': 'application/x-www-form-urlencoded' }),
+      },
+      body: form?.toString() ?? null,
+      signal: this.signal,
+    })
+    const answer = await sent.catch((error: Error) => Promise.reject(this.unreachable(url, error)))
+    this.answered.add(url.host)
+    // Whoever reads the body gets its error.
+    answer.body.on('error', () => undefined)
+    return {
+      status: answer.statusCode,
+      url,
+      header: name => [answer.headers[name]].flat().join(', ') || undefined,
+      body: bodyOf(url, answer.body),
+      discard: () => void answer.body.destroy(),
+    }
+  }
+
+  private agentOptions() {
+    const connect = { timeout: IDLE_TIMEOUT_MS, signal: this.signal }
+    return { connect, headersTimeout: IDLE_TIMEOUT_MS, bodyTimeout: IDLE_TIMEOUT_MS }
+  }
+
+  /** As for Docker, loopback is never proxied. */
+  private proxyFor(url: URL): ProxySettings | undefined {
+    return this.proxy === undefined || isLoopback(url) || isExempt(url, this.proxy) ? undefined : this.proxy
+  }
+
+  private dispatcherFor(url: URL): Dispatcher {
+    const proxy = this.proxyFor(url)
+    if (proxy === undefined) return this.direct
+    assertUsable(proxy)
+    const options = this.agentOptions()
+    this.proxied ??= new EnvHttpProxyAgent({
+      ...options,
+      httpProxy: '',
+      httpsProxy: proxy.url,
+      noProxy: proxy.noProxy,
+      proxyTls: options.connect,
+      clientFactory: (origin, given) => new Pool(origin, { ...given, headersTimeout: IDLE_TIMEOUT_MS }),
+    })
+    return this.proxied
+  }
+
+  private unreachable(url: URL, cause: NodeJS.ErrnoException): Error {
+    const { code = '' } = cause
+    const problem = `cannot reach ${url.host}`
+    const final = (why: string): Error => new FleetError('unavailable', `${problem}: ${why}`, { cause })
+    const variable = this.proxyFor(url)?.variable
+    const remedy = `check the registry's address and ${variable === undefined ? 'the network' : `${variable} and NO_PROXY`}`
+    // undici has no field for a proxy's status.
+    const refusal = /^Proxy response \((4\d\d)\)/.exec(cause.message)?.[1]
+    if (refusal === '407') return final(`the proxy wants a login (407); put it into ${variable}`)
+    if (refusal !== undefined && refusal !== '429') return final(`the proxy answered ${refusal}; ${remedy}`)
+    if (isNotTls(code)) return final('it does not speak HTTPS, and plain HTTP is for loopback addresses only')
+    if (/CERT|SIGNATURE|PRX_TLS/.test(code)) return final(`${cause.message}; name its CA's file in NODE_EXTRA_CA_CERTS`)
+    if (code === 'ENOTFOUND') return final(`${cause.message}; ${remedy}`)
+    const maxRetries = this.answered.has(url.host) ? undefined : RETRIES_FOR_STRANGERS
+    return new TransientError(`${problem}: ${cause.message.trim() || code}`, { remedy, maxRetries, cause })
+  }
 }
 
-function send(
-  url: URL,
-  { accept, authorization, form }: RegistryRequest,
-  signal: AbortSignal,
-): Promise<IncomingMessage> {
-  const headers = {
-    'user-agent': 'fleetctl',
-    ...(accept && { accept }),
-    ...(authorization && { authorization }),
-    ...(form && { 'content-type': 'application/x-www-form-urlencoded' }),
-  }
-  const options = { method: form ? 'POST' : 'GET', headers, signal, agent: false, timeout: IDLE_TIMEOUT_MS }
-  return new Promise((resolve, reject) => {
-    const sent = (url.protocol === 'https:' ? https : http).request(url, options, resolve)
-    sent.on('timeout', () => sent.destroy(new Error(`no answer for ${IDLE_TIMEOUT_MS / 1000} s`)))
-    sent.on('error', (error: NodeJS.ErrnoException) => reject(unreachable(url, error)))
-    sent.end(form?.toString())
-  })
-}
+export const isNotTls = (code: string): boolean =>
+  ['EPROTO', 'ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'].includes(code)
 
-function unreachable({ host }: URL, cause: NodeJS.ErrnoException): FleetError {
-  const reason =
-    cause.code === 'EPROTO'
-      ? 'it does not speak HTTPS, and plain HTTP is for loopback addresses only'
-      : /CERT|SIGNATURE/.test(cause.code ?? '')
-        ? `${cause.message}; name its CA's file in NODE_EXTRA_CA_CERTS`
-        : `${cause.message || cause.code}; check the registry's address and the network`
-  return new FleetError('unavailable', `cannot reach ${host}: ${reason}`, { cause })
+export const brokeOff = ({ host }: URL, why: string): TransientError =>
+  new TransientError(`a download from ${host} broke off (${why})`, { remedy: 'check the network, and try again' })
+
+async function* bodyOf(url: URL, body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  try {
+    yield* body
+  } catch (error) {
+    throw brokeOff(url, (error as Error).message)
+  }
 }
 
 /** A short JSON answer, or undefined if it is anything else. */
 export async function readJson({ body }: Response): Promise<unknown> {
-  const pieces: Buffer[] = []
+  const pieces: Uint8Array[] = []
   let size = 0
+  for await (const piece of body) {
+    size += piece.byteLength
+    if (size > MAX_ANSWER_BYTES) return undefined
+    pieces.push(piece)
+  }
   try {
-    for await (const piece of body) {
-      size += piece.length
-      if (size > MAX_ANSWER_BYTES) return undefined
-      pieces.push(piece)
-    }
     return JSON.parse(Buffer.concat(pieces).toString())
   } catch {
     return undefined

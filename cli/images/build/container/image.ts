@@ -1,10 +1,19 @@
-import pLimit from 'p-limit'
 import * as z from 'zod'
-import { check, FleetError, issueText, LIMITS } from '../../../../protocol/index.ts'
+import { check, FleetError, issueText, LIMITS, type Platform } from '../../../../protocol/index.ts'
 import { assertFits } from '../../../../protocol/tree/index.ts'
 import type { ContentBlob } from '../content.ts'
+import { deployedPlatforms } from '../legacy/earlier-platforms.ts'
 import { type BlobStore, MAX_DOCUMENT_BYTES } from './blobs.ts'
 import type { PlainLayers } from './layers.ts'
+import {
+  choosePlatforms,
+  hostWarnings,
+  type ImageTarget,
+  isLinux,
+  NO_TARGET,
+  namesOf,
+  withHostPlatforms,
+} from './platforms.ts'
 
 export const MEDIA_TYPE = {
   manifest: 'application/vnd.oci.image.manifest.v1+json',
@@ -16,29 +25,42 @@ export const MEDIA_TYPE = {
   dockerConfig: 'application/vnd.docker.container.image.v1+json',
 } as const
 
-/** What is kept of a multi-platform image. It is the same on every caller's machine. */
-const DEFAULT_PLATFORMS = ['linux/amd64', 'linux/arm64']
+/** Early versions of Docker pushed configurations as the last of these. */
+const CONFIG_TYPES: readonly string[] = [MEDIA_TYPE.config, MEDIA_TYPE.dockerConfig, 'application/octet-stream']
 const MAX_INDEX_DEPTH = 3
 const MAX_MANIFESTS = 1024
-const PARALLEL_DOWNLOADS = 4
 
 const word = z.string().regex(/^[\w.-]{0,32}$/)
-const platformSchema = z.object({ architecture: word, os: word, variant: word.optional() })
-type Platform = z.infer<typeof platformSchema>
+/** Go writes null for what is absent. */
+const optional = <T>(schema: z.ZodType<T>) =>
+  schema
+    .nullish()
+    .transform(value => value ?? undefined)
+    .optional()
+const platformSchema = z.object({
+  architecture: word.default('unknown'),
+  os: word.default('unknown'),
+  variant: optional(word),
+})
 
 const descriptorSchema = z.object({
   mediaType: z.string().regex(/^[\w.+/-]{1,255}$/),
   digest: z.string().regex(/^sha256:[0-9a-f]{64}$/, 'expected a SHA-256 digest'),
   size: z.number().int().nonnegative(),
-  platform: platformSchema.optional(),
+  platform: optional(platformSchema),
+  artifactType: z.string().nullish(),
   annotations: z.record(z.string(), z.string()).nullish(),
 })
 export type BlobDescriptor = z.infer<typeof descriptorSchema>
 
 export const indexSchema = z.object({ manifests: z.array(descriptorSchema).max(MAX_MANIFESTS).nullable() })
-const manifestSchema = z.object({
+export const manifestSchema = z.object({
   config: descriptorSchema,
-  layers: z.array(descriptorSchema).max(LIMITS.blobs),
+  layers: z
+    .array(descriptorSchema)
+    .max(LIMITS.blobs)
+    .nullable()
+    .transform(layers => layers ?? []),
   annotations: descriptorSchema.shape.annotations,
 })
 const rootfsSchema = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()).nullish() }) })
@@ -49,8 +71,14 @@ export interface ContainerOrigin {
   readonly root: ContentBlob
   /** False for a platform that an archive lists and does not hold. */
   has(descriptor: BlobDescriptor): boolean
+  /** False for a platform of which an archive holds only the manifest. */
+  isComplete?(descriptor: BlobDescriptor): Promise<boolean>
+  /** Of the platforms that an archive lists under one name, the only one that 0.2 read. */
+  readonly firstNamed?: string | undefined
   /** Throws unless the bytes match the digest. */
   fetch(descriptor: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob>
+  /** Ends the fetches that are still running. */
+  close?(): Promise<void>
 }
 
 /** One platform's image, without its layers yet. */
@@ -76,16 +104,19 @@ export const describe = (mediaType: string, { digest, size }: ContentBlob): Blob
 export const addJson = (store: BlobStore, value: unknown): Promise<ContentBlob> =>
   store.add([Buffer.from(JSON.stringify(value))])
 
-export function parsePlatforms(text: string): string[] {
-  const platforms = text.split(',').map(each => each.trim().replace(/^(?!linux\/)/, 'linux/'))
-  if (platforms.every(each => /^linux\/\w+(\/v[\d.]+)?$/.test(each))) return platforms
-  throw new FleetError('bad-input', 'expected Linux platforms after ?platform=, such as linux/amd64,linux/arm/v7')
+const isIndex = (raw: unknown): boolean => typeof raw === 'object' && raw !== null && 'manifests' in raw
+
+function isArtifact(raw: unknown): boolean {
+  const type = manifestSchema.safeParse(raw).data?.config.mediaType
+  return type !== undefined && !CONFIG_TYPES.includes(type)
 }
 
-const nameOf = ({ os, architecture, variant }: Platform): string =>
-  [os, architecture, variant].filter(Boolean).join('/')
-const matches = (platform: Platform, wanted: string): boolean => `${nameOf(platform)}/`.startsWith(`${wanted}/`)
-const isIndex = (raw: unknown): boolean => typeof raw === 'object' && raw !== null && 'manifests' in raw
+/** False for what an index lists beside its images: attestations, signatures and build caches. */
+export const isImageEntry = ({ mediaType, artifactType, annotations }: BlobDescriptor): boolean =>
+  /manifest|index/.test(mediaType) &&
+  (!artifactType || CONFIG_TYPES.includes(artifactType)) &&
+  annotations?.['vnd.docker.reference.type'] !== 'attestation-manifest' &&
+  annotations?.['io.containerd.manifest.subject'] === undefined
 
 /** The objects of the wanted platforms, the root first. One platform gives its manifest, several give a new index. */
 export async function collectImage(
@@ -93,10 +124,25 @@ export async function collectImage(
   store: BlobStore,
   plain: PlainLayers,
   wanted: readonly string[] | undefined,
+  target: ImageTarget = NO_TARGET,
 ): Promise<{ blobs: ContentBlob[]; warnings: string[] }> {
-  const offered = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
+  const { images, fetched, warnings } = await fetchImages(origin, store, wanted, target).finally(() => origin.close?.())
+  const unpacked: UnpackedImage[] = []
+  for (const image of images) unpacked.push(await unpackImage(image, fetched, store, plain))
+  const index = { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests: unpacked.map(image => image.descriptor) }
+  const blobs = [...(images.length > 1 ? [await addJson(store, index)] : []), ...unpacked.flatMap(image => image.blobs)]
+  return { blobs: [...new Map(blobs.map(blob => [blob.digest, blob])).values()], warnings }
+}
+
+async function fetchImages(
+  origin: ContainerOrigin,
+  store: BlobStore,
+  wanted: readonly string[] | undefined,
+  target: ImageTarget,
+): Promise<{ images: Image[]; fetched: Map<string, ContentBlob>; warnings: string[] }> {
+  const { chosen, warnings } = await choose(origin, store, wanted, target)
   const images: Image[] = []
-  for (const descriptor of choose(offered, wanted)) images.push(await readImage(origin, store, descriptor))
+  for (const descriptor of chosen) images.push(await readImage(origin, store, descriptor))
   const layers = [...new Map(images.flatMap(image => image.layers).map(layer => [layer.digest, layer])).values()]
   if (layers.length + 2 * images.length >= LIMITS.blobs)
     throw new FleetError('too-large', `it has over ${LIMITS.blobs} objects; choose fewer platforms with ?platform=`)
@@ -104,18 +150,8 @@ export async function collectImage(
     layers.reduce((sum, { size }) => sum + size, 0),
     'the size of its layers',
   )
-  const fetched = await fetchLayers(origin, layers)
-  const unpacked: UnpackedImage[] = []
-  for (const image of images) unpacked.push(await unpackImage(image, fetched, store, plain))
-  const manifests = unpacked.map(image => image.descriptor)
-  const index = { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests }
-  const blobs = [...(images.length > 1 ? [await addJson(store, index)] : []), ...unpacked.flatMap(image => image.blobs)]
-  const kept = manifests.map(({ platform }) => nameOf(platform))
-  const isNarrowed = wanted === undefined && offered.filter(isLinux).length > images.length
-  return {
-    blobs: [...new Map(blobs.map(blob => [blob.digest, blob])).values()],
-    warnings: isNarrowed ? [`kept only ${kept.join(' and ')} of the image; choose others with ?platform=`] : [],
-  }
+  const blobs = await Promise.all(layers.map(layer => origin.fetch(layer, 'blobs')))
+  return { images, fetched: new Map(blobs.map(blob => [`sha256:${blob.digest}`, blob])), warnings }
 }
 
 interface UnpackedImage {
@@ -154,7 +190,6 @@ async function unpackImage(
 }
 
 type Offer = Image['descriptor']
-const isLinux = ({ platform }: Offer): boolean => platform.os === 'linux'
 
 async function listImages(
   origin: ContainerOrigin,
@@ -163,10 +198,11 @@ async function listImages(
   { depth, visited }: { readonly depth: number; readonly visited: Set<string> },
 ): Promise<Offer[]> {
   const raw = await store.json(blob, 'the manifest')
+  if (depth > 0 && isArtifact(raw)) return []
   if (!isIndex(raw)) return [(await readImage(origin, store, describe(MEDIA_TYPE.manifest, blob))).descriptor]
   const offers: Offer[] = []
   for (const entry of parseAs(indexSchema, raw, 'the image index').manifests ?? []) {
-    if (visited.has(entry.digest) || !origin.has(entry)) continue
+    if (visited.has(entry.digest) || !isImageEntry(entry) || !origin.has(entry)) continue
     visited.add(entry.digest)
     if (depth >= MAX_INDEX_DEPTH || visited.size > MAX_MANIFESTS)
       throw new FleetError('too-large', 'the image index is nested too deeply or lists too many images')
@@ -181,19 +217,40 @@ async function listImages(
   return offers
 }
 
-function choose(offered: readonly Offer[], wanted: readonly string[] | undefined): Offer[] {
-  const linux = offered.filter(isLinux)
-  const first = (name: string): Offer[] => linux.filter(({ platform }) => matches(platform, name)).slice(0, 1)
-  const missing = linux.length === 0 ? 'Linux' : wanted?.find(name => first(name).length === 0)
-  if (missing !== undefined) {
-    const names = offered.map(({ platform }) => nameOf(platform)).filter(name => name !== 'unknown/unknown')
-    throw new FleetError(
-      'bad-input',
-      `it has no image for ${missing}; its platforms are: ${names.join(', ') || 'none'}`,
+/** If no Linux image is complete, all are offered, so that the error names what is missing. */
+async function offersOf(origin: ContainerOrigin, store: BlobStore): Promise<Offer[]> {
+  const listed = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
+  const complete: Offer[] = []
+  for (const offer of listed) if ((await origin.isComplete?.(offer)) ?? true) complete.push(offer)
+  return complete.some(isLinux) ? complete : listed
+}
+
+async function choose(
+  origin: ContainerOrigin,
+  store: BlobStore,
+  wanted: readonly string[] | undefined,
+  { hosts, currentBlobs }: ImageTarget,
+): Promise<{ chosen: Offer[]; warnings: string[] }> {
+  const offered = await offersOf(origin, store)
+  const best = choosePlatforms(offered, wanted)
+  const deployed = await deployedPlatforms({
+    offered: offered.filter(({ digest }) => digest === (origin.firstNamed ?? digest)),
+    wanted,
+    chosen: best,
+    currentBlobs,
+    configOf: async offer => (await readImage(origin, store, offer)).config.digest,
+  })
+  const chosen = withHostPlatforms(offered, deployed ?? best, wanted === undefined ? hosts : [])
+  const kept = namesOf(chosen).join(' and ')
+  const warnings = hostWarnings(chosen, hosts)
+  if (deployed !== undefined)
+    warnings.push(
+      `kept ${kept}, as in the current release; for ${namesOf(best).join(' and ')}, ` +
+        'name each with its variant, as in ?platform=linux/amd64/v1,linux/arm/v7',
     )
-  }
-  const chosen = new Set((wanted ?? DEFAULT_PLATFORMS).flatMap(first))
-  return chosen.size === 0 ? linux : linux.filter(offer => chosen.has(offer))
+  else if (wanted === undefined && namesOf(offered.filter(isLinux)).length > namesOf(chosen).length)
+    warnings.push(`kept only ${kept} of the image; choose others with ?platform=`)
+  return { chosen, warnings }
 }
 
 async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobDescriptor): Promise<Image> {
@@ -203,7 +260,7 @@ async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobD
   if (schemaVersion !== 2 || isIndex(raw))
     throw new FleetError('bad-input', 'its manifest is in an unsupported format; push it again with a current tool')
   const { config, layers, annotations } = parseAs(manifestSchema, raw, 'the manifest')
-  if (config.mediaType !== MEDIA_TYPE.config && config.mediaType !== MEDIA_TYPE.dockerConfig)
+  if (!CONFIG_TYPES.includes(config.mediaType))
     throw new FleetError('bad-input', `it is not a container image, but an artifact of type ${config.mediaType}`)
   if (config.size > MAX_DOCUMENT_BYTES)
     throw new FleetError('too-large', `the image configuration is over ${MAX_DOCUMENT_BYTES} bytes`)
@@ -218,16 +275,3 @@ const headSchema = z.object({
   schemaVersion: z.number(),
   mediaType: z.enum([MEDIA_TYPE.manifest, MEDIA_TYPE.dockerManifest]).optional(),
 })
-
-async function fetchLayers(
-  origin: ContainerOrigin,
-  layers: readonly BlobDescriptor[],
-): Promise<Map<string, ContentBlob>> {
-  const limit = pLimit(PARALLEL_DOWNLOADS)
-  try {
-    const blobs = await Promise.all(layers.map(layer => limit(() => origin.fetch(layer, 'blobs'))))
-    return new Map(blobs.map(blob => [`sha256:${blob.digest}`, blob]))
-  } finally {
-    limit.clearQueue()
-  }
-}

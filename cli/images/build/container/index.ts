@@ -2,13 +2,19 @@ import { FleetError } from '../../../../protocol/errors.ts'
 import type { Context } from '../../../context.ts'
 import { createMeter } from '../../../output/progress.ts'
 import type { Content } from '../content.ts'
+import type { ImageTarget } from './platforms.ts'
 
 const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([^?]*))?$/s
 
 export const isContainerSource = (source: string): boolean => SOURCE.test(source)
 
 /** Reads an image from an archive or a registry into temporary files. Paths are relative to `directory`. */
-export async function openContainer(context: Context, source: string, directory: string): Promise<Content> {
+export async function openContainer(
+  context: Context,
+  source: string,
+  directory: string,
+  target?: ImageTarget,
+): Promise<Content> {
   const [, transport, location = '', platforms] = SOURCE.exec(source) ?? []
   if (transport === undefined)
     throw new FleetError(
@@ -16,9 +22,10 @@ export async function openContainer(context: Context, source: string, directory:
       `${source} is not a container image; write oci-archive:FILE, docker-archive:FILE or docker://REGISTRY/NAME:TAG`,
     )
   const { createBlobStore } = await import('./blobs.ts')
-  const { collectImage, parsePlatforms } = await import('./image.ts')
+  const { collectImage } = await import('./image.ts')
+  const { parsePlatforms } = await import('./platforms.ts')
   const { PlainLayers } = await import('./layers.ts')
-  const { signal, terminal } = context
+  const { signal } = context
   const store = await createBlobStore(signal)
   const meter = createMeter(context, 'decompressing')
   const plain = new PlainLayers(store, { signal, onProgress: bytes => meter.update(bytes, null) })
@@ -26,9 +33,9 @@ export async function openContainer(context: Context, source: string, directory:
     const wanted = platforms === undefined ? undefined : parsePlatforms(platforms)
     const origin =
       transport === 'docker://'
-        ? await (await import('./registry.ts')).openRegistry(location, store, terminal.env, signal)
+        ? await (await import('./registry.ts')).openRegistry(location, store, context)
         : await (await import('./archive.ts')).openArchive(location, directory, store)
-    return { kind: 'oci', ...(await collectImage(origin, store, plain, wanted)), close: store.close }
+    return { kind: 'oci', ...(await collectImage(origin, store, plain, wanted, target)), close: store.close }
   } catch (error) {
     await store.close()
     signal.throwIfAborted()

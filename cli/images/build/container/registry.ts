@@ -1,139 +1,132 @@
-import * as z from 'zod'
+import { setMaxListeners } from 'node:events'
+import pLimit from 'p-limit'
 import { FleetError } from '../../../../protocol/index.ts'
+import type { Context } from '../../../context.ts'
+import { createMeter, type Meter } from '../../../output/progress.ts'
+import { plain } from '../../../output/text.ts'
+import { printWarnings } from '../../../output/warnings.ts'
 import type { ContentBlob } from '../content.ts'
+import { BlobCache } from './blob-cache.ts'
 import { type BlobStore, MAX_DOCUMENT_BYTES } from './blobs.ts'
-import { type Credentials, findCredentials } from './credentials.ts'
-import { isLoopback, type RegistryRequest, type Response, readJson, request } from './http.ts'
+import { Download } from './download.ts'
 import { type BlobDescriptor, type ContainerOrigin, MEDIA_TYPE } from './image.ts'
-import { DOCKER_HUB, parseReference, type Reference } from './reference.ts'
+import { parseReference, type Reference } from './reference.ts'
+import { type RetryOptions, retrying } from './retry.ts'
+import { Session } from './session.ts'
 
+const PARALLEL_DOWNLOADS = 4
 const MANIFEST_TYPES = [MEDIA_TYPE.index, MEDIA_TYPE.manifest, MEDIA_TYPE.dockerList, MEDIA_TYPE.dockerManifest].join()
 
-const token = z
-  .string()
-  .regex(/^[!-~]*$/)
-  .optional()
-const tokenSchema = z.object({ token, access_token: token })
-const errorsSchema = z.object({ errors: z.array(z.object({ message: z.string() })) })
+type Kind = 'manifests' | 'blobs'
 
 /** Pulls with the OCI distribution protocol. */
-export async function openRegistry(
-  location: string,
-  store: BlobStore,
-  env: NodeJS.ProcessEnv,
-  interrupted: AbortSignal,
-): Promise<ContainerOrigin> {
+export async function openRegistry(location: string, store: BlobStore, context: Context): Promise<ContainerOrigin> {
   const reference = parseReference(location)
-  const failed = new AbortController()
-  const session = new Session(reference, env, AbortSignal.any([interrupted, failed.signal]))
+  const pull = new Pull(reference, store, context)
+  try {
+    // Never from the cache: a tag moves, and the registry decides who may have the image.
+    const root = await pull.manifest(reference.version, MAX_DOCUMENT_BYTES)
+    return { root, has: () => true, fetch: (entry, kind) => pull.fetch(entry, kind), close: () => pull.close() }
+  } catch (error) {
+    await pull.close()
+    throw error
+  }
+}
 
-  async function download(kind: 'manifests' | 'blobs', version: string, maxBytes: number): Promise<ContentBlob> {
-    const { body } = await session.get(`${kind}/${version}`, kind === 'manifests' ? MANIFEST_TYPES : undefined)
-    const blob = await store.add(body, maxBytes).catch((error: Error) => {
-      if (error instanceof FleetError) throw error
-      throw new FleetError('unavailable', `the download of ${version} broke off (${error.message}); try again`)
-    })
-    const expected = version.startsWith('sha256:') ? version : String(body.headers['docker-content-digest'])
-    if (expected.startsWith('sha256:') && expected !== `sha256:${blob.digest}`)
-      throw new FleetError('corrupt', `what the registry sent for ${version} does not match its digest`)
+const mismatch = (version: string): FleetError =>
+  new FleetError('corrupt', `what the registry sent for ${version} does not match its digest`)
+
+/** Gets the objects of one image, from the cache where it can. */
+class Pull {
+  private readonly closed = new AbortController()
+  private readonly limit = pLimit(PARALLEL_DOWNLOADS)
+  private readonly fetches: Promise<unknown>[] = []
+  private readonly session: Session
+  private readonly cache: BlobCache
+  private readonly meter: Meter
+  private readonly retry: RetryOptions
+  private doneBytes = 0
+  private totalBytes = 0
+
+  constructor(
+    reference: Reference,
+    private readonly store: BlobStore,
+    context: Context,
+  ) {
+    const signal = AbortSignal.any([context.signal, this.closed.signal])
+    setMaxListeners(0, signal) // every connection listens
+    this.session = new Session(reference, context.terminal.env, signal)
+    this.cache = new BlobCache(store, context.terminal.env)
+    this.meter = createMeter(context, 'downloading')
+    const onRetry = (notice: string): void => {
+      this.meter.clear()
+      if (!context.json) printWarnings(context, [plain(notice)])
+    }
+    this.retry = { signal, onRetry }
+  }
+
+  fetch(descriptor: BlobDescriptor, kind: Kind): Promise<ContentBlob> {
+    const fetching = this.find(descriptor, kind)
+    this.fetches.push(fetching)
+    return fetching
+  }
+
+  /** A manifest is small and its tag can move, so a retry starts it over. */
+  manifest(version: string, maxBytes: number): Promise<ContentBlob> {
+    return retrying(async () => {
+      const response = await this.session.get(`manifests/${version}`, { accept: MANIFEST_TYPES })
+      const blob = await this.store.add(response.body, maxBytes)
+      const expected = version.startsWith('sha256:') ? version : response.header('docker-content-digest')
+      if (expected?.startsWith('sha256:') && expected !== `sha256:${blob.digest}`) throw mismatch(version)
+      return blob
+    }, this.retry)
+  }
+
+  /** Ends what is still running, so that nothing writes to the store afterwards. */
+  async close(): Promise<void> {
+    this.closed.abort()
+    await Promise.allSettled(this.fetches)
+    this.meter.clear()
+  }
+
+  private async find(descriptor: BlobDescriptor, kind: Kind): Promise<ContentBlob> {
+    const { digest, size } = descriptor
+    const blob =
+      this.store.get(digest) ??
+      (await this.limit(() => this.cache.load(descriptor))) ??
+      (await this.download(descriptor, kind))
+    if (blob.size !== size) throw new FleetError('corrupt', `${digest} does not have the size that the image states`)
     return blob
   }
 
-  async function fetch({ digest, size }: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob> {
-    try {
-      const maxBytes = kind === 'manifests' ? Math.min(size, MAX_DOCUMENT_BYTES) : size
-      const blob = store.get(digest) ?? (await download(kind, digest, maxBytes))
-      if (blob.size !== size) throw new FleetError('corrupt', `${digest} does not have the size that the image states`)
-      return blob
-    } catch (error) {
-      // Ends the other downloads, after this error has been reported.
-      setImmediate(() => failed.abort())
-      throw error
-    }
+  private async download(descriptor: BlobDescriptor, kind: Kind): Promise<ContentBlob> {
+    const { digest, size } = descriptor
+    if (kind === 'blobs') this.totalBytes += size
+    const blob = await this.limit(() =>
+      kind === 'blobs' ? this.blob(descriptor) : this.manifest(digest, Math.min(size, MAX_DOCUMENT_BYTES)),
+    )
+    await this.cache.save(blob)
+    return blob
   }
 
-  return { root: await download('manifests', reference.version, MAX_DOCUMENT_BYTES), has: () => true, fetch }
-}
-
-/** Requests to one repository, with the authorization that its registry asks for. */
-class Session {
-  private readonly base: URL
-  private authorization: string | undefined
-  private credentials: Credentials | undefined
-
-  constructor(
-    private readonly reference: Reference,
-    private readonly env: NodeJS.ProcessEnv,
-    private readonly signal: AbortSignal,
-  ) {
-    this.base = this.baseFor('https')
+  private async blob(descriptor: BlobDescriptor, isSecondTry = false): Promise<ContentBlob> {
+    const { digest, size } = descriptor
+    const download = new Download({
+      ...this.retry,
+      size,
+      get: headers => this.session.get(`blobs/${digest}`, headers),
+      onBytes: count => this.advance(count),
+    })
+    const blob = await this.store.add(download.bytes(), size)
+    if (digest === `sha256:${blob.digest}`) return blob
+    if (!download.wasResumed || isSecondTry) throw mismatch(digest)
+    // The pieces did not fit together, which says nothing about the object itself.
+    this.advance(-blob.size)
+    return this.blob(descriptor, true)
   }
 
-  async get(path: string, accept: string | undefined): Promise<Response> {
-    let response = await this.send(path, accept)
-    // Also for a token that expired during a long pull. A host that we were redirected to cannot ask for credentials.
-    if (response.status === 401 && response.url.origin === this.base.origin) {
-      response.body.destroy()
-      this.authorization = await this.authorize(response.body.headers['www-authenticate'] ?? '')
-      response = await this.send(path, accept)
-    }
-    if (response.status !== 200) throw await this.refusal(response, path)
-    return response
-  }
-
-  private baseFor(scheme: string): URL {
-    const { registry, repository } = this.reference
-    return new URL(`${scheme}://${registry === DOCKER_HUB ? 'registry-1.docker.io' : registry}/v2/${repository}/`)
-  }
-
-  private async send(path: string, accept: string | undefined): Promise<Response> {
-    try {
-      const options = { accept, authorization: this.authorization }
-      return await request(new URL(path, this.base), options, this.base, this.signal)
-    } catch (error) {
-      const { code = '' } = ((error as Error).cause ?? {}) as NodeJS.ErrnoException
-      const mayBePlain = ['EPROTO', 'ECONNRESET', 'ECONNREFUSED'].includes(code) && this.authorization === undefined
-      if (!mayBePlain || this.base.protocol === 'http:' || !isLoopback(this.base)) throw error
-      this.base.href = this.baseFor('http').href
-      return this.send(path, accept)
-    }
-  }
-
-  private async authorize(challenge: string): Promise<string | undefined> {
-    this.credentials ??= await findCredentials(this.reference, this.env)
-    const { credentials } = this
-    const basic = credentials && 'basic' in credentials ? `Basic ${credentials.basic}` : undefined
-    if (!/^bearer\s/i.test(challenge)) return basic
-    const parameter = (name: string): string | undefined =>
-      new RegExp(`[\\s,]${name}=(?:"([^"]*)"|([^\\s,]+))`, 'i').exec(challenge)?.slice(1).join('')
-    const realm = parameter('realm') ?? ''
-    if (!URL.canParse(realm)) throw new FleetError('unavailable', 'the registry asks for a token and names no server')
-    const url = new URL(realm)
-    const service = parameter('service')
-    const query = { ...(service && { service }), scope: `repository:${this.reference.repository}:pull` }
-    let options: RegistryRequest = { authorization: basic }
-    if (credentials && 'refreshToken' in credentials) {
-      const grant = { grant_type: 'refresh_token', refresh_token: credentials.refreshToken, client_id: 'fleetctl' }
-      options = { form: new URLSearchParams({ ...query, ...grant }) }
-    } else for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value)
-    const response = await request(url, options, this.base, this.signal)
-    if (response.status !== 200) throw await this.refusal(response, 'a token')
-    const answer = tokenSchema.safeParse(await readJson(response)).data
-    const bearer = answer?.token || answer?.access_token
-    if (!bearer) throw new FleetError('unavailable', `${url.host} answered without a token`)
-    return `Bearer ${bearer}`
-  }
-
-  private async refusal(response: Response, what: string): Promise<FleetError> {
-    const { status, url } = response
-    const message = errorsSchema.safeParse(await readJson(response)).data?.errors[0]?.message
-    const detail = message === undefined ? '' : ` (${message.replaceAll(/[^ -~]/g, ' ').slice(0, 200)})`
-    const answer = `${url.host} answered ${status}${detail} for ${what}`
-    const login = `"docker login ${this.reference.registry}" or "podman login"`
-    if (status === 404) return new FleetError('not-found', `${answer}; check the image's name and tag`)
-    if (status === 429) return new FleetError('unavailable', `${answer}; wait, or raise the limit with ${login}`)
-    if (status !== 401 && status !== 403) return new FleetError('unavailable', `${answer}; try again later`)
-    const why = this.credentials === undefined ? 'no credentials are stored' : 'the stored credentials were refused'
-    return new FleetError('unauthorized', `${answer}, and ${why}; check the image's name, or run ${login}`)
+  private advance(bytes: number): void {
+    this.doneBytes += bytes
+    this.meter.update(this.doneBytes, this.totalBytes)
   }
 }

@@ -1,0 +1,65 @@
+import { brokeOff, type Response } from './http.ts'
+import { Retries, type RetryOptions, TransientError } from './retry.ts'
+
+/** A download that has advanced by this share of its size gets its retries anew, which also bounds their number. */
+const PROGRESS_SHARE = 0.01
+
+export interface DownloadOptions extends RetryOptions {
+  readonly size: number
+  /** Requests the object. The answer has the status 200, or 206 or 416 if a range was asked for. */
+  get(headers: Record<string, string>): Promise<Response>
+  onBytes(count: number): void
+}
+
+/** The bytes of an object that never changes, over as many connections as it takes. The caller verifies them. */
+export class Download {
+  /** Whether the bytes came from more than one response. */
+  wasResumed = false
+  private offset = 0
+  private takesRanges = true
+
+  constructor(private readonly options: DownloadOptions) {}
+
+  async *bytes(): AsyncGenerator<Uint8Array> {
+    const { size } = this.options
+    const retries = new Retries(this.options)
+    for (let checkpoint = 0; ; ) {
+      try {
+        return yield* this.attempt()
+      } catch (error) {
+        if (this.offset > 0 && this.offset === size) return
+        if (this.offset - checkpoint > size * PROGRESS_SHARE) {
+          checkpoint = this.offset
+          retries.reset()
+        }
+        await retries.after(error)
+      }
+    }
+  }
+
+  private async *attempt(): AsyncGenerator<Uint8Array> {
+    const { get, size, onBytes } = this.options
+    this.wasResumed = this.offset > 0
+    const response = await get(this.wasResumed && this.takesRanges ? { range: `bytes=${this.offset}-` } : {})
+    let position = this.startOf(response)
+    for await (const piece of response.body) {
+      // A server that ignores Range sends again what we have.
+      const fresh = piece.subarray(Math.max(0, this.offset - position))
+      position += piece.byteLength
+      this.offset += fresh.byteLength
+      onBytes(fresh.byteLength)
+      if (fresh.byteLength > 0) yield fresh
+    }
+    const isWholeObject = response.status === 200 && response.header('content-length') !== undefined
+    if (this.offset < size && !isWholeObject) throw brokeOff(response.url, 'it ended early')
+  }
+
+  private startOf(response: Response): number {
+    if (response.status === 200) return 0
+    const start = Number(/^bytes (\d+)-/.exec(response.header('content-range') ?? '')?.[1])
+    if (response.status === 206 && start <= this.offset) return start
+    response.discard()
+    this.takesRanges = false
+    throw new TransientError(`${response.url.host} cannot resume a download`, { remedy: 'try again later' })
+  }
+}

@@ -1,0 +1,46 @@
+import { BlockList, isIP } from 'node:net'
+import { FleetError } from '../../../../protocol/index.ts'
+
+export interface ProxySettings {
+  /** The variable that names the proxy. Messages give this, since the URL may hold a password. */
+  readonly variable: string
+  readonly url: string
+  readonly noProxy: string
+}
+
+/** All that leaves this machine is HTTPS, so HTTP_PROXY only stands in for HTTPS_PROXY. */
+const VARIABLES = ['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy']
+
+export function proxyIn(env: NodeJS.ProcessEnv): ProxySettings | undefined {
+  const variable = VARIABLES.find(name => env[name]?.trim())
+  if (variable === undefined) return undefined
+  const value = env[variable]!.trim()
+  return {
+    variable,
+    url: value.includes('://') ? value : `http://${value}`,
+    noProxy: env.NO_PROXY || env.no_proxy || '',
+  }
+}
+
+export function assertUsable({ variable, url }: ProxySettings): void {
+  if (URL.canParse(url) && /^(https?|socks5):/i.test(url) && !/%(?![\da-f]{2})/i.test(url)) return
+  throw new FleetError(
+    'bad-input',
+    `${variable} is not the address of a proxy; write http://[USER:PASSWORD@]HOST:PORT, with the password URL-encoded`,
+  )
+}
+
+/** Whether NO_PROXY has `*` or a range such as 10.0.0.0/8 for this host. undici matches its names, but not these. */
+export function isExempt({ hostname }: URL, { noProxy }: ProxySettings): boolean {
+  const entries = noProxy.split(/[,\s]+/)
+  const address = hostname.replaceAll(/[[\]]/g, '')
+  const familyOf = (text: string): 'ipv4' | 'ipv6' => (isIP(text) === 6 ? 'ipv6' : 'ipv4')
+  const ranges = new BlockList()
+  for (const entry of entries) {
+    const [, network = '', prefix] = /^([^/]*)(?:\/(\d+))?$/.exec(entry) ?? []
+    const bits = isIP(network) === 6 ? 128 : 32
+    if (isIP(network) !== 0 && Number(prefix ?? bits) <= bits)
+      ranges.addSubnet(network, Number(prefix ?? bits), familyOf(network))
+  }
+  return entries.includes('*') || (isIP(address) !== 0 && ranges.check(address, familyOf(address)))
+}

@@ -1,0 +1,85 @@
+// When a request to a registry is repeated. undici's own retries cannot be interrupted while they wait, and can neither
+// renew a token or a signed URL nor resume from a server that ignores Range.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { FleetError } from '../../../../protocol/index.ts'
+import { span } from '../../../output/text.ts'
+
+const MAX_RETRIES = 5
+const FIRST_DELAY_MS = 500
+const MAX_RETRY_AFTER_MS = 60_000
+
+interface Advice {
+  /** What the user can do if it lasts. */
+  readonly remedy: string
+  readonly retryAfterMs?: number | undefined
+  readonly maxRetries?: number | undefined
+  readonly cause?: unknown
+}
+
+/** A failure that may pass. */
+export class TransientError extends Error {
+  constructor(
+    message: string,
+    readonly advice: Advice,
+  ) {
+    super(message, { cause: advice.cause })
+  }
+}
+
+export const isTransientStatus = (status: number): boolean =>
+  status === 408 || status === 429 || (status >= 500 && status !== 501 && status !== 505)
+
+/** Reads Retry-After, which is a number of seconds or a date. */
+export function retryAfterMs(header: string | undefined, now: number): number | undefined {
+  if (header === undefined) return undefined
+  const ms = /^\d+(\.\d+)?$/.test(header) ? Number(header) * 1000 : Date.parse(header) - now
+  return Number.isFinite(ms) ? Math.max(0, ms) : undefined
+}
+
+/** How long to wait after the failure number `failures`, or the error to give up with. `random` is 0 to 1. */
+export function nextDelayMs(error: TransientError, failures: number, random: number): number | FleetError {
+  const { remedy, retryAfterMs = 0, maxRetries = MAX_RETRIES } = error.advice
+  const giveUp = (why: string): FleetError =>
+    new FleetError('unavailable', `${error.message}, ${why}; ${remedy}`, { cause: error })
+  if (retryAfterMs > MAX_RETRY_AFTER_MS) return giveUp(`and asks for a wait of ${span(retryAfterMs)}`)
+  if (failures > maxRetries) return giveUp(`in the last of ${failures} attempts`)
+  return Math.max(retryAfterMs, FIRST_DELAY_MS * 2 ** (failures - 1) * (1 + random / 4))
+}
+
+export interface RetryOptions {
+  readonly signal: AbortSignal
+  onRetry(notice: string): void
+}
+
+/** Counts the failures of one operation. */
+export class Retries {
+  private failures = 0
+
+  constructor(private readonly options: RetryOptions) {}
+
+  /** Waits until the next attempt is due. Throws if there is to be none. */
+  async after(error: unknown): Promise<void> {
+    const { signal, onRetry } = this.options
+    signal.throwIfAborted()
+    if (!(error instanceof TransientError)) throw error
+    const delayMs = nextDelayMs(error, ++this.failures, Math.random())
+    if (typeof delayMs !== 'number') throw delayMs
+    onRetry(`${error.message}; trying again in ${Math.round(delayMs / 1000)} s`)
+    await sleep(delayMs, undefined, { signal })
+  }
+
+  reset(): void {
+    this.failures = 0
+  }
+}
+
+export async function retrying<T>(attempt: () => Promise<T>, options: RetryOptions): Promise<T> {
+  const retries = new Retries(options)
+  for (;;) {
+    try {
+      return await attempt()
+    } catch (error) {
+      await retries.after(error)
+    }
+  }
+}

@@ -1,0 +1,296 @@
+import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import dns from 'node:dns'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
+import { describe, expect, type TestContext, test, vi } from 'vitest'
+import { BlobCache } from '../../../../cli/images/build/container/blob-cache.ts'
+import { createBlobStore } from '../../../../cli/images/build/container/blobs.ts'
+import { isExempt } from '../../../../cli/images/build/container/proxy.ts'
+import { nextDelayMs, retryAfterMs, TransientError } from '../../../../cli/images/build/container/retry.ts'
+import { Layout, writeFiles } from '../../../support/containers.ts'
+import { lacks } from '../../../support/needs.ts'
+import { listen, type OpenOptions, openImage, serve } from './container-support.ts'
+import { sh, signal } from './support.ts'
+
+const layout = new Layout()
+const image = await layout.image([{ data: randomBytes(300_000) }])
+const manifest = JSON.parse(String(layout.blobs.get(image.digest)))
+const LAYER = `blobs/${manifest.layers[0].digest}`
+const layer = layout.blobs.get(manifest.layers[0].digest)!
+
+/** Answers one request in place of the registry. `bytes` is the whole object. */
+type Fault = (response: ServerResponse, bytes: Buffer, request: IncomingMessage) => unknown
+
+const startOf = ({ headers }: IncomingMessage): number => Number(/\d+/.exec(headers.range ?? '0')![0])
+
+function sendHead(response: ServerResponse, { length }: Buffer, start: number): ServerResponse {
+  const range = start === 0 ? {} : { 'content-range': `bytes ${start}-${length - 1}/${length}` }
+  return response.writeHead(start === 0 ? 200 : 206, { 'content-length': length - start, ...range })
+}
+
+const healthy: Fault = (response, bytes, request) =>
+  sendHead(response, bytes, startOf(request)).end(bytes.subarray(startOf(request)))
+const whole: Fault = (response, bytes) => sendHead(response, bytes, 0).end(bytes)
+const reset: Fault = response => response.destroy()
+const status =
+  (code: number, headers = {}): Fault =>
+  response =>
+    response.writeHead(code, headers).end('<html>')
+const cutAfter =
+  (count: number): Fault =>
+  (response, bytes, request) => {
+    const start = startOf(request)
+    sendHead(response, bytes, start).write(bytes.subarray(start, start + count))
+    // Not at once, since a client may drop what it has not read when the connection ends.
+    setTimeout(() => response.socket?.end(), 150)
+  }
+
+/** A registry that answers the first requests for each path with its faults. */
+async function registryWith({ onTestFinished }: TestContext, faults: Record<string, Fault[]> = {}) {
+  const dir = mkdtempSync(join(tmpdir(), 'fleetctl-registry-'))
+  onTestFinished(() => rmSync(dir, { recursive: true }))
+  const requests: { path: string; start: number; at: number }[] = []
+  const handler = (request: IncomingMessage, response: ServerResponse): void => {
+    const path = request.url!.replace(/^\/(v2\/shop\/)?|\?.*/g, '')
+    requests.push({ path, start: startOf(request), at: performance.now() })
+    const bytes = layout.blobs.get(path === 'manifests/1' ? image.digest : path.split('/')[1]!)
+    ;(faults[path]?.shift() ?? healthy)(response, bytes ?? Buffer.from('{"token":"t"}'), request)
+  }
+  const host = await serve(handler, onTestFinished)
+  return {
+    ...{ dir, host, handler, requests, cache: join(dir, '.cache/fleetctl/blobs') },
+    pull: (options?: OpenOptions) => openImage(dir, `docker://${host}/shop:1`, options),
+    layerRequests: () => requests.filter(({ path }) => path === LAYER),
+  }
+}
+
+const challenge: Fault = (response, _, { headers }) =>
+  response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end()
+
+describe.concurrent('a pull', () => {
+  test.for<[string, () => Record<string, Fault[]>]>([
+    ['a 502 for the manifest', () => ({ 'manifests/1': [status(502)] })],
+    ['a cut manifest', () => ({ 'manifests/1': [cutAfter(20)] })],
+    ['a 503 for the configuration', () => ({ [`blobs/${manifest.config.digest}`]: [status(503)] })],
+    ['a 429 for a layer', () => ({ [LAYER]: [status(429)] })],
+    ['a reset connection', () => ({ [LAYER]: [reset] })],
+    ['a failing token server', () => ({ 'manifests/1': [challenge, challenge], token: [status(500)] })],
+    ['a cut token', () => ({ 'manifests/1': [challenge, challenge], token: [cutAfter(3)] })],
+    ['a token that expires before a download is resumed', () => ({ [LAYER]: [cutAfter(1000), challenge] })],
+    ['a server that ignores Range', () => ({ [LAYER]: [cutAfter(100_000), whole] })],
+    ['a server that refuses Range', () => ({ [LAYER]: [cutAfter(100_000), status(416)] })],
+    ['a body that just ends', () => ({ [LAYER]: [(out, bytes) => out.writeHead(200).end(bytes.subarray(0, 999))] })],
+    [
+      'a wrong first piece',
+      () => ({ [LAYER]: [(out, bytes, request) => cutAfter(999)(out, Buffer.alloc(bytes.length), request)] }),
+    ],
+  ])('succeeds after %s', async ([, faultsOf], context) => {
+    const faults = faultsOf()
+    let output = ''
+    const { pull } = await registryWith(context, faults)
+    const { digests } = await pull({ onOutput: more => (output += more) })
+    context.expect(digests).toEqual((await (await registryWith(context)).pull()).digests)
+    context.expect(Object.values(faults).flat()).toEqual([])
+    context.expect(output).toMatch(/warning: .*; trying again in 1 s\n/)
+  })
+
+  test('resumes a download for as long as it advances, and shows its progress', async context => {
+    const { pull, layerRequests } = await registryWith(context, { [LAYER]: Array(6).fill(cutAfter(40_000)) })
+    let output = ''
+    await pull({ onOutput: more => (output += more) })
+    const starts = layerRequests().map(({ start }) => start)
+    context.expect(starts.map((start, at) => start > (starts[at - 1] ?? -1))).toEqual(Array(7).fill(true))
+    context.expect(output).toMatch(/downloading █+░+ [\d.]+ KiB of 29\d KiB/)
+  })
+
+  test('waits as long as Retry-After says', async context => {
+    const { pull, layerRequests } = await registryWith(context, { [LAYER]: [status(429, { 'retry-after': '2' })] })
+    await pull()
+    const [first, second] = layerRequests()
+    context.expect(second!.at - first!.at).toBeGreaterThan(1950)
+  })
+
+  test.for<[string, Fault, RegExp]>([
+    ['a long Retry-After', status(429, { 'retry-after': '7200' }), /429 .*asks for a wait of 2h; .*docker login/],
+    ['a 404', status(404), /answered 404/],
+    ['a 403', status(403), /answered 403/],
+  ])('fails at once after %s', async ([, fault, message], context) => {
+    const { pull, layerRequests } = await registryWith(context, { [LAYER]: [fault] })
+    await context.expect(pull()).rejects.toThrow(message)
+    context.expect(layerRequests()).toHaveLength(1)
+  })
+
+  test('gives up early on a host that has never answered', async context => {
+    const { pull } = await registryWith(context, { 'manifests/1': Array(9).fill(reset) })
+    await context.expect(pull()).rejects.toThrow(/cannot reach .*last of 3 attempts; check the registry's address/)
+  })
+
+  test('can be interrupted while it waits', async context => {
+    const { pull } = await registryWith(context, { [LAYER]: [status(429, { 'retry-after': '60' })] })
+    const interrupt = new AbortController()
+    const onOutput = (output: string): void => {
+      if (output.includes('trying again')) setImmediate(() => interrupt.abort(new Error('interrupted')))
+    }
+    await context.expect(pull({ signal: interrupt.signal, onOutput })).rejects.toThrow('interrupted')
+  })
+
+  test('resumes through a redirect, which gets neither the token nor the refresh token', async context => {
+    const seen: string[] = []
+    const storageFaults = [healthy, cutAfter(1000)]
+    const storage = await serve(async (request, response) => {
+      seen.push(`${request.headers.authorization} ${request.headers.range} ${await text(request)}`)
+      ;(storageFaults.shift() ?? healthy)(
+        response,
+        request.url === '/t' ? Buffer.from('{"token":"t"}') : layer,
+        request,
+      )
+    }, context.onTestFinished)
+    const to = (path: string): Fault => status(307, { location: `http://${storage}/${path}` })
+    const faults = { 'manifests/1': [challenge], token: [to('t')], [LAYER]: [to('a'), to('b')] }
+    const { dir, host, pull } = await registryWith(context, faults)
+    await writeFiles(dir, { '.docker/config.json': JSON.stringify({ auths: { [host]: { identitytoken: 'r' } } }) })
+    await pull()
+    context.expect(seen).toEqual(['undefined undefined ', 'undefined undefined ', 'undefined bytes=1000- '])
+  })
+})
+
+test('the delays double, and the sixth failure is the last', () => {
+  const error = new TransientError('it answered 502', { remedy: 'try again later' })
+  expect([1, 2, 3, 4, 5].map(failures => nextDelayMs(error, failures, 0))).toEqual([500, 1000, 2000, 4000, 8000])
+  expect(nextDelayMs(error, 6, 0)).toMatchObject({ code: 'unavailable', message: expect.stringContaining('502') })
+})
+
+test('Retry-After may be seconds, a date or nonsense', () => {
+  const headers = ['3', 'Thu, 01 Jan 1970 00:00:15 GMT', 'Thu, 01 Jan 1970 00:00:01 GMT', 'soon']
+  expect(headers.map(header => retryAfterMs(header, 10_000))).toEqual([3000, 5000, 0, undefined])
+})
+
+describe('the cache', () => {
+  test('leaves only the manifest to ask for, also after two pulls at once', async context => {
+    const { pull, requests, cache } = await registryWith(context)
+    const [first, second] = await Promise.all([pull(), pull()])
+    requests.length = 0
+    expect([await pull(), second]).toEqual([first, first])
+    expect(requests.map(({ path }) => path)).toEqual(['manifests/1'])
+    expect(readdirSync(cache)).toHaveLength(2)
+  })
+
+  test('is repaired when an entry is damaged', async context => {
+    const { pull, layerRequests, cache } = await registryWith(context)
+    const first = await pull()
+    writeFileSync(join(cache, LAYER.split(':')[1]!), Buffer.alloc(layer.length))
+    expect([await pull(), await pull()]).toEqual([first, first])
+    expect(layerRequests()).toHaveLength(2)
+  })
+
+  test('may be deleted during a pull, unusable or turned off', async context => {
+    const faults: Record<string, Fault[]> = {}
+    const { dir, pull, layerRequests, cache } = await registryWith(context, faults)
+    faults[LAYER] = [(...args) => [rmSync(cache, { recursive: true }), healthy(...args)]]
+    const first = await pull()
+    writeFileSync(join(dir, 'file'), '')
+    expect(await pull({ env: { XDG_CACHE_HOME: join(dir, 'file') } })).toEqual(first)
+    expect(await pull({ env: { FLEETCTL_BUILD_CACHE: 'off' } })).toEqual(first)
+    expect(layerRequests()).toHaveLength(3)
+  })
+
+  test('drops what was used longest ago when it is full', async context => {
+    const { dir, cache: directory } = await registryWith(context)
+    const store = await createBlobStore(signal)
+    context.onTestFinished(store.close)
+    const cache = new BlobCache(store, { HOME: dir }, { files: 10, bytes: 250 })
+    const blobs = await Promise.all([100, 101, 102, 251].map(size => store.add([Buffer.alloc(size)])))
+    for (const [at, blob] of blobs.slice(0, 2).entries()) {
+      await cache.save(blob)
+      utimesSync(join(directory, blob.digest), at, at)
+    }
+    await cache.load({ mediaType: 'a', digest: `sha256:${blobs[0]!.digest}`, size: 100 })
+    for (const blob of blobs.slice(2)) await cache.save(blob)
+    expect(readdirSync(directory).sort()).toEqual([blobs[0]!.digest, blobs[2]!.digest].sort())
+  })
+})
+
+describe('a proxy', () => {
+  /** Tunnels every request to `target`, or refuses it. */
+  async function proxyTo(target?: string) {
+    const seen: string[] = []
+    const server = createServer().on('connect', ({ url, headers }, socket) => {
+      seen.push(`${url} ${headers['proxy-authorization']}`)
+      socket.on('error', () => undefined)
+      if (target === undefined) return void socket.end('HTTP/1.1 407 Log in\r\n\r\n')
+      const upstream = connect(Number(target.split(':')[1]), '127.0.0.1').on('error', () => socket.destroy())
+      socket.write('HTTP/1.1 200 OK\r\n\r\n')
+      socket.pipe(upstream).pipe(socket)
+    })
+    return { address: await listen(server), seen }
+  }
+
+  test.skipIf(lacks('openssl'))('carries a pull from a registry that only it can reach', async context => {
+    const { dir, handler, pull } = await registryWith(context)
+    sh(
+      dir,
+      `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=ca \
+        -addext subjectAltName=DNS:registry.invalid`,
+    )
+    const [key, cert] = ['key', 'cert'].map(name => readFileSync(join(dir, name)))
+    const proxy = await proxyTo(await listen(createTlsServer({ key, cert }, handler)))
+    const env = { HTTPS_PROXY: `http://ann:p%40ss@${proxy.address}` }
+    const source = 'docker://registry.invalid/shop:1'
+    await expect(openImage(dir, source, { env })).rejects.toThrow(/self-signed.*NODE_EXTRA_CA_CERTS/)
+    // Node reads NODE_EXTRA_CA_CERTS only when it starts.
+    const program = `import('${import.meta.dirname}/../../../../cli/images/build/container/index.ts')
+      .then(({ openContainer }) => openContainer(
+        { signal: new AbortController().signal, json: true, terminal: process }, '${source}', '.'))
+      .then(content => { console.log(content.blobs[0].digest); return content.close() })`
+    const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', '-e', program], {
+      env: { ...env, HOME: dir, NODE_EXTRA_CA_CERTS: join(dir, 'cert') },
+    })
+    expect(stdout.trim()).toBe((await pull()).digests[0])
+    expect([...new Set(proxy.seen)]).toEqual([`registry.invalid:443 Basic ${btoa('ann:p@ss')}`])
+  })
+
+  test.for(['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY'])(
+    'in %s is used, but not for loopback',
+    async (name, context) => {
+      const { dir, pull } = await registryWith(context)
+      const { address, seen } = await proxyTo()
+      const env = { [name]: address, NO_PROXY: 'other.invalid' }
+      await pull({ env })
+      expect(seen).toEqual([])
+      await expect(openImage(dir, 'docker://registry.invalid/a', { env })).rejects.toThrow(`(407); put it into ${name}`)
+    },
+  )
+
+  test('is bypassed for a host in NO_PROXY', async context => {
+    const { dir, host } = await registryWith(context)
+    const { address, seen } = await proxyTo()
+    const { lookup } = dns
+    const spy = vi.spyOn(dns, 'lookup').mockImplementation((_, ...rest) => lookup('127.0.0.1', ...rest))
+    context.onTestFinished(() => spy.mockRestore())
+    const source = `docker://registry.corp.invalid:${host.split(':')[1]}/shop:1`
+    for (const NO_PROXY of ['a.invalid, registry.corp.invalid', '.corp.invalid', 'a.invalid,*'])
+      await expect(openImage(dir, source, { env: { HTTPS_PROXY: address, NO_PROXY } })).rejects.toThrow(/speak HTTPS/)
+    expect(seen).toEqual([])
+  })
+
+  test('is used for an address outside the ranges of NO_PROXY', () => {
+    const proxy = { variable: '', url: '', noProxy: '192.0.2.0/25,2001:db8::/32,192.0.2.0/99,name' }
+    const hosts = ['192.0.2.1', '[2001:db8::1]', '192.0.2.200', 'registry.invalid']
+    expect(hosts.map(host => isExempt(new URL(`https://${host}`), proxy))).toEqual([true, true, false, false])
+  })
+
+  test('with a malformed address is refused without its password', async context => {
+    const { dir } = await registryWith(context)
+    const env = { HTTPS_PROXY: 'http://ann:s3/cret@127.0.0.1:1' }
+    const message = await openImage(dir, 'docker://registry.invalid/a', { env }).catch(error => error.message)
+    expect(message).toContain('HTTPS_PROXY is not the address of a proxy')
+    expect(message).not.toContain('cret')
+  })
+})
