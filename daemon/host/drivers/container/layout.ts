@@ -5,13 +5,18 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import tar from 'tar-stream'
 import * as z from 'zod'
-import { check, FleetError, issueText } from '../../../../protocol/index.ts'
+import {
+  bestForHost,
+  check,
+  FleetError,
+  hostPlatform,
+  issueText,
+  type Platform,
+  platformName,
+} from '../../../../protocol/index.ts'
 
 const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 const MAX_MANIFESTS = 1024
-
-/** Where Node's name for a processor differs from the image specification's. */
-const ARCHITECTURES: Record<string, string> = { x64: 'amd64', ia32: '386', ppc64: 'ppc64le' }
 
 const descriptor = z.object({ digest: z.string().regex(/^sha256:[0-9a-f]{64}$/) })
 const documentSchema = z.union([
@@ -58,29 +63,34 @@ async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | 
 
 /** Throws `refused` if the layout has no image for this host's processor. */
 export async function readLayout(slot: string): Promise<LayoutImage> {
-  const architecture = ARCHITECTURES[process.arch] ?? process.arch
-  const armVersion = `v${(process.config.variables as { arm_version?: string }).arm_version ?? 7}`
-  const others = new Set<string>()
+  const host = hostPlatform(process.arch, (process.config.variables as { arm_version?: string }).arm_version)
+  const offers: { platform: Platform; image: LayoutImage }[] = []
+  // What is malformed after this host's image, such as an artifact, is none of its concern.
+  const read = <T>(schema: z.ZodType<T>, path: string): Promise<T | undefined> =>
+    readDocument(schema, join(slot, path)).catch(error =>
+      bestForHost(offers, host) ? undefined : Promise.reject(error),
+    )
   const paths = new Set(['index.json'])
   for (const path of paths) {
     // An index may list platforms that were not copied.
-    const document = await readDocument(documentSchema, join(slot, path))
+    const document = await read(documentSchema, path)
     if (document === undefined) continue
     if ('manifests' in document) {
       for (const entry of document.manifests) if (paths.size < MAX_MANIFESTS) paths.add(pathOf(entry))
       continue
     }
     const config = pathOf(document.config)
-    const found = await readDocument(configSchema, join(slot, config))
+    const found = await read(configSchema, config)
     if (found === undefined || found.os === 'unknown') continue
-    const isTooNew = architecture === 'arm' && found.variant > armVersion
-    if (found.os === 'linux' && found.architecture === architecture && !isTooNew)
-      return { config, layers: document.layers.map(pathOf), user: found.config?.User ?? '' }
-    others.add([found.os, found.architecture, found.variant].filter(Boolean).join('/'))
+    const image = { config, layers: document.layers.map(pathOf), user: found.config?.User ?? '' }
+    offers.push({ platform: found, image })
   }
+  const best = bestForHost(offers, host)
+  if (best !== undefined) return best.image
+  const others = new Set(offers.map(({ platform }) => platformName(platform)))
   throw new FleetError(
     'refused',
-    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is linux/${architecture}; ` +
+    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is ${platformName(host)}; ` +
       'deploy an image for that platform',
   )
 }
