@@ -17,7 +17,7 @@ export {
 } from './entry.ts'
 export { cannotRead, readFileEntry } from './file.ts'
 export type { Part, Tree } from './parts.ts'
-export { isExecutable, readExecutable, readPlainFile } from './single-file.ts'
+export { isExecutable, readPlainFile, readSingleFile } from './single-file.ts'
 export { assertFits, MAX_IMAGE_BYTES } from './size-limit.ts'
 export { openTree } from './tree.ts'
 export { quote, Warnings } from './warnings.ts'

@@ -34,16 +34,17 @@ export async function readPlainFile(
   return joinParts(parts, warnings.lines(), () => void headOf(file, 0))
 }
 
-/** A tree that holds one executable under its own name. */
-export async function readExecutable(
+/** A tree that holds one file under its own name, with `addedMode` on top of its own. */
+export async function readSingleFile(
   location: string,
   info: BigIntStats,
   signal: AbortSignal,
   rules: CredentialRules,
+  addedMode = 0,
 ): Promise<Tree> {
   const { file, warnings } = await inspect(location, info, signal, rules)
   assertPath(file.path, location)
-  return openTree([{ ...file, mode: file.mode | 0o100 }], warnings, () => void headOf(file, 0))
+  return openTree([{ ...file, mode: file.mode | addedMode }], warnings, () => void headOf(file, 0))
 }
 
 async function inspect(

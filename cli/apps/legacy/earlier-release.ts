@@ -7,6 +7,7 @@ import { selectionOf } from '../../images/build/selection.ts'
 import type { DeployFile } from '../file.ts'
 import { warn } from '../preflight.ts'
 import { isInFleet, locateTree } from '../source.ts'
+import { packageUse } from './unpacked-package.ts'
 
 const EXCLUDED_BY_0_2 = ['.git', '/.env', '/.env.*']
 
@@ -25,7 +26,9 @@ export async function deployedEarlier(
     async measure(packing) {
       const { root, exclude } = await locateTree(file)
       const select = selectionOf([...EXCLUDED_BY_0_2, ...exclude], file.include)
-      return measureOnce(context, await openSource(root, { kind: 'tree', select, ...packing }, context.signal))
+      const { keepsPackages } = await packageUse(root, file.run)
+      const options = { kind: 'tree', select, keepsPackages, ...packing } as const
+      return measureOnce(context, await openSource(root, options, context.signal))
     },
   })
   if (earlier === undefined) return undefined

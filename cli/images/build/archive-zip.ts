@@ -26,6 +26,18 @@ export async function readZip(path: string, unpacking: Unpacking): Promise<void>
   await eachMember(path, (zip, member) => addMember(zip, member, unpacking))
 }
 
+/** Throws unless the record that ends a zip is there. */
+export async function assertZipEnds(path: string): Promise<void> {
+  const zip = await yauzl.openPromise(path, { autoClose: false })
+  zip.close()
+}
+
+export async function zipMembers(path: string): Promise<string[]> {
+  const names: string[] = []
+  await eachMember(path, async (_zip, member) => void names.push(nameOf(member, true)))
+  return names
+}
+
 async function eachMember(path: string, visit: (zip: ZipFile, member: Entry) => Promise<void>): Promise<void> {
   const zip = await yauzl.openPromise(path, { decodeStrings: false, autoClose: false })
   try {

@@ -8,18 +8,21 @@ import {
   type PathSelection,
   quote,
   readDirectory,
-  readExecutable,
   readFileEntry,
   readPlainFile,
+  readSingleFile,
 } from '../../../protocol/tree/index.ts'
 import { openArchive } from './archive.ts'
 import type { Content } from './content.ts'
+import { assertCompletePackage, isPackageFile } from './package-file.ts'
 
 export interface SourceOptions extends CredentialRules {
   /** By default a directory is a tree, and anything else a file. */
   readonly kind?: 'tree' | 'file' | undefined
   /** What to take of a directory or an archive. By default, everything. */
   readonly select?: PathSelection | undefined
+  /** Whether a zip such as app.jar goes into the tree as it is. By default it is unpacked. */
+  readonly keepsPackages?: boolean
 }
 
 /** Opens a directory, an archive or a file as the content of an image. The caller closes it. */
@@ -37,9 +40,14 @@ export async function openSource(path: string, options: SourceOptions, signal: A
   if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
   if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal, rules)) }
   const file = readFileEntry(await realpath(location), basename(location), info)
+  if (options.keepsPackages === true && isPackageFile(file)) {
+    await assertCompletePackage(location)
+    return { kind, location, close, ...(await readSingleFile(location, info, signal, rules)) }
+  }
   const archive = await openArchive(location, file, rules, signal)
   if (archive !== undefined) return archive
-  if (isExecutable(file)) return { kind, location, close, ...(await readExecutable(location, info, signal, rules)) }
+  if (isExecutable(file))
+    return { kind, location, close, ...(await readSingleFile(location, info, signal, rules, 0o100)) }
   throw new FleetError(
     'bad-input',
     `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +

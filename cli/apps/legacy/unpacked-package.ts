@@ -1,0 +1,54 @@
+// Version 0.2 unpacked a source such as app.jar, and some deploy files were written to suit that. They keep working.
+import { realpath, stat } from 'node:fs/promises'
+import { basename, posix } from 'node:path'
+import type { RunSettings } from '../../../protocol/index.ts'
+import { readFileEntry } from '../../../protocol/tree/index.ts'
+import { isPackageFile, packageMembers } from '../../images/build/package-file.ts'
+
+export interface PackageUse {
+  /** False where the command needs the package's content. */
+  readonly keepsPackages: boolean
+  readonly warnings: readonly string[]
+}
+
+const AS_FILE: PackageUse = { keepsPackages: true, warnings: [] }
+
+/** How a release with these settings uses the source at `path`. It matters only if that is a package. */
+export async function packageUse(path: string, run: RunSettings): Promise<PackageUse> {
+  const name = basename(path)
+  const info = await stat(path, { bigint: true })
+  if (!info.isFile() || !isPackageFile(readFileEntry(await realpath(path), name, info))) return AS_FILE
+  if (wordsOf(run).some(word => isPatternFor(word, name))) return AS_FILE
+  const used = memberUsed(wordsOf([run.command, run.env]), await packageMembers(path))
+  const warning =
+    used === undefined
+      ? `${name} is deployed as one file, which run.command does not name; to have it unpacked, give it a .zip name`
+      : `${name} is unpacked, because the command uses "${used}" in it; to deploy it as one file, name it in ` +
+        'run.command, and to keep it unpacked without this warning, give it a .zip name'
+  return { keepsPackages: used === undefined, warnings: [warning] }
+}
+
+/** The words of all strings in a value. Paths in the slot become relative to it. */
+function wordsOf(value: unknown): string[] {
+  if (typeof value === 'object' && value !== null) return Object.values(value).flatMap(wordsOf)
+  if (typeof value !== 'string') return []
+  const words = value.replaceAll(/\$\{?(FLEET_SLOT|PWD)\b\}?|\$\(pwd\)/g, '.').split(/[\s"'=:;,()[\]&|<>]+/)
+  return words.filter(Boolean).map(word => posix.normalize(word))
+}
+
+/** `app.jar`, `*.jar` or `app-*.jar`, also with a path inside it, as Python allows. */
+function isPatternFor(word: string, name: string): boolean {
+  const [start = '', ...rest] = word.split('/')[0]!.split('*')
+  return rest.length === 0 ? start === name : name.startsWith(start) && name.endsWith(rest.at(-1)!)
+}
+
+/** A word that names a file, directory, Java class or Python module of the package, or else all of it. */
+function memberUsed(words: readonly string[], members: readonly string[]): string | undefined {
+  const isMember = (word: string): boolean => {
+    const path = word.replace(/\/\*?$/, '')
+    const files = [path, ...['.class', '.py'].map(suffix => `${path.replaceAll('.', '/')}${suffix}`)]
+    const directories = [`${path}/`, `${path.replaceAll('.', '/')}/`]
+    return members.some(member => files.includes(member) || directories.some(each => member.startsWith(each)))
+  }
+  return words.find(isMember) ?? words.find(word => word === '.' || word === './')
+}

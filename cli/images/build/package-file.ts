@@ -1,0 +1,24 @@
+import { FleetError } from '../../../protocol/index.ts'
+import { type FileEntry, headOf, quote } from '../../../protocol/tree/index.ts'
+import { assertZipEnds, isZip, zipMembers } from './archive-zip.ts'
+
+/** Java's and Python's packages, and PHP's. Only their names tell them from a zip that is meant to be unpacked. */
+const PACKAGE_NAME = /\.(jar|war|ear|aar|hpi|jpi|whl|egg|pex|par|pyz|pyzw|phar)$/i
+
+/** Whether a file is a zip that a runtime reads as it is. One with a launcher before it is a program like any other. */
+export const isPackageFile = (file: FileEntry): boolean => PACKAGE_NAME.test(file.path) && isZip(headOf(file, 4))
+
+const damaged = (location: string, error: Error): FleetError =>
+  error instanceof FleetError
+    ? error
+    : new FleetError(
+        'bad-input',
+        `${quote(location)} is damaged or incomplete (${error.message}); download or build it again`,
+      )
+
+/** Throws `bad-input` if a package is cut off, which its runtime would notice only on a host. */
+export const assertCompletePackage = (location: string): Promise<void> =>
+  assertZipEnds(location).catch(error => Promise.reject(damaged(location, error)))
+
+export const packageMembers = (location: string): Promise<string[]> =>
+  zipMembers(location).catch(error => Promise.reject(damaged(location, error)))
