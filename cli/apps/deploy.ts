@@ -69,7 +69,7 @@ export async function deploy(context: Context, place: string | undefined, option
     file.placement === undefined ? null : placementOf(file.placement, release),
   )
 
-  const prepared = await withSource(context, file, async measured => {
+  const prepared = await withSource(context, file, group, async measured => {
     const built = await candidateOf(context, { name, version, group, release, placement, measured })
     const namesakes = await namesakesOf(context, built)
     const candidate = { ...built, ...(await deployedEarlier(context, file, built.manifest, namesakes)) }

@@ -7,6 +7,8 @@ import { deploySelection } from '../images/build/deploy-selection.ts'
 import { type Content, type Measured, measure, measureStored, openSource } from '../images/build/index.ts'
 import { fleetKeys } from '../trust/authority.ts'
 import type { DeployFile } from './file.ts'
+import { imageTargetOf } from './image-target.ts'
+import { packageUse } from './legacy/unpacked-package.ts'
 import { warn } from './preflight.ts'
 
 /** An image that the fleet has already, such as one that was pushed to its registry. */
@@ -18,6 +20,7 @@ export const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET
 export async function withSource<T>(
   context: Context,
   file: DeployFile,
+  group: string,
   use: (measured: Measured) => Promise<T>,
 ): Promise<T> {
   const { source } = file
@@ -28,7 +31,7 @@ export async function withSource<T>(
   }
   file.assertRunnable(isContainerSource(source))
   const content = isContainerSource(source)
-    ? await openContainer(context, source, dirname(file.path))
+    ? await openContainer(context, source, dirname(file.path), await imageTargetOf(context, file, group))
     : await openTree(context, file)
   try {
     const measured = await measure(context, content)
@@ -57,10 +60,11 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
 async function openTree(context: Context, file: DeployFile): Promise<Content> {
   const { root, exclude } = await locateTree(file)
   const { select, isWanted, notices } = deploySelection(exclude, file.include)
+  const { keepsPackages, warnings } = await packageUse(root, file.run)
   const content = await openSource(
     root,
-    { kind: 'tree', select, isWanted, isFleetKey: fleetKeys(context) },
+    { kind: 'tree', select, isWanted, keepsPackages, isFleetKey: fleetKeys(context) },
     context.signal,
   )
-  return { ...content, warnings: [...notices(), ...content.warnings] }
+  return { ...content, warnings: [...notices(), ...warnings, ...content.warnings] }
 }

@@ -1,0 +1,116 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { readDeployFile } from '../../../cli/apps/file.ts'
+import { imageTargetOf } from '../../../cli/apps/image-target.ts'
+import { withSource } from '../../../cli/apps/source.ts'
+import type { Context } from '../../../cli/context.ts'
+import { measure, openSource } from '../../../cli/images/build/index.ts'
+import { member } from '../../daemon/api/http/fake/index.ts'
+import { lacks } from '../../support/needs.ts'
+import { listingOf, sh, signal, slotOf, workspace } from '../images/build/support.ts'
+
+const ZIP = `mkdir -p in/com/example in/pkg in/BOOT-INF/lib; cd in; touch com/example/Main.class pkg/wsgi.py BOOT-INF/lib/a.jar
+echo 'print("ran")' >__main__.py; zip -qr ../app.zip .; cd ..`
+
+function contextOf(members: readonly object[] = []) {
+  const warnings: string[] = []
+  const terminal = { env: { FLEETCTL_BUILD_CACHE: 'off' }, stderr: { write: (text: string) => warnings.push(text) } }
+  const client = { call: async () => ({ members }) }
+  return { warnings, context: { signal, json: true, terminal, client } as unknown as Context }
+}
+
+function deployFile(dir: string, content: object) {
+  writeFileSync(join(dir, 'deploy.yaml'), JSON.stringify({ name: 'shop', ...content }))
+  return readDeployFile(dir)
+}
+
+async function deployed(dir: string, source: string, run: object) {
+  const { context, warnings } = contextOf()
+  return withSource(context, await deployFile(dir, { source, run }), 'web', async measured => {
+    const [part] = 'parts' in measured ? measured.parts : []
+    if (part === undefined || !('tree' in part)) throw new Error('expected a tree')
+    return { slot: await slotOf(part.tree), fields: measured.fields, warnings }
+  })
+}
+
+describe.skipIf(lacks('zip', 'python3'))('a source that is a zip', () => {
+  test.each(['app.jar', 'app.war', 'app.ear', 'App.JAR', 'app.whl', 'app.pex', 'app.pyz'])(
+    'stays a file if it is called %s',
+    async name => {
+      const dir = workspace(`${ZIP}; mkdir target; mv app.zip target/${name}`)
+      const { slot, warnings } = await deployed(dir, `target/${name}`, { command: `run ${name}` })
+      expect([listingOf(slot), warnings]).toEqual([[`644 ${name}`], []])
+      sh(dir, `cmp target/${name} ${slot}/${name}`)
+    },
+  )
+
+  test.each([
+    ['app.jar', `printf '#!/bin/sh\\nexec python3 "$0"\\n'`],
+    ['app.AppImage', 'cat /bin/true'],
+  ])('stays an executable file as %s with a program before it', async (name, prefix) => {
+    const dir = workspace(`${ZIP}; { ${prefix}; cat app.zip; } >${name}`)
+    const { slot } = await deployed(dir, name, { command: `./${name}` })
+    expect(listingOf(slot)).toEqual([`755 ${name}`])
+    sh(slot, `./${name}`)
+  })
+
+  test('is unpacked if it is called .zip', async () => {
+    const { slot, warnings } = await deployed(workspace(ZIP), 'app.zip', { command: 'python3 .' })
+    expect([sh(slot, 'python3 .'), warnings]).toEqual(['ran\n', []])
+  })
+
+  test('is refused if it is a package that was cut off', async () => {
+    const dir = workspace(`${ZIP}; head -c 500 app.zip >app.jar`)
+    await expect(deployed(dir, 'app.jar', { command: 'java -jar app.jar' })).rejects.toThrow('damaged or incomplete')
+  })
+
+  test.each([
+    { command: ['java', '-jar', '${FLEET_SLOT}/app.jar'] },
+    { command: 'java -jar ./*.jar' },
+    { command: 'java -cp .:app.jar com.example.Main' },
+    { command: 'java com.example.Main', env: { CLASSPATH: 'app.jar' } },
+  ])('stays a file for %j', async run => {
+    const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', run)
+    expect([listingOf(slot), warnings]).toEqual([['644 app.jar'], []])
+  })
+
+  test.each(['java com.example.Main', 'java -cp "BOOT-INF/lib/*" Other', 'gunicorn pkg.wsgi:app', 'python3 .'])(
+    'is unpacked as in 0.2, with a warning, for "%s"',
+    async command => {
+      const dir = workspace(`${ZIP}; cp app.zip app.jar`)
+      const { fields, warnings } = await deployed(dir, 'app.jar', { command })
+      const unpacked = await openSource(join(dir, 'app.zip'), { kind: 'tree' }, signal)
+      expect(fields).toEqual((await measure(contextOf().context, unpacked).finally(unpacked.close)).fields)
+      expect(warnings).toEqual([expect.stringMatching(/app\.jar is unpacked, because the command uses ".+" in it/)])
+    },
+  )
+
+  test('stays a file, with a warning, if the command names neither it nor its content', async () => {
+    const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
+    expect(listingOf(slot)).toEqual(['644 app.jar'])
+    expect(warnings).toEqual([expect.stringMatching(/run\.command does not name; .* \.zip name/)])
+  })
+})
+
+test.each([
+  [{}, ['pi arm', 'down arm64', 'big amd64']],
+  [{ placement: { hosts: ['big'] } }, ['big amd64']],
+  [{ placement: { tags: { size: 'sm.*' } } }, ['pi arm']],
+  [{ rollout: { select: { size: 'small' } } }, ['pi arm']],
+])('an image with %j is for the processors of the hosts that may run it', async (section, expected) => {
+  const { context } = contextOf([
+    member('pi', { group: 'web', features: ['agent:arm'], tags: { size: 'small' } }),
+    member('down', { group: 'web', features: ['agent:arm64'], status: 'failed' }),
+    member('big', { group: 'web', features: ['agent:x64'] }),
+    member('gone', { group: 'web', features: ['agent:s390x'], status: 'left' }),
+    member('silent', { group: 'web', features: [] }),
+    member('db', { group: 'db', features: ['agent:ppc64'] }),
+  ])
+  const { hosts } = await imageTargetOf(
+    context,
+    await deployFile(workspace(), { source: 'docker://a', ...section }),
+    'web',
+  )
+  expect(hosts.map(({ name, platform }) => `${name} ${platform.architecture}`)).toEqual(expected)
+})
