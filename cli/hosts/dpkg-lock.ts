@@ -7,8 +7,8 @@ const LOCKED = 'fleetctl-locked'
 const LOCKED_LINE = new RegExp(`${LOCKED} (.{1,80})$`)
 
 /**
- * Defines `dpkg_when_free SECONDS ARGUMENT...`. While it waits, it names the lock's holder on descriptor 3 every second,
- * so it also ends when fleetctl has gone. dpkg exits with 2 for every fatal error: only its message tells this one.
+ * Defines `dpkg_when_free SECONDS ARGUMENT...`. While it waits, it names the holder on descriptor 3 every second, so it
+ * also ends when fleetctl has gone. dpkg exits with 2 for every fatal error: only its message tells this one.
  */
 export const DPKG_WHEN_FREE = `
 dpkg_when_free() {

@@ -10,7 +10,8 @@ import { member } from '../../daemon/api/http/fake/index.ts'
 import { lacks } from '../../support/needs.ts'
 import { listingOf, sh, signal, slotOf, workspace } from '../images/build/support.ts'
 
-const ZIP = `mkdir -p in/com/example in/pkg in/BOOT-INF/lib; cd in; touch com/example/Main.class pkg/wsgi.py BOOT-INF/lib/a.jar
+const ZIP = `mkdir -p in/com/example in/pkg in/BOOT-INF/lib; cd in
+touch com/example/Main.class pkg/wsgi.py BOOT-INF/lib/a.jar
 echo 'print("ran")' >__main__.py; zip -qr ../app.zip .; cd ..`
 
 function contextOf(members: readonly object[] = []) {

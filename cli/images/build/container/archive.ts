@@ -146,7 +146,8 @@ class ImageArchive {
     if (saved === undefined && this.files('index.json') === undefined)
       throw new FleetError(
         'bad-input',
-        `it has neither index.json nor manifest.json, so it is not an image ("docker export" writes none); ${SAVE_AGAIN}`,
+        `it has neither index.json nor manifest.json, so it is not an image ("docker export" writes none); ` +
+          SAVE_AGAIN,
       )
     const all = saved ?? []
     const found =

@@ -125,7 +125,8 @@ export class HttpClient {
     const problem = `cannot reach ${url.host}`
     const final = (why: string): Error => new FleetError('unavailable', `${problem}: ${why}`, { cause })
     const variable = this.proxyFor(url)?.variable
-    const remedy = `check the registry's address and ${variable === undefined ? 'the network' : `${variable} and NO_PROXY`}`
+    const route = variable === undefined ? ' and the network' : `, ${variable} and NO_PROXY`
+    const remedy = `check the registry's address${route}`
     // undici has no field for a proxy's status.
     const refusal = /^Proxy response \((4\d\d)\)/.exec(cause.message)?.[1]
     if (refusal === '407') return final(`the proxy wants a login (407); put it into ${variable}`)
