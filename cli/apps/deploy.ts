@@ -24,8 +24,8 @@ import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
 import { warnOfSharedServices } from './shared-services.ts'
 import { withSource } from './source.ts'
-import { assertVersionFree, namesakesOf } from './versions.ts'
 import { warnIfUnchecked } from './unchecked.ts'
+import { assertVersionFree, namesakesOf } from './versions.ts'
 
 interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason'> {
   readonly version?: string

@@ -14,7 +14,20 @@ beforeAll(async () => {
   box = await sandbox()
   hosts = await webFleet(box, 3)
   const value = writeFiles(join(box.dir, 'secret'), { value: 'hunter2hunter2' })
-  expectExit(await hosts[0].ctl('secret', 'set', 'DB_PASSWORD', '--from-file', join(value, 'value'), '--allow-host', 'n1', '--allow-host', 'n2'), 0)
+  expectExit(
+    await hosts[0].ctl(
+      'secret',
+      'set',
+      'DB_PASSWORD',
+      '--from-file',
+      join(value, 'value'),
+      '--allow-host',
+      'n1',
+      '--allow-host',
+      'n2',
+    ),
+    0,
+  )
 })
 afterAll(() => box?.close())
 
@@ -49,7 +62,9 @@ test.concurrent('preDeploy runs once before any host flips, and not in a rollbac
   migration.open()
   expectExit(await second, 0)
   const user = process.getuid?.() === 0 ? 'nobody' : '\\w+'
-  expect((await second).stdout).toMatch(new RegExp(`\\| migrating with \\[redacted\\] as ${user}\nn\\d: preDeploy succeeded\n`))
+  expect((await second).stdout).toMatch(
+    new RegExp(`\\| migrating with \\[redacted\\] as ${user}\nn\\d: preDeploy succeeded\n`),
+  )
 
   expectExit(await hosts[0].ctl('rollback', 'shop'), 0)
   expectExit(await hosts[0].ctl('restart', 'shop'), 0)

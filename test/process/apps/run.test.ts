@@ -33,14 +33,24 @@ beforeAll(async () => {
   deployerKey = join(box.dir, 'deployer.key')
   writeFileSync(deployerKey, formatKeyFile(fleet.key), { mode: 0o600 })
   const value = join(writeFiles(join(box.dir, 'secret'), { value: SECRET }), 'value')
-  expectExit(await host.ctl('secret', 'set', 'SHOP_TOKEN', '--group', 'web', '--from-file', value, '--allow-host', 'n1'), 0)
+  expectExit(
+    await host.ctl('secret', 'set', 'SHOP_TOKEN', '--group', 'web', '--from-file', value, '--allow-host', 'n1'),
+    0,
+  )
   const run = { command: 'exec sleep 3600', env: { MODE: 'live' }, secrets: ['SHOP_TOKEN'] }
   for (const name of ['shop', 'admin'])
     expectExit(await deploy(host, writeFiles(join(box.dir, name), { name }), { name, group: 'web', run }), 0)
 })
 afterAll(() => box?.close())
 
-const argv = (...args: string[]): string[] => [FLEETCTL, '--api', `unix:${relay.socket}`, '--key', box.operatorKey, ...args]
+const argv = (...args: string[]): string[] => [
+  FLEETCTL,
+  '--api',
+  `unix:${relay.socket}`,
+  '--key',
+  box.operatorKey,
+  ...args,
+]
 
 function start(...command: string[]) {
   const child = spawn(process.execPath, argv('run', 'shop', '--', ...command))
@@ -123,9 +133,13 @@ test.concurrent('the host refuses a key without the right, a replay and a stolen
 
   const stranger = generateKeyPair()
   await expect(send(stranger)).rejects.toThrow('does not come from a key that signed it')
-  await expect(send(stranger, sign(RUN_ORDER, id, order.clock, order.body, [stranger]))).rejects.toThrow('may not deploy shop')
+  await expect(send(stranger, sign(RUN_ORDER, id, order.clock, order.body, [stranger]))).rejects.toThrow(
+    'may not deploy shop',
+  )
   const admin = { ...order.body, app: 'admin', image: (await host.json('status', 'admin')).apps[0].target.digest }
-  await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, admin, [fleet.key]))).rejects.toThrow('may not deploy admin')
+  await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, admin, [fleet.key]))).rejects.toThrow(
+    'may not deploy admin',
+  )
   const expired = { ...order.body, notAfter: order.clock }
   await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, expired, [fleet.key]))).rejects.toThrow('expired')
 
@@ -151,7 +165,11 @@ test('a daemon that is killed takes its commands along, and still refuses a repl
 
 test('under a threshold of two, a command needs a second operator', async ({ expect }) => {
   const second = generateKeyPair()
-  const [secondKey, policy, file] = ['second.key', 'policy', 'two.run'].map(name => join(box.dir, name)) as [string, string, string]
+  const [secondKey, policy, file] = ['second.key', 'policy', 'two.run'].map(name => join(box.dir, name)) as [
+    string,
+    string,
+    string,
+  ]
   writeFileSync(secondKey, formatKeyFile(second), { mode: 0o600 })
   const current = parse((await host.ctl('policy', 'show', '--yaml')).stdout)
   const next = { ...current, threshold: 2, operators: [...current.operators, second.publicKey] }
@@ -160,7 +178,11 @@ test('under a threshold of two, a command needs a second operator', async ({ exp
   expectExit(await host.ctl('--key', secondKey, 'policy', 'approve', policy), 0)
 
   const alone = await host.ctl('run', 'shop', '--', 'cat', 'name')
-  expect(alone).toMatchObject({ code: 5, stdout: '', stderr: expect.stringContaining("1 of the 2 operators' signatures") })
+  expect(alone).toMatchObject({
+    code: 5,
+    stdout: '',
+    stderr: expect.stringContaining("1 of the 2 operators' signatures"),
+  })
   expect((await host.ctl('run', 'shop', '--sign', file, '--', 'cat', 'name')).stdout).toContain('1 of 2 signatures')
   const approved = await host.ctl('--key', secondKey, 'run', '--approve', file)
   expect(approved).toMatchObject({ code: 0, stdout: 'shop', stderr: expect.stringContaining('["cat","name"]') })

@@ -76,7 +76,12 @@ export function runSchedule(
 ): Outcome {
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
-  const fixed = { ...drawSchedule(random, voters, apart), harshReleases, always, ...(jobs && { jobs, upgradedAt: EPOCH_START }) }
+  const fixed = {
+    ...drawSchedule(random, voters, apart),
+    harshReleases,
+    always,
+    ...(jobs && { jobs, upgradedAt: EPOCH_START }),
+  }
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
   const world = createWorld(schedule, random, broken)

@@ -52,7 +52,8 @@ export function observeJobs(world: World, host: Host, layer: Layer): void {
     image: layer.current,
     isInService: isWanted && token === null && !host.drained,
     jobs: world.faulty ? JOBS : {},
-    preDeploy: generation === undefined ? undefined : { generation, image: wanted!, timeout: TIMEOUT_MS, ...layer.position },
+    preDeploy:
+      generation === undefined ? undefined : { generation, image: wanted!, timeout: TIMEOUT_MS, ...layer.position },
     delayOf: () => TURN_MS * world.all.indexOf(host),
   }
   input(world, host, layer, { type: 'situation', app, host: state })
@@ -64,7 +65,10 @@ function input(world: World, host: Host, layer: Layer, next: JobInput): void {
 
 function perform(world: World, host: Host, layer: Layer, effect: JobEffect): void {
   if (effect.type === 'start') return start(world, host, layer, effect.run)
-  if (effect.type === 'forget') return void (layer.tasks = layer.tasks.filter(({ run }) => run.id !== effect.run.id))
+  if (effect.type === 'forget') {
+    layer.tasks = layer.tasks.filter(({ run }) => run.id !== effect.run.id)
+    return
+  }
   if (effect.type === 'wakeAt') {
     const mine = ++layer.jobWakes
     return world.at(host, Math.max(0, effect.at - host.clock()), () => {
@@ -74,9 +78,12 @@ function perform(world: World, host: Host, layer: Layer, effect: JobEffect): voi
   const { action } = effect
   const own = world.broken === 'claim-by-gossip' && action.type === 'claim' && apply(host.heard!, action, world.plan)
   if (own && !isRefusal(own))
-    return world.at(host, 1, () => input(world, host, layer, { type: 'answered', action, app: appState(own, layer.name) }))
+    return world.at(host, 1, () =>
+      input(world, host, layer, { type: 'answered', action, app: appState(own, layer.name) }),
+    )
   // The worst moment to be killed: the claim may be committed, and nothing is on disk.
-  if (world.faulty && action.type === 'claim' && world.random.int(30) === 0) world.at(host, world.random.int(60), host.kill)
+  if (world.faulty && action.type === 'claim' && world.random.int(30) === 0)
+    world.at(host, world.random.int(60), host.kill)
   propose(world, host, action, outcome => {
     const app = outcome.type === 'no-quorum' ? null : appState(outcome.value, layer.name)
     input(world, host, layer, { type: 'answered', action, app })
@@ -87,14 +94,17 @@ function start(world: World, host: Host, layer: Layer, run: LocalRun): void {
   const { random } = world
   const result: RunResult = { outcome: 'exited', code: world.faulty && random.int(6) === 0 ? 1 : 0 }
   const task = { run, result, endsAt: world.now + random.int(random.int(4) === 0 ? TIMEOUT_MS : 300) }
-  world.tally[run.job !== PRE_DEPLOY ? 'job-started' : result.code === 0 ? 'pre-deploy-passed' : 'pre-deploy-failed'] += 1
+  world.tally[run.job !== PRE_DEPLOY ? 'job-started' : result.code === 0 ? 'pre-deploy-passed' : 'pre-deploy-failed'] +=
+    1
   world.checks.jobs.started(host, layer, task)
   layer.tasks.push(task)
   awaitEnd(world, host, layer, task)
 }
 
 const awaitEnd = (world: World, host: Host, layer: Layer, { run, result, endsAt }: Task): void =>
-  world.at(host, Math.max(0, endsAt - world.now), () => input(world, host, layer, { type: 'ended', id: run.id, result }))
+  world.at(host, Math.max(0, endsAt - world.now), () =>
+    input(world, host, layer, { type: 'ended', id: run.id, result }),
+  )
 
 /** A voter ends the runs of hosts that are gone, as daemon/rollout/jobs/lost-runs.ts does. */
 export function endLostRuns(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {

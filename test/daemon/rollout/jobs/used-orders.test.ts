@@ -5,8 +5,11 @@ import { millis, sha256 } from '../../../../protocol/index.ts'
 const order = (clock: number) => ({ id: sha256(Buffer.from(`${clock}`)), clock: millis(clock) })
 
 function disk() {
-  let file: Uint8Array | undefined
-  return { readFile: async () => file, writeDurably: async (_: string, bytes: Uint8Array) => void (file = bytes) }
+  const files = new Map<string, Uint8Array>()
+  return {
+    readFile: async (name: string) => files.get(name),
+    writeDurably: async (name: string, bytes: Uint8Array) => void files.set(name, bytes),
+  }
 }
 
 test('an order is refused after its id was dropped from the list', async () => {

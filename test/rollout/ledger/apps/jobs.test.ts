@@ -110,7 +110,12 @@ describe('a pre-deploy command', () => {
     ledger.act(claim(a, 2, PRE_DEPLOY))
     expect(refused(ledger.value, grant(a, { app: 'app', failing: true }))).toBe('turn')
     expect(stalled(ledger.app(), ledger.plan().body, later(600 * MINUTE))).toBeUndefined()
-    expect(ledger.act(finish(a, 2, PRE_DEPLOY)).finish().app().phase).toBe('done')
+    expect(
+      ledger
+        .act(finish(a, 2, PRE_DEPLOY))
+        .finish()
+        .app().phase,
+    ).toBe('done')
     expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
   })
 

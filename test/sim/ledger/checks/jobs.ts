@@ -26,7 +26,11 @@ export function createJobCheck(world: () => World): JobCheck {
       const { body } = world().plan(intent.plan)!
       const hasPassed = started.some(
         ({ app: of, task: { run, result, endsAt } }) =>
-          of === app && run.job === PRE_DEPLOY && run.due === body.generation && result.code === 0 && endsAt <= world().now,
+          of === app &&
+          run.job === PRE_DEPLOY &&
+          run.due === body.generation &&
+          result.code === 0 &&
+          endsAt <= world().now,
       )
       // A plan whose hosts all ran the image already completes without the command.
       if (body.preDeploy === true && !hasPassed && !world().checks.targets.wasDonePerApp(body))
