@@ -1,4 +1,5 @@
 import type { HostStage, RolloutHost, RolloutStatusView } from '../../protocol/api/index.ts'
+import { hasSucceeded } from '../../protocol/jobs.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 
@@ -39,7 +40,7 @@ export interface StageWording {
 
 export const EVERY_STAGE: StageWording = { brief: false, entered: LABELS, done: 'done' }
 
-type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation'>
+type Rollout = Pick<RolloutStatusView, 'group' | 'app' | 'generation' | 'preDeploy'>
 
 export interface Failure {
   readonly name: string
@@ -139,7 +140,7 @@ export function watchHostStages(
   }
 
   async function once(rollout: Rollout): Promise<void> {
-    const { group, app, generation } = rollout
+    const { group, app, generation, preDeploy } = rollout
     clearTimeout(timer)
     if (isStopped) return
     const began = performance.now()
@@ -148,6 +149,8 @@ export function watchHostStages(
       .catch(() => undefined)
     if (isStopped) return
     const hosts = answer?.generation === generation ? answer.hosts : []
+    // Hosts that wait for the pre-deploy command are not stuck.
+    if (preDeploy !== undefined && (preDeploy.end === null || !hasSucceeded(preDeploy.end))) busyAt = performance.now()
     hosts.forEach(report)
     const offline = hosts.filter(({ awaitedOffline }) => awaitedOffline).map(({ name }) => name)
     if (offline.length > 0) onOffline?.(offline)

@@ -111,7 +111,7 @@ test.concurrent('in a terminal the command has one, with its size and its Ctrl-C
   await pty.until(/[$#] $/)
   pty.type('exit 5\r')
   await pty.ended()
-  expect(pty.text()).toMatch(/exit 5\r?\nspeed[\s\S]* opost[\s\S]* icanon/)
+  expect(pty.text()).toMatch(/exit 5\r?\nspeed[\s\S]*\sopost[\s\S]* icanon/)
 })
 
 test.concurrent("a deployer's key runs commands in its own app only", async ({ expect }) => {

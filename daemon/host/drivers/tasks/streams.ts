@@ -4,8 +4,7 @@ import { FleetError } from '../../../../protocol/index.ts'
 
 const BASH = '/bin/bash'
 const SCRIPT = '/usr/bin/script'
-/** It outlives the signal to the process group, and ends when the last writer has. */
-const COPY = "trap '' TERM INT HUP; exec /bin/cat"
+const COPY = 'exec /bin/cat'
 
 export interface TerminalSize {
   readonly rows: number
@@ -18,9 +17,16 @@ export interface TerminalSize {
  */
 export function withPipes(command: readonly string[], isMerged: boolean): readonly string[] {
   if (!existsSync(BASH)) return isMerged ? ['/bin/sh', '-c', 'exec "$@" 2>&1', 'fleetd', ...command] : command
-  const redirections = isMerged ? `> >(${COPY}) 2>&1` : `3<&- < <(exec /bin/cat 2>&-) > >(${COPY}) 2> >(${COPY} >&2)`
+  const steps = [
+    ...(isMerged ? [] : [`exec 3<&-; exec < <(${COPY} 2>&-)`]),
+    // The output's copiers outlive a signal to the process group, however early that comes, and end with the last writer.
+    "trap '' TERM INT HUP",
+    `exec > >(${COPY}) ${isMerged ? '2>&1' : `2> >(${COPY} >&2)`}`,
+    'trap - TERM INT HUP',
+    'exec -- "$@"',
+  ]
   // With -p, bash reads no start-up file and imports no function.
-  return [BASH, '--norc', '-p', '-c', `exec ${redirections}; exec -- "$@"`, 'fleetd', ...command]
+  return [BASH, '--norc', '-p', '-c', steps.join('; '), 'fleetd', ...command]
 }
 
 const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
