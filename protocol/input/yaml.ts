@@ -22,6 +22,15 @@ export interface ParsedYaml {
 
 /** Parses the bytes of `file`. Throws `bad-input` with the line and cause; `detail.more` lists further problems. */
 export function parseYaml(file: string, bytes: Uint8Array): ParsedYaml {
+  const { document, warnings, lineAt } = parseYamlDocument(file, bytes)
+  return { content: contentOf(file, document), warnings, lineOf: path => lineAt(offsetOf(document, path)) }
+}
+
+/** Like `parseYaml`, for a caller that needs the nodes. They are within the limits also with their aliases expanded. */
+export function parseYamlDocument(
+  file: string,
+  bytes: Uint8Array,
+): { document: Document; warnings: readonly string[]; lineAt(offset: number): number } {
   const text = decodeText(bytes)
   assertSmall(file, text)
   const lines = new LineCounter()
@@ -38,11 +47,7 @@ export function parseYaml(file: string, bytes: Uint8Array): ParsedYaml {
   const [first, ...more] = placed(problems)
   if (first !== undefined)
     throw new FleetError('bad-input', first, more.length > 0 ? { detail: { more: more.slice(0, MAX_PROBLEMS) } } : {})
-  return {
-    content: contentOf(file, document),
-    warnings: placed(warnings),
-    lineOf: path => lineAt(offsetOf(document, path)),
-  }
+  return { document, warnings: placed(warnings), lineAt }
 }
 
 /** Runs before the parser, since the lexer alone needs no memory. */
