@@ -20,13 +20,15 @@ export const HOST_ARCHITECTURE = process.arch === 'x64' ? 'amd64' : process.arch
 export const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout.trim()
 
+/** A name that ends with a slash is a directory. */
 export type Files = Record<string, string | Buffer | { readonly link: string }>
 
 export function tarOf(files: Files): Promise<Buffer> {
   const pack = tar.pack()
   const mtime = new Date(0)
   for (const [name, content] of Object.entries(files)) {
-    if (typeof content === 'string' || Buffer.isBuffer(content)) pack.entry({ name, mode: 0o755, mtime }, content)
+    if (name.endsWith('/')) pack.entry({ name, type: 'directory', mode: 0o755, mtime })
+    else if (typeof content === 'string' || Buffer.isBuffer(content)) pack.entry({ name, mode: 0o755, mtime }, content)
     else pack.entry({ name, type: 'symlink', linkname: content.link, mtime })
   }
   pack.finalize()
@@ -79,6 +81,12 @@ export class Layout {
   }
 }
 
+/** Docker gives a directory that a layer does not list to the host's root, whom a remapped container cannot pass. */
+function withDirectories(files: Files): Files {
+  const parents = Object.keys(files).flatMap(name => [...name.matchAll(/\//g)].map(at => name.slice(0, at.index + 1)))
+  return { ...Object.fromEntries(parents.map(name => [name, ''])), ...files }
+}
+
 /** The files of a layout with busybox, the user `app` (1234:2345) and `files`. */
 export async function busyboxImage(files: Files, config: object): Promise<Record<string, string | Buffer>> {
   const applets = ['sh', 'httpd', 'cat', 'id', 'sleep', 'touch', 'env', 'test']
@@ -89,7 +97,7 @@ export async function busyboxImage(files: Files, config: object): Promise<Record
     'etc/group': 'root:x:0:\napp:x:2345:\nstaff:x:50:\n',
   }
   const layout = new Layout()
-  return layout.files(await layout.image([base, files], { Env: ['PATH=/bin'], ...config }))
+  return layout.files(await layout.image([base, files].map(withDirectories), { Env: ['PATH=/bin'], ...config }))
 }
 
 export async function writeFiles(directory: string, files: Record<string, string | Buffer>): Promise<void> {
