@@ -3,16 +3,29 @@ import { dirname, relative, resolve } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { isContainerSource, openContainer } from '../images/build/container/index.ts'
+import { locateImage } from '../images/build/container/local.ts'
 import { deploySelection } from '../images/build/deploy-selection.ts'
 import { type Content, type Measured, measure, measureStored, openSource } from '../images/build/index.ts'
 import { fleetKeys } from '../trust/authority.ts'
+import { buildImage } from './build.ts'
 import type { DeployFile } from './file.ts'
 import { warn } from './preflight.ts'
 
 /** An image that the fleet has already, such as one that was pushed to its registry. */
 const IN_FLEET = 'fleet://'
 
-export const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET)
+/** Without a tag, a digest or `localhost/`, a directory that has not been built yet could pass for an image. */
+const IMAGE_NAME = /^(?=localhost\/|.*:[^/]+$)[a-z0-9][\w.:/@-]*$/
+
+const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET)
+
+/** A path that exists wins over an image of the same name. */
+const isImageName = async ({ path, source }: DeployFile): Promise<boolean> =>
+  IMAGE_NAME.test(source) && (await stat(resolve(dirname(path), source)).catch(() => undefined)) === undefined
+
+/** Whether the source is a directory, an archive or an executable on this machine. */
+export const isTree = async (file: DeployFile): Promise<boolean> =>
+  file.build === undefined && !isInFleet(file.source) && !isContainerSource(file.source) && !(await isImageName(file))
 
 /** Reads and hashes the source of a deploy file, and lets `use` upload it before its temporary files are removed. */
 export async function withSource<T>(
@@ -26,10 +39,11 @@ export async function withSource<T>(
     file.assertRunnable(measured.fields.kind === 'oci')
     return use(measured)
   }
-  file.assertRunnable(isContainerSource(source))
-  const content = isContainerSource(source)
-    ? await openContainer(context, source, dirname(file.path))
-    : await openTree(context, file)
+  const isProgram = await isTree(file)
+  file.assertRunnable(!isProgram)
+  const content = isProgram
+    ? await openTree(context, file)
+    : await openContainer(context, await containerSource(context, file), dirname(file.path))
   try {
     const measured = await measure(context, content)
     for (const warning of content.warnings) warn(context, warning)
@@ -39,13 +53,27 @@ export async function withSource<T>(
   }
 }
 
+/** The source with its transport, after the build if there is one. */
+async function containerSource(context: Context, file: DeployFile): Promise<string> {
+  const { path, source, build } = file
+  if (build !== undefined) return buildImage(context, file, build)
+  if (isContainerSource(source)) return source
+  const found = await locateImage(context, source)
+  if ('source' in found) return found.source
+  throw new FleetError(
+    'bad-input',
+    `${path}: source: ${source} is neither a path nor a local image (${found.absence}); ` +
+      `for an image in a registry write docker://${source} or ${IN_FLEET}${source}`,
+  )
+}
+
 /** The path of a source on this machine, and the patterns that the deploy file excludes from it. */
 export async function locateTree({ path, source, exclude }: DeployFile): Promise<{ root: string; exclude: string[] }> {
   const root = resolve(dirname(path), source)
   if ((await stat(root).catch(() => undefined)) === undefined) {
     const remedy = source.includes(':')
       ? `for a container image write docker://${source} or ${IN_FLEET}${source}`
-      : 'build it first, or correct the path'
+      : 'build it first, or correct the path; a local container image needs its tag, as in shop:latest'
     throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
   }
   // The deploy file stays out too, so that a change of settings alone moves no content.

@@ -1,12 +1,11 @@
 import type { Digest, Manifest } from '../../../protocol/index.ts'
 import { findEarlierImage } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { isContainerSource } from '../../images/build/container/index.ts'
 import { type Measured, measureOnce, openSource } from '../../images/build/index.ts'
 import { selectionOf } from '../../images/build/selection.ts'
 import type { DeployFile } from '../file.ts'
 import { warn } from '../preflight.ts'
-import { isInFleet, locateTree } from '../source.ts'
+import { isTree, locateTree } from '../source.ts'
 
 const EXCLUDED_BY_0_2 = ['.git', '/.env', '/.env.*']
 
@@ -17,7 +16,7 @@ export async function deployedEarlier(
   manifest: Manifest,
   namesakes: readonly Digest[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
-  if (isInFleet(file.source) || isContainerSource(file.source)) return undefined
+  if (!(await isTree(file))) return undefined
   const earlier = await findEarlierImage({
     manifest,
     namesakes,

@@ -3,11 +3,12 @@ import type { Context } from '../../../context.ts'
 import { createMeter } from '../../../output/progress.ts'
 import type { Content } from '../content.ts'
 
-const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([^?]*))?$/s
+const SOURCE =
+  /^(oci-archive:|docker-archive:|docker:\/\/|docker-daemon:|containers-storage:)(.*?)(?:\?platform=([^?]*))?$/s
 
 export const isContainerSource = (source: string): boolean => SOURCE.test(source)
 
-/** Reads an image from an archive or a registry into temporary files. Paths are relative to `directory`. */
+/** Reads an image from an archive, a registry or the local engine. Paths are relative to `directory`. */
 export async function openContainer(context: Context, source: string, directory: string): Promise<Content> {
   const [, transport, location = '', platforms] = SOURCE.exec(source) ?? []
   if (transport === undefined)
@@ -27,7 +28,9 @@ export async function openContainer(context: Context, source: string, directory:
     const origin =
       transport === 'docker://'
         ? await (await import('./registry.ts')).openRegistry(location, store, terminal.env, signal)
-        : await (await import('./archive.ts')).openArchive(location, directory, store)
+        : transport.endsWith('-archive:')
+          ? await (await import('./archive.ts')).openArchive(location, directory, store)
+          : await (await import('./local.ts')).openLocal(context, transport, location, store)
     return { kind: 'oci', ...(await collectImage(origin, store, plain, wanted)), close: store.close }
   } catch (error) {
     await store.close()

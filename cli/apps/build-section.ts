@@ -1,0 +1,44 @@
+// The `build` section of deploy.yaml, which stands in place of `source`.
+import * as z from 'zod'
+import { settings } from '../../protocol/index.ts'
+
+const path = settings.text.min(1)
+
+export const PLATFORM: RegExp = /^linux\/\w+(\/v[\d.]+)?$/
+
+const platform = z.string().regex(PLATFORM, 'expected a Linux platform, such as linux/amd64 or linux/arm/v7')
+
+const buildFields = z.strictObject({
+  /** A directory, relative to the deploy file, or the URL of a Git repository. */
+  context: path.default('.'),
+  /** Relative to the context, as in Compose. */
+  dockerfile: path.optional(),
+  args: z.record(settings.variableName, settings.text).default({}),
+  target: path.optional(),
+  platform: z.array(platform).max(8).default([]),
+})
+
+export type Build = z.output<typeof buildFields>
+
+/** `build: DIRECTORY` is short for `build: { context: DIRECTORY }`. */
+export const buildSection = z
+  .union([path, buildFields], {
+    error: 'expected a directory, or the keys context, dockerfile, args, target and platform',
+  })
+  .transform((build): Build => (typeof build === 'string' ? buildFields.parse({ context: build }) : build))
+
+export const isRemoteContext = (context: string): boolean => /^([a-z]+:\/\/|git@)/.test(context)
+
+/** A deploy file has either `source` or `build`. */
+export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
+  if (!settings.isRecord(file)) return
+  const report = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
+  if (file.build === undefined) {
+    if (file.source === undefined) report('source', 'it is required')
+    return
+  }
+  if (file.source !== undefined) report('source', 'it cannot be used with build; name the directory in build.context')
+  for (const key of ['exclude', 'include'])
+    if (Array.isArray(file[key]) && file[key].length > 0)
+      report(key, 'it cannot be used with build; list the files to leave out in .dockerignore')
+}

@@ -1,0 +1,103 @@
+// Builds the image of a deploy file with the local engine.
+import { createHash } from 'node:crypto'
+import { stat } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { FleetError } from '../../protocol/index.ts'
+import {
+  allowedEngines,
+  type Caller,
+  type Engine,
+  inspect,
+  type LocalImage,
+  problemOf,
+  start,
+} from '../images/build/container/engine.ts'
+import { localSource } from '../images/build/container/local.ts'
+import { type Build, isRemoteContext } from './build-section.ts'
+import type { DeployFile } from './file.ts'
+
+/** In order of preference. */
+export const DOCKERFILES = ['Dockerfile', 'Containerfile', 'dockerfile'] as const
+
+/** Runs the build, with its output on standard error. Returns the source that names the result. */
+export async function buildImage(caller: Caller, file: DeployFile, build: Build): Promise<string> {
+  const paths = await pathArguments(file, build)
+  const engine = await workingEngine(caller, file)
+  const settings = [
+    // Podman's own format has no place for a HEALTHCHECK.
+    ...(engine === 'podman' ? ['--format=docker'] : []),
+    ...Object.entries(build.args).map(([name, value]) => `--build-arg=${name}=${value}`),
+    ...(build.target === undefined ? [] : [`--target=${build.target}`]),
+  ]
+  const images: LocalImage[] = []
+  for (const platform of build.platform.length === 0 ? [undefined] : new Set(build.platform)) {
+    caller.terminal.stderr.write(`building ${file.name}${platform ? ` for ${platform}` : ''} with ${engine}\n`)
+    const flags = [...settings, ...(platform === undefined ? [] : [`--platform=${platform}`]), ...paths]
+    images.push(await runBuild(caller, file, engine, flags))
+  }
+  return localSource(images) + (build.platform.length === 0 ? '' : `?platform=${build.platform.join(',')}`)
+}
+
+async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags: string[]): Promise<LocalImage> {
+  const tag = tagOf(file.name, flags)
+  const { stdout, stderr, done } = start(caller, engine, ['build', `--tag=${tag}`, ...flags])
+  for (const output of [stdout, stderr]) output.pipe(caller.terminal.stderr, { end: false })
+  await done.catch((cause: Error) => {
+    caller.signal.throwIfAborted()
+    const message = `${file.placeOf('build')}: "${engine} build" failed, and nothing was deployed; see its output above`
+    throw new FleetError('bad-input', message, { cause })
+  })
+  const image = await inspect(caller, engine, tag)
+  if (image !== undefined) return image
+  throw new FleetError(
+    'not-found',
+    `${file.placeOf('build')}: "${engine} build" left no image ${tag}; use a builder that loads its result into ${engine}`,
+  )
+}
+
+/**
+ * A tag keeps the image, and with it the engine's cache, from being pruned, so that an unchanged build gives the same
+ * image. Builds with other settings get other tags, and can run at the same time.
+ */
+function tagOf(app: string, flags: readonly string[]): string {
+  const name = ['fleetctl', ...(app.toLowerCase().match(/[a-z0-9]+/g) ?? [])].join('-')
+  return `localhost/${name}:${createHash('sha256').update(JSON.stringify(flags)).digest('hex').slice(0, 12)}`
+}
+
+async function workingEngine(caller: Caller, file: DeployFile): Promise<Engine> {
+  const problems: string[] = []
+  for (const engine of allowedEngines(caller)) {
+    const problem = await problemOf(caller, engine)
+    if (problem === undefined) return engine
+    problems.push(problem)
+  }
+  throw new FleetError(
+    'unavailable',
+    `${file.placeOf('build')}: cannot build ${file.name} without a container engine (${problems.join('; ')}); install or start podman or Docker`,
+  )
+}
+
+/** The last arguments of `build`: the Dockerfile and the context. */
+async function pathArguments(file: DeployFile, { context, dockerfile }: Build): Promise<string[]> {
+  if (isRemoteContext(context)) return [...(dockerfile === undefined ? [] : [`--file=${dockerfile}`]), context]
+  const root = resolve(dirname(file.path), context)
+  if (!(await stat(root).catch(() => undefined))?.isDirectory())
+    throw new FleetError(
+      'bad-input',
+      `${file.placeOf('build', 'context')}: build.context: there is no directory ${root}`,
+    )
+  const found = await findDockerfile(root, dockerfile)
+  if (found !== undefined) return [`--file=${found}`, root]
+  throw new FleetError(
+    'bad-input',
+    `${file.placeOf('build', 'dockerfile')}: there is no ${resolve(root, dockerfile ?? DOCKERFILES[0])}; ` +
+      'set build.dockerfile to its path from the context',
+  )
+}
+
+/** The path of the named file, or of the first that has a usual name. */
+export async function findDockerfile(context: string, named?: string): Promise<string | undefined> {
+  for (const name of named === undefined ? DOCKERFILES : [named])
+    if ((await stat(resolve(context, name)).catch(() => undefined))?.isFile()) return resolve(context, name)
+  return undefined
+}

@@ -1,0 +1,107 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { HOST_ARCHITECTURE, PODMAN_NEEDS, privatePodman, run, writeFiles } from '../../support/containers.ts'
+import { type Daemon, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { DOCKER_NEEDS, type Docker, startDocker } from '../../support/docker.ts'
+import { lacks } from '../../support/needs.ts'
+import { expectExit, PATIENT, webFleet } from './fleet.ts'
+
+const DOCKERFILE = `FROM scratch AS base
+COPY busybox /bin/
+ARG GREETING
+ENV GREETING=$GREETING
+CMD ["/bin/busybox", "sh", "-c", "echo $GREETING > $FLEET_DATA/greeting; trap exit TERM; busybox sleep 600 & wait"]
+FROM base AS broken
+COPY missing /
+`
+
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image of the local engine', { timeout: 180_000 }, () => {
+  let box: Sandbox
+  let host: Daemon
+  let docker: Docker
+  let closePodman: () => Promise<void>
+
+  beforeAll(async () => {
+    closePodman = await privatePodman({ hasNetwork: false })
+    box = await sandbox()
+    ;[docker, [host]] = await Promise.all([startDocker(), webFleet(box, 1)])
+    await writeFiles(join(box.dir, 'app'), { Containerfile: DOCKERFILE })
+    await run('cp', '/usr/bin/busybox', join(box.dir, 'app'))
+  }, 120_000)
+  afterAll(async () => {
+    // First the daemon, which would start its containers again.
+    host.kill('SIGKILL')
+    await host.exited()
+    await Promise.all([closePodman(), docker.close()])
+    await box.close()
+  })
+
+  async function deploy(file: object, env: NodeJS.ProcessEnv = {}, ...flags: string[]) {
+    await writeFiles(box.dir, { 'deploy.yaml': stringify({ rollout: PATIENT, ...file }) })
+    const target = ['--api', `unix:${host.socket}`, '--key', box.operatorKey, '--format', 'json']
+    return fleetctl([...target, 'deploy', box.dir, ...flags], { ...docker.env, ...env })
+  }
+
+  /** The first line of JSON. Output of the build would break it. */
+  function summaryOf(result: Awaited<ReturnType<typeof deploy>>): { changed: boolean; image: { digest: string } } {
+    expectExit(result, 0)
+    return JSON.parse(result.stdout.split('\n')[0]!)
+  }
+
+  const ENGINES = [
+    { engine: 'podman', prefix: 'containers-storage:', call: (...args: string[]) => run('podman', ...args) },
+    { engine: 'docker', prefix: 'docker-daemon:', call: (...args: string[]) => docker.run(...args) },
+  ]
+
+  test.each(ENGINES)(
+    'is built by $engine, and is the same again, also by its name',
+    async ({ engine, prefix, call }) => {
+      const name = `${engine}-app`
+      const build = { context: 'app', target: 'base', args: { GREETING: `from ${engine}` } }
+      const first = await deploy({ name, build }, { FLEETCTL_ENGINE: engine })
+      expect(summaryOf(first).changed).toBe(true)
+      expect(first.stderr).toContain('COPY busybox /bin/')
+      await expect.poll(() => readFileSync(join(host.dir, 'data', name, 'greeting'), 'utf8')).toBe(`from ${engine}\n`)
+      expect(summaryOf(await deploy({ name, build }, { FLEETCTL_ENGINE: engine })).changed).toBe(false)
+
+      await call('tag', await call('images', '--quiet', `localhost/fleetctl-${name}`), `${name}:v1`)
+      for (const source of [`${name}:v1`, `${prefix}${name}:v1`])
+        expect(summaryOf(await deploy({ name, source })).changed).toBe(false)
+    },
+  )
+
+  test('is refused if both engines have another image of its name, or none has one', async () => {
+    await run('podman', 'tag', 'podman-app:v1', 'both:v1')
+    await docker.run('tag', 'docker-app:v1', 'both:v1')
+    const both = await deploy({ name: 'a', source: 'both:v1' })
+    expectExit(both, 2)
+    expect(both.stdout + both.stderr).toContain('write containers-storage:both:v1 or docker-daemon:both:v1')
+
+    const none = await deploy({ name: 'a', source: 'none:v1' }, { DOCKER_HOST: `unix://${box.dir}/stopped.sock` })
+    expectExit(none, 2)
+    expect(none.stdout + none.stderr).toMatch(/podman does not have it; .*docker info.*docker:\/\/none:v1/)
+  })
+
+  test('does not take the place of a directory of the same name', async () => {
+    await writeFiles(box.dir, { 'podman-app:v1/a': '' })
+    const result = await deploy({ name: 'a', source: 'podman-app:v1' })
+    expect(result.stdout + result.stderr).toContain('run.command: it is required for a program')
+  })
+
+  test('is built for each platform', async () => {
+    const platform = [`linux/${HOST_ARCHITECTURE}`, 'linux/s390x']
+    const { image } = summaryOf(await deploy({ name: 'two', build: { context: 'app', target: 'base', platform } }))
+    const { manifest } = await host.json<{ manifest: { blobs: unknown[] } }>('image', 'inspect', image.digest)
+    // An index, two manifests and two configurations, besides the layers.
+    expect(manifest.blobs.length).toBeGreaterThanOrEqual(6)
+  })
+
+  test("deploys nothing if its build fails, and shows the engine's error", async () => {
+    const result = await deploy({ name: 'broken', build: 'app' })
+    expectExit(result, 2)
+    expect(result.stderr).toMatch(/missing.*no such file/)
+    expect((await host.ctl('status')).stdout).not.toContain('broken')
+  })
+})
