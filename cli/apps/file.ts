@@ -14,6 +14,7 @@ import {
 } from '../../protocol/index.ts'
 import { openYaml } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
+import { buildSection, checkOrigin } from './build-section.ts'
 import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
@@ -28,7 +29,8 @@ const deployFileSchema = z
     name: appName,
     layer: appName.optional(),
     group: fields.label.optional(),
-    source: z.string().min(1),
+    source: z.string().min(1).optional(),
+    build: buildSection.optional(),
     exclude: patterns,
     include: patterns,
     run: settings.runSchema
@@ -47,6 +49,7 @@ const deployFileSchema = z
   })
   // Also when other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
+  .superRefine(checkOrigin, { when: () => true })
 
 function checkVariables(file: unknown, context: z.RefinementCtx): void {
   if (!isRecord(file) || !isRecord(file.run)) return
@@ -64,6 +67,8 @@ function checkVariables(file: unknown, context: z.RefinementCtx): void {
 
 export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer'> {
   readonly path: string
+  /** With `build`, its context. */
+  readonly source: string
   readonly layer: string
   /** `run` as it goes into the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
@@ -104,6 +109,7 @@ export async function readDeployFile(place: string): Promise<DeployFile> {
   return {
     ...file,
     path,
+    source: file.source ?? file.build!.context,
     layer: file.layer ?? file.name,
     written,
     warnings: yaml.warningsFor(file),
