@@ -50,7 +50,7 @@ export const APPS: readonly Spec[] = [
       },
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
       { flags: '--export <file>', help: 'also write a bundle with the release and its plan, for offline devices' },
-      { flags: '--init', help: 'write a commented deploy.yaml for the directory' },
+      { flags: '--init', help: 'write deploy files for the directory, from its Compose file or Dockerfile if any' },
       FORCE,
       ...ROLLOUT,
     ],

@@ -1,25 +1,50 @@
-import { readdir, readFile, writeFile } from 'node:fs/promises'
-import { basename, join, resolve } from 'node:path'
+import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
 import { FleetError, LIMITS } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { DOCKERFILES } from './build.ts'
+import { findComposeFiles } from './compose/index.ts'
+import { contextWarning, readDockerfile } from './dockerfile.ts'
 import { DEPLOY_FILE, findDeployFile } from './file.ts'
+import { initFromCompose } from './init-compose.ts'
+import { buildSettings, dockerfileWarnings } from './init-dockerfile.ts'
+import { warn } from './preflight.ts'
 
-/** `deploy --init`: writes a deploy file with a guess at how the directory's app is run. */
-export async function writeDeployFile(context: Context, directory: string, group: string | undefined): Promise<number> {
+/** `deploy --init`: writes deploy files from a Compose file or a Dockerfile, or guesses how a directory's app is run. */
+export async function writeDeployFile(context: Context, place: string, group: string | undefined): Promise<number> {
+  const isFile = (await stat(place).catch(() => undefined))?.isFile() === true
+  if (isFile && !/dockerfile|containerfile/i.test(basename(place))) return initFromCompose(context, [place], group)
+  const directory = isFile ? dirname(place) : place
   const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `cannot read the directory ${directory}: ${error.code}`)
   })
   const existing = await findDeployFile(directory)
   if (existing !== undefined)
     throw new FleetError('conflict', `${existing} exists already; edit it, or remove it first`)
-  const name = basename(resolve(directory))
+  const composeFiles = isFile ? [] : await findComposeFiles(directory, names, context.terminal.env)
+  if (composeFiles.length > 0) return initFromCompose(context, composeFiles, group)
+  const dockerfile = isFile ? basename(place) : DOCKERFILES.find(name => names.includes(name))
+  const [settings, toCheck] =
+    dockerfile === undefined
+      ? [programSettings(await guessCommand(directory, names)), 'command']
+      : [await settingsFromDockerfile(context, directory, dockerfile), 'ports']
+  const file = join(directory, DEPLOY_FILE)
+  await writeFile(file, template(nameOf(directory), group, settings), { flag: 'wx' })
+  context.show({ file }, () => `wrote ${file}; check its ${toCheck} and its health check, then run "fleetctl deploy"`)
+  return 0
+}
+
+const nameOf = (directory: string): string =>
+  basename(resolve(directory))
     .replaceAll(/[^A-Za-z0-9._-]+/g, '-')
     .slice(0, LIMITS.name)
-    .replaceAll(/^[._-]+|[._-]+$/g, '')
-  const file = join(directory, DEPLOY_FILE)
-  await writeFile(file, template(name || 'app', group, await guessCommand(directory, names)), { flag: 'wx' })
-  context.show({ file }, () => `wrote ${file}; check its command and its health check, then run "fleetctl deploy"`)
-  return 0
+    .replaceAll(/^[._-]+|[._-]+$/g, '') || 'app'
+
+async function settingsFromDockerfile(context: Context, directory: string, dockerfile: string): Promise<string> {
+  const facts = await readDockerfile(join(directory, dockerfile))
+  for (const warning of [...dockerfileWarnings(facts), await contextWarning(directory)])
+    if (warning !== undefined) warn(context, warning)
+  return buildSettings(dockerfile, facts)
 }
 
 async function guessCommand(directory: string, names: readonly string[]): Promise<string> {
@@ -35,16 +60,10 @@ async function guessCommand(directory: string, names: readonly string[]): Promis
   return `${script.endsWith('.js') ? 'node' : venv === undefined ? 'python3' : `${venv}/bin/python`} ${script}`
 }
 
-const template = (
-  name: string,
-  group: string | undefined,
+const programSettings = (
   command: string,
-): string => `# Read by "fleetctl deploy". Only name, source and run.command are required.
-name: ${JSON.stringify(name)}
-${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
-
-# A directory, a tar or zip archive, one executable, or a container image:
-# oci-archive:FILE, docker-archive:FILE, docker://REGISTRY/NAME:TAG or fleet://NAME:TAG
+): string => `# A directory, a tar or zip archive, one executable, or a container image:
+# NAME:TAG in the local podman or Docker, docker://REGISTRY/NAME:TAG, oci-archive:FILE or fleet://NAME:TAG
 source: .
 # exclude: ["*.map", test]   # as in .gitignore; .git and .env files are left out unless "include" names them
 
@@ -58,7 +77,13 @@ run:
   # writable: [tmp]           # scratch space, emptied by each release
   checks:
     - http: http://127.0.0.1:8080/
-  # services:                 # announced over DNS and the API
+`
+
+const template = (name: string, group: string | undefined, settings: string): string => `# Read by "fleetctl deploy".
+name: ${JSON.stringify(name)}
+${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
+
+${settings}  # services:                 # announced over DNS and the API
   #   web: { port: 8080 }
 
 # placement:            # the default is every host of the group

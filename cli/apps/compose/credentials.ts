@@ -1,0 +1,117 @@
+// Recognizes credentials, and replaces each with a marker, so that no later step can write or print its value.
+import { parseBoolean } from '../../../protocol/input/text.ts'
+
+/** No setting can hold a NUL, and no input file may. */
+export const MARKER: RegExp = /\0(\d+)\0/g
+/** Joins the words of a command, so that patterns see them as one text. It counts as white space. */
+export const WORD_BREAK = '\u2028'
+
+const SECRET_WORD = /(PASSWORD|PASSWD|PASSPHRASE|SECRETS?|TOKEN|CREDENTIALS?|(API|ACCESS|SECRET|APP|MASTER)KEY)$/
+const SHORT_SECRET_WORD = /^(PASS|PWD|PW|KEYS?|SALT|PEPPER|REQUIREPASS|MASTERAUTH)$/
+const SECRET_LAST_WORD = /^(AUTH|COOKIE)$/
+/** The last word of a setting that is only about a credential, as in TOKEN_TTL. */
+const DESCRIBING_WORD = new RegExp(
+  '^(FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|PORT|NAME|USER|USERNAME|TTL|LIFETIME|EXPIR.*|IN|MINUTES|SECONDS|HOURS|DAYS|' +
+    'TIMEOUT|LENGTH|SIZE|LIMIT|TYPE|METHOD|ALGORITHM|ENCRYPTION|PREFIX|HEADER|ENABLED|PLUGIN|STDIN)$',
+)
+const PATH = /^(?:\.\.?|~)\/[\w./-]*$|^\/[a-z0-9_./-]+$/
+const SECRET_VALUES = [
+  /-----BEGIN [A-Z ]*PRIVATE KEY/,
+  /^(AKIA[0-9A-Z]{16}|gh[opsu]_\w{20,}|github_pat_\w+|glpat-\S+|[rs]k[_-][\w-]{16,}|xox[a-z]-\S+|eyJ[\w-]+\.eyJ\S+)$/,
+  /^https:\/\/(hooks\.slack\.com|discord(app)?\.com\/api\/webhooks)\//,
+]
+
+const VALUE = `(?<value>(?<=${WORD_BREAK})[^${WORD_BREAK}]+|(?<=")[^"]+|(?<=')[^']+|[^\\s;&"']+)`
+/** Credentials inside a longer text. A match with a `name` counts only if that is a credential's name. */
+const EMBEDDED = [
+  /(?<=:\/\/[^\s/:@]{0,256}:)(?<value>[^\s/,]{1,1024}|(?!\d+[/,])[^\s@]{1,1024})(?=@)/g,
+  /(?<=:\/\/)(?<value>[\w-]{20,})(?=@)/g,
+  /(?<=^\w{1,64}:)(?<value>\S+)(?=@(tcp|unix)\()/g,
+  /(?<=;\s?(?<name>password|pwd)=)(?<value>[^;\u2028]+)/gi,
+  new RegExp(`(?<=(?<![\\w.-])(?<name>[\\w.-]{1,128})(=|": ?)["']?)${VALUE}`, 'g'),
+  new RegExp(`(?<=(^|\\s)--?(?<name>[\\w.-]{1,128})\\s["']?)(?!-)${VALUE}`, 'g'),
+  new RegExp(`(?<=(redis|valkey)-cli\\s(.{0,256}\\s)?-a\\s["']?)${VALUE}`, 'gs'),
+  new RegExp(`(?<=(mysql|mariadb)[a-z-]{0,8}\\s(.{0,256}\\s)?-p["']?)${VALUE}`, 'gs'),
+  /(?<=\bBearer |\s(-u|--user)\s["']?[\w.@-]{1,64}:)(?!\d+\b)(?<value>[^\s"']+)/g,
+]
+
+const wordsOf = (name: string): string[] =>
+  name
+    .replaceAll(/(?<=[a-z])(?=[A-Z])/g, '_')
+    .toUpperCase()
+    .match(/[A-Z]+/g) ?? []
+
+function isCredentialName(name: string): boolean {
+  const words = wordsOf(name)
+  const last = words.at(-1) ?? ''
+  if (name === 'PWD' || DESCRIBING_WORD.test(last) || words.includes('PUBLIC')) return false
+  return SECRET_LAST_WORD.test(last) || words.some(word => SECRET_WORD.test(word) || SHORT_SECRET_WORD.test(word))
+}
+
+/** Whether the whole of a variable is a credential. `value` is undefined if it is not set. */
+export function isCredential(name: string, value: string | undefined): boolean {
+  if (value === undefined) return isCredentialName(name)
+  if (SECRET_VALUES.some(pattern => pattern.test(value))) return true
+  return isCredentialName(name) && value !== '' && parseBoolean(value) === undefined && !PATH.test(value)
+}
+
+export const hasMarker = (text: string): boolean => text.includes('\0')
+export const isMarker = (text: string): boolean => /^\0\d+\0$/.test(text)
+export const escapeRegExp = (text: string): string => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&')
+
+export interface Credential {
+  /** The name for its secret. */
+  readonly name: string
+  /** Tells credentials apart. For one that is not set, this is `${NAME}`. */
+  readonly value: string
+  /** Where the user finds the value. */
+  readonly origin: string
+  /** The file that holds nothing but the value. */
+  readonly file?: string
+}
+
+export class Credentials {
+  readonly #all: Credential[] = []
+
+  /** Returns the marker. */
+  add(credential: Credential): string {
+    if (isMarker(credential.value)) return credential.value
+    const value = this.replace(credential.value, inner => inner.value)
+    const name = credential.name.replaceAll(/\W+/g, '_').replace(/^(?=\d)/, '_')
+    return `\0${this.#all.push({ ...credential, name, value }) - 1}\0`
+  }
+
+  /** For a variable that the project leaves to the user. */
+  addUnset(name: string): string {
+    return this.add({ name, value: `\${${name}}`, origin: `${name} is not set; choose a value` })
+  }
+
+  of(marker: string): Credential {
+    return this.#all[Number(marker.slice(1, -1))]!
+  }
+
+  replace(text: string, by: (credential: Credential) => string): string {
+    return text.replaceAll(MARKER, marker => by(this.of(marker)))
+  }
+
+  /** Marks the passwords in URLs, connection strings and flags. A shell's `$NAME` is none. */
+  markInside(text: string, owner: string, place: string): string {
+    const mark = (value: string, ...match: unknown[]): string => {
+      const { name } = match.at(-1) as { name?: string }
+      if (/^\$[{(]?[A-Za-z_]/.test(value) || (name !== undefined && !isCredential(name.toLowerCase(), value)))
+        return value
+      return this.add({ name: `${owner}_PASSWORD`, value, origin: `the password at ${place}` })
+    }
+    return EMBEDDED.reduce((marked, pattern) => marked.replaceAll(pattern, mark), text)
+  }
+
+  /** Marks further copies of known credentials. One that could be an ordinary word counts only after a flag like -p. */
+  markCopies(text: string, ordinary: ReadonlySet<string>): string {
+    return this.#all.reduce((marked, { value }, at) => {
+      if (!marked.includes(value) || /^(\$\{\w+\}|\d{1,5})$/.test(value)) return marked
+      const isDistinct = value.length >= 8 && !/^[a-z]{1,11}$/.test(value) && !ordinary.has(value)
+      const before = isDistinct ? '(?<![A-Za-z0-9])|(?<=\\s-p)' : `(?<=\\s-[apPw]\\s?["']?)`
+      return marked.replaceAll(new RegExp(`(?:${before})${escapeRegExp(value)}(?![A-Za-z0-9])`, 'g'), `\0${at}\0`)
+    }, text)
+  }
+}

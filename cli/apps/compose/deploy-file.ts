@@ -1,0 +1,113 @@
+// Turns a service into the content of its deploy file.
+import { settings } from '../../../protocol/index.ts'
+import { hasMarker, MARKER, WORD_BREAK } from './credentials.ts'
+import { formatPort, hostPortOf, isLoopback, isOnAllAddresses } from './ports.ts'
+import type { Secrets } from './secrets.ts'
+import type { Command, Service } from './service.ts'
+import { expandInShell, joinWords } from './shell.ts'
+
+type NameOf = (marker: string) => string
+
+/** The Compose keys of the settings that are copied as they are. */
+const COMPOSE_KEYS: Readonly<Record<string, string>> = {
+  user: 'user',
+  stopSignal: 'stop_signal',
+  stopTimeout: 'stop_grace_period',
+}
+
+export interface DeployContent {
+  readonly content: Record<string, unknown>
+  readonly secrets: readonly string[]
+}
+
+export function deployContent(service: Service, secrets: Secrets, group: string | undefined): DeployContent {
+  const used = new Set<string>()
+  const nameOf: NameOf = marker => {
+    const name = secrets.nameOf(service, marker)
+    used.add(name)
+    return name
+  }
+  const env = new Map<string, string>()
+  for (const [name, { text, field }] of service.env) {
+    if (secrets.provides(name, text)) used.add(name)
+    else if (!/^[A-Za-z_][\w.-]*$/.test(name)) field.drop('a container cannot have a variable of this name')
+    else
+      env.set(
+        name,
+        text.replaceAll(MARKER, marker => `\${${nameOf(marker)}}`),
+      )
+  }
+  for (const setting of [...service.env.values(), service.command, service.check])
+    if (setting?.text.includes('/run/secrets/')) setting.field.review('/run/secrets is empty here; use a variable')
+  const command = service.command && commandOf(service.command, nameOf)
+  const checks = checksOf(service, nameOf)
+  const run = {
+    ...{ command, env: Object.fromEntries(env), secrets: [...used], ports: service.ports.map(formatPort) },
+    ...{ ...service.run, checks, services: servicesOf(service) },
+  }
+  const { label, image, placement, deadline } = service
+  const content = { name: label, group, ...image.origin, run: accepted(service, run), placement, rollout: { deadline } }
+  return { content: withoutEmpty(content), secrets: [...used] }
+}
+
+const shellLine = ({ kind, text }: Command, nameOf: NameOf): string =>
+  expandInShell(kind === 'script' ? text : joinWords(text.split(WORD_BREAK)), nameOf)
+
+/** A list replaces the image's CMD. A string replaces its ENTRYPOINT too, and `exec` lets signals reach the program. */
+function commandOf(command: Command, nameOf: NameOf): string | string[] | undefined {
+  const { kind, text, field } = command
+  if (kind === 'entrypoint') return `exec ${shellLine(command, nameOf)}`
+  const words = text.split(WORD_BREAK)
+  if (!hasMarker(text)) return words
+  const [program = '', flag = '', script = '', ...rest] = words
+  if (/(^|\/)(ba|a|da)?sh$/.test(program) && /^-\w*c$/.test(flag) && !hasMarker(rest.join('')))
+    return [program, flag, expandInShell(script, nameOf), ...rest]
+  const line = shellLine(command, nameOf)
+  if (program.startsWith('-'))
+    return field.drop(`only a shell can put a secret among the arguments; write run.command: exec PROGRAM ${line}`)
+  field.review("a shell now puts the secret among its arguments; check that the image's entrypoint can run sh -c")
+  return ['sh', '-c', `exec ${line}`]
+}
+
+function checksOf(service: Service, nameOf: NameOf): object[] {
+  const { check, checkTiming, image, listens, ports, field } = service
+  if (check !== undefined) return [{ exec: shellLine(check, nameOf), ...checkTiming }]
+  if (image.facts.hasHealthcheck) return []
+  const port = listens.length === 1 ? ports.find(each => hostPortOf(each, listens[0]!)) : undefined
+  if (port !== undefined)
+    return [{ tcp: `${isOnAllAddresses(port) ? '127.0.0.1' : port.address}:${hostPortOf(port, listens[0]!)}` }]
+  if (ports.length > 0) field.review('it has no healthcheck; add run.checks, so that a broken release is rolled back')
+  return []
+}
+
+function servicesOf({ label, servicePort, ports, listens }: Service): object {
+  const open = ports.filter(each => !isLoopback(each))
+  const [port] = [
+    servicePort ?? [],
+    ...listens.map(inside => open.flatMap(each => hostPortOf(each, inside) ?? [])),
+  ].flat()
+  return port === undefined ? {} : { [label]: { port } }
+}
+
+/** Leaves out, with a note, each setting that `deploy` would refuse. */
+function accepted({ field }: Service, run: Record<string, unknown>): Record<string, unknown> {
+  const schemas: Record<string, (typeof settings.runSchema.shape)[keyof settings.RunSettings]> =
+    settings.runSchema.shape
+  return Object.fromEntries(
+    Object.entries(withoutEmpty(run)).filter(([key, value]) => {
+      const problem = schemas[key]?.safeParse(value).error?.issues[0]
+      const origin = (key in COMPOSE_KEYS ? field.get(COMPOSE_KEYS[key]!) : undefined) ?? field
+      if (problem !== undefined) origin.drop(`${['run', key, ...problem.path].join('.')}: ${problem.message}`)
+      return problem === undefined
+    }),
+  )
+}
+
+function withoutEmpty(section: Record<string, unknown>): Record<string, unknown> {
+  const entries = Object.entries(section).map(
+    ([key, value]) => [key, settings.isRecord(value) ? withoutEmpty(value) : value] as const,
+  )
+  const isEmpty = (value: unknown): boolean =>
+    value === undefined || (typeof value === 'object' && Object.keys(value ?? {}).length === 0)
+  return Object.fromEntries(entries.filter(([, value]) => !isEmpty(value)))
+}

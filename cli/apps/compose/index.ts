@@ -1,0 +1,78 @@
+// Converts a Compose project into deploy files. It writes nothing, and its result holds the value of no credential.
+import { join } from 'node:path'
+import { plain } from '../../output/text.ts'
+import { deployContent } from './deploy-file.ts'
+import type { Note } from './field.ts'
+import type { FindImage } from './image.ts'
+import { connect } from './names.ts'
+import { loadProject } from './project.ts'
+import { readServices } from './read-service.ts'
+import { Secrets } from './secrets.ts'
+import type { Service } from './service.ts'
+import { dropUnread } from './unsupported.ts'
+
+export type { Note } from './field.ts'
+export { findComposeFiles } from './project.ts'
+
+export interface ConvertedService {
+  readonly service: string
+  /** The path for its deploy file. */
+  readonly file: string
+  readonly content: Record<string, unknown>
+  /** Why it should not be deployed with the others. */
+  readonly leftOut: string | undefined
+}
+
+export interface Conversion {
+  readonly from: readonly string[]
+  /** In the order to deploy them in. */
+  readonly services: readonly ConvertedService[]
+  readonly secrets: readonly { readonly name: string; readonly origin: string; readonly file: string | undefined }[]
+  readonly notes: readonly Note[]
+}
+
+export interface ConversionOptions {
+  readonly shell: NodeJS.ProcessEnv
+  readonly group: string | undefined
+  readonly findImage: FindImage
+}
+
+export async function convertCompose(files: readonly string[], options: ConversionOptions): Promise<Conversion> {
+  const project = await loadProject(files, options.shell)
+  const services = await readServices(project, options.findImage)
+  connect(services)
+  const secrets = new Secrets(project.credentials, services)
+  const converted = inOrder(services).map(service => ({ service, ...deployContent(service, secrets, options.group) }))
+  dropUnread(project.root)
+  const safe = (text: string): string => plain(project.credentials.replace(text, ({ name }) => `\${${name}}`))
+  return {
+    from: files,
+    services: converted.map(({ service: { name, label, leftOut }, content }) => ({
+      service: name,
+      file: join(project.directory, `deploy.${label}.yaml`),
+      content,
+      leftOut: leftOut && safe(leftOut),
+    })),
+    secrets: [...new Set(converted.flatMap(each => each.secrets))].map(name => {
+      const { origin, file } = secrets.byName.get(name)!
+      return { name, origin: safe(origin), file: file && safe(file) }
+    }),
+    notes: project.notes.map(note => ({ ...note, key: safe(note.key), text: safe(note.text) })),
+  }
+}
+
+/** Each service after those that it depends on and, where that is possible, after those that it connects to. */
+function inOrder(services: readonly Service[]): Service[] {
+  const waiting = new Set(services)
+  const ordered: Service[] = []
+  while (waiting.size > 0) {
+    const others = [...waiting]
+    const ready = others.filter(({ dependsOn }) => !others.some(({ name }) => dependsOn.has(name)))
+    const next = ready.find(each => !others.some(other => other !== each && each.uses.has(other))) ?? ready[0]
+    if (next === undefined)
+      throw others[0]!.field.mistake(`depends_on goes in a circle among ${others.map(({ name }) => name).join(', ')}`)
+    waiting.delete(next)
+    ordered.push(next)
+  }
+  return ordered
+}

@@ -1,0 +1,168 @@
+// In Compose a service finds another by its name, on a private network. Here it needs the other's name in the fleet's
+// DNS, and a published port.
+import { escapeRegExp, WORD_BREAK } from './credentials.ts'
+import { hostPortOf, isLoopback, isOnAllAddresses } from './ports.ts'
+import type { Service, Setting } from './service.ts'
+import { portOfScheme } from './software.ts'
+
+const OWN_ADDRESS = '${FLEET_ADDRESS}'
+const FIRST_SPARE_PORT = 10_000
+
+const HOST_VARIABLE = /(HOST|HOSTNAME|SERVER|ADDR|ADDRESS|ADDRESSE|ENDPOINT|UPSTREAM|URL|URI)S?$/i
+const OTHER_VARIABLE = /(USER|NAME|DB|DATABASE|DRIVER|CONNECTION|CLIENT|DIALECT|ENGINE|TYPE|ADAPTER|VENDOR)$/i
+const BEFORE_URL_HOST = /([a-z][a-z0-9+.-]*):\/\/(?:[^\s/]*@)?(?:[^\s/@]*,)?$/i
+const BEFORE_HOST = /(?:(?:host|hostname|server|addr|address|data source)=(?:tcp:)?|\s(?:-h|--[\w-]*host)\s)$/i
+/** The name is a URL's scheme or user, or part of an address for mail. */
+const AFTER_OTHER = /^(?:[\w+:]*:\/\/|[^\s/,]*@)/
+
+export const dnsName = ({ label }: Service): string => `${label}.service.\${FLEET_GROUP}.fleet`
+
+/** A service's name within a setting. */
+interface Mention {
+  readonly from: Service
+  readonly to: Service
+  /** Undefined in a command. */
+  readonly variable: string | undefined
+  readonly before: string
+  readonly port: number | undefined
+  readonly after: string
+}
+
+/** `address`: a port can be written after the name. `host`: the port is given elsewhere, or is the client's default. */
+type Reading = { readonly kind: 'address' | 'host'; readonly port: number | undefined } | 'unsure' | 'unrelated'
+
+function readMention({ from, to, variable, before, port, after }: Mention): Reading {
+  if (AFTER_OTHER.test(after)) return 'unrelated'
+  const scheme = BEFORE_URL_HOST.exec(before)?.[1]
+  if (scheme !== undefined) return { kind: 'address', port: port ?? portOfScheme(scheme) }
+  if (/[/@]$/.test(before)) return 'unrelated'
+  const isHostVariable = HOST_VARIABLE.test(variable ?? '') && !/VHOST$/i.test(variable ?? '')
+  // A small number may be an image's tag, as in postgres:16.
+  if (port !== undefined)
+    return isHostVariable || port >= 1024 || [80, 443, ...to.listens].includes(port)
+      ? { kind: 'address', port }
+      : 'unsure'
+  if (BEFORE_HOST.test(before)) {
+    const given = /^,(\d+)/.exec(after) ?? /(?:\bport=|\s(?:-p|-P|--port)[\s=])(\d+)/i.exec(`${before} ${after}`)
+    return { kind: 'host', port: given ? Number(given[1]) : undefined }
+  }
+  if (!/(^|[\s,])$/.test(before) || !/^($|[\s,])/.test(after)) return 'unrelated'
+  if (variable === undefined) return before !== '' && from.dependsOn.has(to.name) ? 'unsure' : 'unrelated'
+  if (isHostVariable) return { kind: 'host', port: Number(from.env.get(portVariable(variable))?.text) || undefined }
+  return OTHER_VARIABLE.test(variable) || from === to || /\s/.test(before + after) ? 'unrelated' : 'unsure'
+}
+
+const portVariable = (hostVariable: string): string =>
+  hostVariable.replace(HOST_VARIABLE, word => (word === word.toLowerCase() ? 'port' : 'PORT'))
+
+/** Every name under which Compose's network knows a service. */
+function hostNames(services: readonly Service[], from: Service): Map<string, Service> {
+  const names = new Map<string, Service>()
+  for (const service of services) {
+    const { field } = service
+    const aliases = (field.get('networks')?.entries() ?? []).flatMap(
+      ([, network]) => network.get('aliases')?.items() ?? [],
+    )
+    for (const alias of [field.get('container_name'), field.get('hostname'), ...aliases])
+      if (alias?.text()) names.set(alias.text(), service)
+  }
+  for (const service of services) names.set(service.name, service)
+  for (const link of from.field.get('links')?.items() ?? []) {
+    const [name = '', alias = name] = link.text().split(':')
+    if (names.has(name)) names.set(alias, names.get(name)!)
+  }
+  return names
+}
+
+/** Rewrites the names that are certain, publishes the ports that they need, and notes the rest. */
+export function connect(services: readonly Service[]): void {
+  for (const from of services) {
+    const names = hostNames(services, from)
+    const commands = [from.command, from.check].flatMap(each => (each ? [[undefined, each] as const] : []))
+    for (const [variable, setting] of [...from.env, ...commands]) {
+      setting.text = rewrite(setting.text, names, mention => {
+        const address = resolve(services, { ...mention, from, variable }, setting)
+        if (address !== undefined) from.uses.add(mention.to)
+        return address
+      })
+      if (/host\.(docker|containers)\.internal/.test(setting.text))
+        setting.field.review(`it names the machine that runs Compose; for the app's host, write ${OWN_ADDRESS}`)
+    }
+    for (const [name, field] of from.dependsOn) {
+      const to = names.get(name)
+      if (to === undefined || from.uses.has(to) || to.leftOut !== undefined) continue
+      if (to.listens.length === 1) publish(services, from, to, { kind: 'host', port: undefined })
+      field.review(
+        `no setting here names ${name}; if the app connects to it, use ${dnsName(to)} in its code or configuration` +
+          (to.listens.length === 1 ? '' : `, and give ${name} a published port and run.services`),
+      )
+    }
+  }
+}
+
+function rewrite(
+  text: string,
+  names: ReadonlyMap<string, Service>,
+  addressOf: (mention: Omit<Mention, 'from' | 'variable'>) => string | undefined,
+): string {
+  const pattern = `(?<![\\w.$\\0-])(${[...names.keys()].map(escapeRegExp).join('|')})(?::(\\d{1,5}))?(?![\\w.\\0-])`
+  return text.replaceAll(new RegExp(pattern, 'g'), (whole, name: string, port: string | undefined, at: number) => {
+    const near = (part: string): string => part.replaceAll(WORD_BREAK, ' ')
+    const [before, after] = [near(text.slice(Math.max(0, at - 512), at)), near(text.slice(at + whole.length, at + 512))]
+    return addressOf({ to: names.get(name)!, before, after, port: port ? Number(port) : undefined }) ?? whole
+  })
+}
+
+/** What to write in place of the name and its port. Undefined leaves them as they are. */
+function resolve(services: readonly Service[], mention: Mention, setting: Setting): string | undefined {
+  const { from, to } = mention
+  const reading = readMention(mention)
+  if (reading === 'unrelated') return undefined
+  const withPort = (host: string, port: number | undefined): string => (port === undefined ? host : `${host}:${port}`)
+  // A service is in DNS only once its checks pass.
+  if (reading !== 'unsure' && from === to && setting === from.check) return withPort('127.0.0.1', mention.port)
+  if (reading === 'unsure' || from === to)
+    return setting.field.review(`if "${to.name}" here is the address of that service, write ${dnsName(to)}`)
+  const port = publish(services, from, to, reading)
+  return withPort(dnsName(to), reading.kind === 'address' && port !== reading.port ? port : mention.port)
+}
+
+/** Makes a port of `to` reachable from other hosts. Returns the port to connect to, if it is known. */
+function publish(services: readonly Service[], from: Service, to: Service, reading: Exclude<Reading, string>) {
+  const inside = reading.port ?? (to.listens.length === 1 ? to.listens[0] : undefined)
+  if (inside === undefined || inside < 1 || inside > 65_535)
+    return to.field.review(`${from.name} connects to it on an unknown port; add that to run.ports and run.services`)
+  const candidates = to.ports.filter(each => isOnAllAddresses(each) || each.address === OWN_ADDRESS)
+  const open = candidates.flatMap(each => hostPortOf(each, inside) ?? [])
+  const port =
+    open.find(each => each === inside) ??
+    (reading.kind === 'address' ? open[0] : undefined) ??
+    addPort(services, to, inside, reading.kind === 'address')
+  to.servicePort ??= port
+  to.field.review(
+    `other services reach it on port ${port} of its host, and so can the whole network; ` +
+      'require a password there, or close the port to others in a firewall in front of the host',
+  )
+  return port
+}
+
+function addPort(services: readonly Service[], to: Service, inside: number, mayDiffer: boolean): number {
+  const userOf = (port: number): Service | undefined =>
+    services.find(each =>
+      each.ports.some(
+        ({ published = '', target, protocol }) =>
+          !(each === to && target === `${inside}`) && hostPortOf({ published, target: published, protocol }, port),
+      ),
+    )
+  let port = inside
+  if (mayDiffer && userOf(port)) for (port = FIRST_SPARE_PORT + (inside % FIRST_SPARE_PORT); userOf(port); ) port += 1
+  const rival = userOf(port)
+  if (rival !== undefined)
+    to.field.review(`${rival.name} has port ${port} too; change one of them, or give them different placement.hosts`)
+  const added = { address: OWN_ADDRESS, published: `${port}`, target: `${inside}` }
+  // A host without a network advertises its loopback address, and the two would collide.
+  const local = to.ports.findIndex(each => isLoopback(each) && each.published === added.published && !each.protocol)
+  if (local >= 0) to.field.review(`port ${port} was published on loopback only, and is now on the host's address`)
+  to.ports.splice(local >= 0 ? local : to.ports.length, 1, added)
+  return port
+}

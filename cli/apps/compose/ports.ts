@@ -1,0 +1,61 @@
+// `ports` and `expose`.
+import { settings } from '../../../protocol/index.ts'
+import { hasMarker } from './credentials.ts'
+import type { Field } from './field.ts'
+import type { Image, Port } from './service.ts'
+
+const SHORT = /^(?:(?:(.+):)?([^:]*):)?([^:/]*)(?:\/(.*))?$/s
+
+export function formatPort({ address, published, target, protocol }: Port): string {
+  const before = address === undefined ? (published === undefined ? [] : [published]) : [address, published ?? '']
+  return [...before, target].join(':') + (protocol === undefined ? '' : `/${protocol}`)
+}
+
+export const isLoopback = ({ address = '' }: Port): boolean => /^(127\.|\[::1\]$)/.test(address)
+export const isOnAllAddresses = ({ address }: Port): boolean => [undefined, '0.0.0.0', '[::]'].includes(address)
+
+/** The host's TCP port that leads to a port of the container, if it is a fixed one. */
+export function hostPortOf({ published, target, protocol }: Port, inside: number): number | undefined {
+  const [first = 0, last = first] = target.split('-').map(Number)
+  if (published === undefined || protocol !== undefined || inside < first || inside > last) return undefined
+  return first === last && published.includes('-') ? undefined : Number.parseInt(published, 10) + inside - first
+}
+
+function portOf(item: Field): Port {
+  const [address, published, target = '', protocol] = item.isText
+    ? (SHORT.exec(item.text())?.slice(1) ?? [])
+    : ['host_ip', 'published', 'target', 'protocol'].map(key => item.get(key)?.text())
+  // These only describe the port.
+  if (!item.isText) for (const key of ['name', 'app_protocol', 'mode']) item.get(key)
+  return {
+    address: address?.replace(/^[^[].*:.*|^:.*/, '[$&]') || undefined,
+    published: published === '0' ? undefined : published || undefined,
+    target,
+    protocol: protocol?.toLowerCase().replace(/^tcp$/, '') || undefined,
+  }
+}
+
+export function readPorts(service: Field): Port[] {
+  const ports = new Map<string, Port>()
+  for (const item of service.get('ports')?.items() ?? []) {
+    const port = portOf(item)
+    const text = formatPort(port)
+    const problem = hasMarker(text) ? 'it holds a credential' : settings.portProblem(text)
+    if (problem !== undefined) item.drop(problem)
+    else ports.set(text, port)
+    if (problem === undefined && port.published === undefined)
+      item.review(`the host's port changes with every start; for a fixed one, write "${port.target}:${port.target}"`)
+  }
+  return [...ports.values()]
+}
+
+/** The TCP ports that the container listens on, by the best source that there is. */
+export function listeningPorts(service: Field, { software, facts }: Image, ports: readonly Port[]): number[] {
+  const exposed = (service.get('expose')?.items() ?? []).map(item => item.text())
+  const published = ports.map(({ target, protocol = 'tcp' }) => `${target}/${protocol}`)
+  const numbers = (list: readonly string[]): number[] =>
+    list.filter(port => /^\d+(\/tcp)?$/.test(port)).map(port => Number.parseInt(port, 10))
+  const declared = numbers([...exposed, ...published])
+  if (software !== undefined && (declared.length === 0 || declared.includes(software.port))) return [software.port]
+  return [...new Set(declared.length > 0 ? declared : numbers(facts.ports))]
+}

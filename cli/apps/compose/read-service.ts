@@ -1,0 +1,116 @@
+// Reads the keys of each service.
+import { readCommand, readHealthcheck } from './command.ts'
+import { readEnvironment } from './environment.ts'
+import type { Field } from './field.ts'
+import { type FindImage, readImage } from './image.ts'
+import { readPlacement, readResources } from './limits.ts'
+import { listeningPorts, readPorts } from './ports.ts'
+import type { Project } from './project.ts'
+import type { Image, Service } from './service.ts'
+import { readStorage, type Storage } from './storage.ts'
+import { dropNetworkKeys } from './unsupported.ts'
+
+const MAX_SERVICES = 256
+
+export async function readServices(project: Project, findImage: FindImage): Promise<Service[]> {
+  const { root } = project
+  // Compose ignores it too.
+  root.get('version')
+  const entries = root.get('services')?.entries() ?? []
+  if (entries.length === 0) throw root.mistake('it has no services; expected them under the key "services"')
+  if (entries.length > MAX_SERVICES) throw root.mistake(`it has more than ${MAX_SERVICES} services`)
+  const services: Service[] = []
+  const volumeUsers = new Map<string, string>()
+  for (const [name, field] of entries) {
+    const image = await readImage(project, field, findImage)
+    const storage = await readStorage(project, field)
+    reviewData(name, field, image, storage, volumeUsers)
+    services.push(await readService(project, { name, label: labelFor(name, field, services), field, image }, storage))
+  }
+  for (const service of services) reviewDependencies(service, services)
+  return services
+}
+
+async function readService(
+  project: Project,
+  known: Pick<Service, 'name' | 'label' | 'field' | 'image'>,
+  { volumes, writable, kept }: Storage,
+): Promise<Service> {
+  const { name, field, image } = known
+  const ports = readPorts(field)
+  const { placement, leftOut } = readPlacement(field, kept.size > 0)
+  const restart = field.get('restart')
+  if (restart !== undefined && !['always', 'unless-stopped'].includes(restart.text()))
+    restart.drop('fleetd restarts a container whenever it exits; for a command that ends, see preDeploy and jobs')
+  dropNetworkKeys(field)
+  const [user, stopSignal, stopTimeout] = ['user', 'stop_signal', 'stop_grace_period'].map(key =>
+    field.get(key)?.text(),
+  )
+  return {
+    ...known,
+    env: await readEnvironment(project, field),
+    command: readCommand(project, name, field),
+    ...readHealthcheck(project, name, field),
+    ports,
+    listens: listeningPorts(field, image, ports),
+    dependsOn: dependenciesOf(field),
+    uses: new Set(),
+    run: { user: user || undefined, volumes, writable, resources: readResources(field), stopSignal, stopTimeout },
+    placement,
+    leftOut: inactiveProfiles(project, field) ?? leftOut,
+  }
+}
+
+function labelFor(name: string, field: Field, earlier: readonly Service[]): string {
+  if (!/^[\w.-]+$/.test(name)) throw field.mistake('expected a name of letters, digits, dot, dash or underscore')
+  const plain =
+    name
+      .toLowerCase()
+      .replaceAll(/[._]/g, '-')
+      .slice(0, 58)
+      .replaceAll(/^-+|-+$/g, '') || 'app'
+  let label = plain
+  for (let count = 2; earlier.some(other => other.label === label); count++) label = `${plain}-${count}`
+  return label
+}
+
+function inactiveProfiles({ variables }: Project, service: Field): string | undefined {
+  const field = service.get('profiles')
+  const profiles = field?.items().map(item => item.text()) ?? []
+  const active = (variables.get('COMPOSE_PROFILES')?.value ?? '').split(',').map(profile => profile.trim())
+  if (profiles.length === 0 || active.some(profile => profile === '*' || profiles.includes(profile))) return undefined
+  field!.drop('fleetd has no profiles; deploy this service only where you want it')
+  return `only in profile ${profiles.join(', ')}`
+}
+
+function dependenciesOf(service: Field): Map<string, Field> {
+  const links = (service.get('links')?.items() ?? []).map(link => [link.text().split(':')[0]!, link] as const)
+  return new Map([...links, ...(service.get('depends_on')?.entries() ?? [])])
+}
+
+/** `deploy` ends when its app is healthy, so the order of the commands meets the other conditions. */
+function reviewDependencies({ dependsOn }: Service, services: readonly Service[]): void {
+  for (const [other, field] of dependsOn) {
+    const needed = services.find(each => each.name === other)
+    const condition = field.isText ? undefined : field.get('condition')?.text()
+    if (!field.isText) field.get('required')
+    if (needed === undefined) field.drop(`there is no service ${other}`)
+    if (needed === undefined || condition !== 'service_completed_successfully') continue
+    needed.leftOut = 'it runs once, and fleetd would restart it'
+    field.drop(`fleetd restarts an app that exits; put the command of ${other} into one app's preDeploy`)
+  }
+}
+
+function reviewData(name: string, field: Field, image: Image, storage: Storage, users: Map<string, string>): void {
+  for (const [source, volume] of storage.kept) {
+    if (users.has(source))
+      volume.review(`apps cannot share volumes, so this is not the ${source} of ${users.get(source)}`)
+    else users.set(source, name)
+  }
+  if (storage.kept.size > 0)
+    field.review(
+      'its volumes start empty and stay on one host; name that host in placement.hosts, as in "hosts: [db1]"',
+    )
+  else if (storage.volumes.length === 0 && (image.software?.isDatabase || image.facts.volumes.length > 0))
+    field.review('it has no volume, so its data is lost at every restart; add one to run.volumes')
+}

@@ -1,0 +1,53 @@
+// Gives each credential a secret. Secrets belong to the group, so one name cannot have two values.
+import { secretName } from '../../../protocol/index.ts'
+import { type Credential, type Credentials, isMarker } from './credentials.ts'
+import type { Service } from './service.ts'
+
+/** Variables whose values may equal a weak password by chance. */
+const NAME_VARIABLE = /(USER|NAME|DB|DATABASE)$/i
+
+export class Secrets {
+  readonly byName = new Map<string, Credential>()
+
+  constructor(
+    private readonly credentials: Credentials,
+    private readonly services: readonly Service[],
+  ) {
+    this.#markCopies()
+    // A variable that is nothing but a credential has the first claim to its own name.
+    for (const { env } of services)
+      for (const [name, { text }] of env)
+        if (isMarker(text) && secretName.safeParse(name).success && !this.byName.has(name))
+          this.byName.set(name, credentials.of(text))
+  }
+
+  /** Whether the secret of this name is the whole of a variable, so that `run.secrets` alone provides it. */
+  provides(name: string, text: string): boolean {
+    return isMarker(text) && this.byName.get(name)?.value === this.credentials.of(text).value
+  }
+
+  /** The secret that holds a credential, under a name that means nothing else to the service. */
+  nameOf(service: Service, marker: string): string {
+    const credential = this.credentials.of(marker)
+    const fits = (name: string): boolean => {
+      const own = service.env.get(name)
+      return this.provides(name, marker) && (own === undefined || this.provides(name, own.text))
+    }
+    const known = [credential.name, ...service.env.keys(), ...this.byName.keys()].find(fits)
+    if (known !== undefined) return known
+    const isFree = (name: string): boolean => !this.byName.has(name) && !this.services.some(({ env }) => env.has(name))
+    const prefixed = `${service.label.toUpperCase().replaceAll('-', '_').replace(/^\d/, '_$&')}_${credential.name}`
+    let name = isFree(credential.name) ? credential.name : prefixed
+    for (let count = 2; !isFree(name); count++) name = `${prefixed}_${count}`
+    this.byName.set(name, credential)
+    return name
+  }
+
+  #markCopies(): void {
+    const variables = this.services.flatMap(({ env }) => [...env])
+    const ordinary = new Set(variables.filter(([name]) => NAME_VARIABLE.test(name)).map(([, { text }]) => text))
+    for (const { env, command, check } of this.services)
+      for (const setting of [...env.values(), command, check])
+        if (setting !== undefined) setting.text = this.credentials.markCopies(setting.text, ordinary)
+  }
+}

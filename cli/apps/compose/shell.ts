@@ -1,0 +1,59 @@
+// Between Compose's lists of words and the command lines that fleetd gives to /bin/sh.
+
+const PIECE = /\s+|'([^']*)'|"((?:[^"\\]|\\.)*)"|((?:[^\s'"\\;&|<>]|\\.)+)/sy
+/** A credential's marker, or the group in a service's name. */
+const VARIABLE = /(\0\d+\0|\$\{FLEET_GROUP\})/
+
+const unescaped = (text: string): string =>
+  text.replaceAll(/\\(.)/gs, (_, letter: string) => ({ n: '\n', t: '\t' })[letter] ?? letter)
+
+/** Splits as Compose does, which expands nothing. `rest` starts at an open quote, a comment or a shell's operator. */
+export function splitWords(line: string): { words: string[]; rest: string } {
+  const words: string[] = []
+  let isInWord = false
+  let at = 0
+  for (;;) {
+    const [piece, single, double, bare] = Object.assign(PIECE, { lastIndex: at }).exec(line) ?? []
+    if (piece === undefined || (!isInWord && piece.startsWith('#'))) return { words, rest: line.slice(at) }
+    const isBlank = piece.trim() === ''
+    if (!isBlank) words.push((isInWord ? words.pop() : '') + (single ?? unescaped(double ?? bare ?? '')))
+    isInWord = !isBlank
+    at += piece.length
+  }
+}
+
+const quoted = (text: string): string => (/^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
+
+/** A command line that gives the program exactly these words. */
+export const joinWords = (words: readonly string[]): string =>
+  words
+    .map(word => word.split(VARIABLE).map((part, at) => (at % 2 === 1 ? part : quoted(part))))
+    .map(parts => parts.join('') || "''")
+    .join(' ')
+
+/** Makes the shell expand the variables that fleetd brought into a script, also where they are within quotes. */
+export function expandInShell(script: string, nameOf: (marker: string) => string): string {
+  let quote = ''
+  return script
+    .split(VARIABLE)
+    .map((part, at) => {
+      if (at % 2 === 0) {
+        quote = openQuoteAfter(quote, part)
+        return part
+      }
+      const reference = part.startsWith('$') ? part : `\${${nameOf(part)}}`
+      return quote === '"' ? reference : `${quote}"${reference}"${quote}`
+    })
+    .join('')
+}
+
+function openQuoteAfter(before: string, text: string): string {
+  let quote = before
+  for (let at = 0; at < text.length; at++) {
+    const letter = text[at]!
+    if (letter === '\\' && quote !== "'") at += 1
+    else if (letter === quote) quote = ''
+    else if (quote === '' && `"'`.includes(letter)) quote = letter
+  }
+  return quote
+}

@@ -1,0 +1,103 @@
+// `volumes` and `tmpfs`.
+import { readdir, stat } from 'node:fs/promises'
+import { posix, relative, resolve } from 'node:path'
+import { settings } from '../../../protocol/index.ts'
+import { hasMarker } from './credentials.ts'
+import type { Field } from './field.ts'
+import type { Project } from './project.ts'
+
+/** Where programs keep what they write, unlike their code and configuration. */
+const DATA_TARGET = /^\/(var\/(lib|log|opt)|bitnami)\/|\/(data|db|logs?|uploads?|media|storage|backups?)(\/|$)/
+
+interface Mount {
+  readonly field: Field
+  readonly type: string
+  readonly source: string | undefined
+  readonly target: string
+  readonly options: readonly string[]
+}
+
+export interface Storage {
+  readonly volumes: string[]
+  readonly writable: string[]
+  /** The volumes that outlive a container, by their source. */
+  readonly kept: ReadonlyMap<string, Field>
+}
+
+function mountOf(field: Field): Mount {
+  if (field.isText) {
+    // The colon of a Windows drive separates nothing.
+    const volume = settings.splitVolume(field.text().replace(/^[A-Za-z]:(?=\\|\/.*:\/)/, '~'))
+    return { ...volume, field, type: /^[./~]|\\/.test(volume.source ?? '') ? 'bind' : 'volume' }
+  }
+  const [type = 'volume', source, target = ''] = ['type', 'source', 'target'].map(key => field.get(key)?.text())
+  return { field, type, source, target, options: field.get('read_only')?.boolean() ? ['ro'] : [] }
+}
+
+function tmpfsOf(field: Field): Mount {
+  const [target = '', ...options] = field.text().split(':')
+  return { field, type: 'tmpfs', source: undefined, target, options }
+}
+
+export async function readStorage(project: Project, service: Field): Promise<Storage> {
+  const given = [
+    ...(service.get('volumes')?.items() ?? []).map(mountOf),
+    ...(service.get('tmpfs')?.items() ?? []).map(tmpfsOf),
+  ]
+  const storage = { volumes: [] as string[], writable: [] as string[], kept: new Map<string, Field>() }
+  // A later file replaces the mount that has the same target.
+  for (const [target, mount] of new Map(given.map(each => [posix.join(each.target, '.').replace(/\/$/, ''), each]))) {
+    const { field, type, options } = mount
+    if (type === 'tmpfs') {
+      storage.writable.push(target.slice(1))
+      field.review(`it is now in run.writable, which is on disk${options.length > 0 ? ' and has no options' : ''}`)
+      continue
+    }
+    const source = await sourceOf(project, mount)
+    if (source === undefined) continue
+    const volume = [source, target, source && options.join(',')].filter(Boolean).join(':')
+    const problem = hasMarker(volume) ? 'it holds a credential' : settings.volumeProblem(volume)
+    if (problem !== undefined) field.drop(problem)
+    else storage.volumes.push(volume)
+    if (problem === undefined && source !== '' && !source.startsWith('/')) storage.kept.set(source, field)
+  }
+  return storage
+}
+
+/** The source for `run.volumes`: empty for an anonymous volume, and undefined if the mount is dropped. */
+async function sourceOf(project: Project, mount: Mount): Promise<string | undefined> {
+  const { field, type, source = '' } = mount
+  if (type === 'bind') return bindSource(project, mount)
+  if (type !== 'volume') return field.drop(`fleetd has no mounts of type ${type}`)
+  if (source === '') field.review('an anonymous volume is lost at every restart; give it a name to keep its data')
+  const driver = project.root.get('volumes')?.get(source)?.get('driver')
+  if (driver !== undefined && driver.text() !== 'local') driver.drop("a volume is a directory in its app's FLEET_DATA")
+  return source
+}
+
+async function bindSource(project: Project, mount: Mount): Promise<string | undefined> {
+  const { field, source = '', target } = mount
+  if (/^~|\\/.test(source) || hasMarker(source))
+    return field.drop('it is a path of this machine; use a named volume, or COPY the files into the image')
+  if (/^\/etc\/(localtime|timezone)$/.test(source)) return field.drop('set TZ in run.env instead')
+  const path = resolve(field.node.directory, source)
+  const inside = relative(resolve(project.directory), path)
+  if (source.startsWith('/') && inside.startsWith('..')) {
+    field.review(`${source} must exist on each host, and the host must have root in its releaseUsers`)
+    return source
+  }
+  if (!(await holdsData(path, mount)))
+    return field.drop(
+      `hosts do not have ${source}; COPY it to ${target} in the image, or add a named volume if the app writes there`,
+    )
+  const kept = `./${inside.replace(/^(\.\.\/)+/, '')}`
+  field.review(`${kept} is now a directory in the app's FLEET_DATA on its host, without the files that are here`)
+  return kept
+}
+
+/** Whether a path of the project is there for the container to write to, and not to bring files into it. */
+async function holdsData(path: string, { target, options }: Mount): Promise<boolean> {
+  const info = await stat(path).catch(() => undefined)
+  if (options.includes('ro') || (info === undefined ? /\.\w+$/.test(target) : !info.isDirectory())) return false
+  return DATA_TARGET.test(target) || (await readdir(path).catch(() => [])).every(name => name.startsWith('.git'))
+}

@@ -1,0 +1,85 @@
+import { expect, test } from 'vitest'
+import { convert, web } from './support.ts'
+
+const DB = 'db.service.${FLEET_GROUP}.fleet'
+const OWN = '${FLEET_ADDRESS}'
+
+const withDb = (lines: string[], db = 'image: postgres') => convert(`${web(...lines)}  db: { ${db} }\n`)
+
+test.each([
+  ['URL=postgres://db@db/db', `postgres://db@${DB}/db`, 5432],
+  ['URL=jdbc:postgresql://db:6000/shop', `jdbc:postgresql://${DB}:6000/shop`, 6000],
+  ['URL=http://db', `http://${DB}`, 80],
+  ['BROKERS=db:9092,other:9092', `${DB}:9092,other:9092`, 9092],
+  ['PGHOST=db', DB, 5432],
+  ['CONNECTION=Host=db;Port=6000;Database=db', `Host=${DB};Port=6000;Database=db`, 6000],
+])('%s names the service in DNS, whose port is published and declared', async (variable, value, port) => {
+  const { apps, notes } = await withDb([`environment: ["${variable}"]`])
+  expect(Object.values(apps.web!.run.env as object)).toEqual([value])
+  expect(apps.db!.run).toMatchObject({ ports: [`${OWN}:${port}:${port}`], services: { db: { port } } })
+  expect(notes).toContainEqual(
+    expect.objectContaining({ service: 'db', text: expect.stringContaining('whole network') }),
+  )
+})
+
+test.each([
+  ['POSTGRES_USER=db', false],
+  ['FILE=/var/db/a.db', false],
+  ['URL=https://db.example.com/db', false],
+  ['MAIL=db@example.com', false],
+  ['STORE=db', true],
+  ['IMAGE=db:16', true],
+])('%s stays as it is, and publishes nothing (listed: %s)', async (variable, isListed) => {
+  const { apps, notes } = await withDb([`environment: ["${variable}"]`])
+  expect(Object.entries(apps.web!.run.env as object).map(entry => entry.join('='))).toEqual([variable])
+  expect(apps.db!.run.ports).toBeUndefined()
+  expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
+})
+
+test('a URL follows a port that is published under another number, and a lone host gets the port itself', async () => {
+  const db = 'image: postgres, ports: ["5433:5432"]'
+  const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
+  expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([
+    { URL: `postgres://${DB}:5433/shop` },
+    ['5433:5432'],
+  ])
+  const byHost = await withDb(['environment: [DB_HOST=db, DB_PORT=5432]'], db)
+  expect(byHost.apps.db!.run.ports).toEqual(['5433:5432', `${OWN}:5432:5432`])
+})
+
+test('a port that another service has on the host is replaced by a free one', async () => {
+  const { apps } = await withDb(['ports: ["80:80"]', 'environment: [A=http://db/a, B=http://db/b]'], 'image: api')
+  expect(apps.web!.run.env).toEqual({ A: `http://${DB}:10080/a`, B: `http://${DB}:10080/b` })
+  expect(apps.db!.run.ports).toEqual([`${OWN}:10080:80`])
+})
+
+test("a port on loopback moves to the host's address", async () => {
+  const { apps } = await withDb(['environment: [PGHOST=db]'], 'image: postgres, ports: ["127.0.0.1:5432:5432"]')
+  expect(apps.db!.run.ports).toEqual([`${OWN}:5432:5432`])
+})
+
+test('aliases count as names, also in commands', async () => {
+  const db = 'image: postgres, container_name: one, networks: { back: { aliases: [two] } }'
+  const { apps } = await withDb(['links: ["db:three"]', 'command: wait one:5432 two:5432 -h three'], db)
+  expect(apps.web!.run.command).toEqual(['wait', `${DB}:5432`, `${DB}:5432`, '-h', DB])
+})
+
+test('a check of the service itself does not wait for DNS', async () => {
+  const { apps } = await convert(web('healthcheck: { test: "curl http://web:8000/" }'))
+  expect(apps.web!.run.checks).toMatchObject([{ exec: 'curl http://127.0.0.1:8000/' }])
+})
+
+test('lists a dependency that no setting names, and a port that is not known', async () => {
+  expect((await withDb(['depends_on: [db]'])).listed).toContain('review web.depends_on.db')
+  const { apps, notes } = await withDb(['environment: [API_HOST=db]'], 'image: api')
+  expect(apps.web!.run.env).toEqual({ API_HOST: DB })
+  expect(notes).toMatchObject([{ service: 'db', text: expect.stringContaining('unknown port') }])
+})
+
+test('names that DNS cannot hold become distinct labels', async () => {
+  const { apps } = await convert(
+    `${web('environment: [A=http://My_Api]')}  my-api: { image: a }\n  My_Api: { image: a }\n`,
+  )
+  expect(apps.web!.run.env).toEqual({ A: 'http://my-api-2.service.${FLEET_GROUP}.fleet' })
+  expect(apps.My_Api).toMatchObject({ name: 'my-api-2', run: { services: { 'my-api-2': { port: 80 } } } })
+})

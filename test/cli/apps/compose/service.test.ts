@@ -1,0 +1,144 @@
+import { execFileSync } from 'node:child_process'
+import { expect, test } from 'vitest'
+import { convert, runOf, web } from './support.ts'
+
+test('a command is split into words, and no shell sees it', async () => {
+  const run = await runOf(web(String.raw`command: echo "a b" 'c\d' e\ f "" $$HOME *`))
+  expect(run.command).toEqual(['echo', 'a b', 'c\\d', 'e f', '', '$HOME', '*'])
+})
+
+test('what Compose ignores after an operator is left out and listed', async () => {
+  const { apps, listed } = await convert(web('command: ./migrate && ./serve'))
+  expect([apps.web!.run.command, listed]).toEqual([['./migrate'], ['review web.command']])
+})
+
+test('an entrypoint and a command become a line from which the shell gets the same words', async () => {
+  const run = await runOf(web('entrypoint: printf [%s]', `command: ["it's", "$$HOME", "a  b", "", "*"]`))
+  expect(execFileSync('sh', ['-c', run.command as string], { encoding: 'utf8' })).toBe("[it's][$HOME][a  b][][*]")
+})
+
+test('ports of both syntaxes are carried over, and an invalid one is listed', async () => {
+  const { apps, listed } = await convert(
+    web(
+      'ports:',
+      '  - 22:22',
+      '  - 127.0.0.1:9000-9001:90-91/UDP',
+      '  - "::1:81:81/tcp"',
+      '  - { target: 80, published: "8080", host_ip: 10.0.0.1, protocol: tcp, mode: host }',
+      '  - 3000',
+      '  - 70000:1',
+    ),
+  )
+  expect(apps.web!.run.ports).toEqual([
+    '22:22',
+    '127.0.0.1:9000-9001:90-91/udp',
+    '[::1]:81:81',
+    '10.0.0.1:8080:80',
+    '3000',
+  ])
+  expect(listed).toEqual(expect.arrayContaining(['review web.ports.4', 'dropped web.ports.5']))
+})
+
+test('a service with a named volume stays on one host, and is to be pinned', async () => {
+  const { apps, notes } = await convert(web('volumes: ["a:/a:ro", { type: volume, source: b, target: /b }]'))
+  expect(apps.web).toMatchObject({
+    run: { volumes: ['a:/a:ro', 'b:/b'] },
+    placement: { replicas: 1, failover: 'never' },
+  })
+  expect(notes).toMatchObject([{ key: 'services.web', text: expect.stringContaining('placement.hosts') }])
+})
+
+test.each([
+  ['./data:/var/lib/db', ['./data:/var/lib/db'], 'review'],
+  ['./new:/anywhere', ['./new:/anywhere'], 'review'],
+  ['/srv/files:/files:ro', ['/srv/files:/files:ro'], 'review'],
+  ['.:/app', undefined, 'dropped'],
+  ['./data:/data:ro', undefined, 'dropped'],
+  ['./site.conf:/etc/site.conf', undefined, 'dropped'],
+  ['~/.ssh:/root/.ssh', undefined, 'dropped'],
+  ['C:\\code:/app', undefined, 'dropped'],
+])('the bind mount %s becomes %j, and is listed', async (mount, volumes, code) => {
+  const { apps, listed } = await convert(web(`volumes: ['${mount}']`), { files: { 'data/a': '', 'site.conf': '' } })
+  expect(apps.web!.run.volumes).toEqual(volumes)
+  expect(listed).toContain(`${code} web.volumes.0`)
+})
+
+test('says that a volume is no longer shared, and that a database without one loses its data', async () => {
+  const { listed } = await convert(
+    `${web('volumes: ["a:/a"]')}  two: { image: b, volumes: ["a:/a"] }\n  db: { image: "postgres:16" }\n`,
+  )
+  expect(listed).toEqual(expect.arrayContaining(['review two.volumes.0', 'review db']))
+})
+
+test('tmpfs becomes scratch space', async () => {
+  const run = await runOf(web('tmpfs: /run:size=1m', 'volumes: [{ type: tmpfs, target: /tmp }]'))
+  expect(run).toEqual({ writable: ['tmp', 'run'] })
+})
+
+test.each([
+  ['mem_limit: 512mb', { memory: '512M' }],
+  ['mem_limit: 268435456', { memory: '268435456' }],
+  ['cpus: 1.5', { cpus: 1.5 }],
+  ['deploy: { resources: { limits: { memory: 1.5GB, cpus: "0.25" } } }', { memory: '1.5G', cpus: 0.25 }],
+])('%s becomes a limit of the same size', async (line, resources) => {
+  expect(await runOf(web(line))).toEqual({ resources })
+})
+
+test('a value that deploy would refuse is left out and listed', async () => {
+  const { apps, listed } = await convert(web('user: ":"', 'stop_signal: SIGRTMIN+3', 'stop_grace_period: 1m30s'))
+  expect(apps.web!.run).toEqual({ stopTimeout: '1m30s' })
+  expect(listed).toEqual(['dropped web.user', 'dropped web.stop_signal'])
+})
+
+test.each([
+  ['deploy: { replicas: 3 }', { replicas: 3 }],
+  ['scale: 2', { replicas: 2 }],
+  ['deploy: { mode: global }', undefined],
+])('%s is placed as %j', async (line, placement) => {
+  expect((await convert(web(line))).apps.web!.placement).toEqual(placement)
+})
+
+test.each([
+  ['[CMD, curl, -f, "http://localhost/?a&b"]', "curl -f 'http://localhost/?a&b'"],
+  ['[CMD-SHELL, "test $$A || exit 1"]', 'test $A || exit 1'],
+  ['ping || exit 1', 'ping || exit 1'],
+])('the healthcheck %s becomes an exec check', async (written, exec) => {
+  const { apps } = await convert(web(`healthcheck: { test: ${written}, interval: 10s, retries: 5, start_period: 5m }`))
+  expect(apps.web!.run.checks).toEqual([{ exec, interval: '10s', timeout: '30s', failures: 5 }])
+  expect(apps.web!.rollout).toEqual({ deadline: '370s' })
+})
+
+test('a service with one port and no healthcheck gets a check of that port', async () => {
+  const run = await runOf(web('ports: ["8080:80"]'))
+  expect(run).toMatchObject({ checks: [{ tcp: '127.0.0.1:8080' }], services: { web: { port: 8080 } } })
+})
+
+test('a build keeps its settings, and a service that uses its image gets the same', async () => {
+  const build = 'build: { context: app, dockerfile: Prod, target: run, args: [A=1, B] }'
+  const files = { 'app/Prod': 'FROM scratch AS run', '.env': 'B=2' }
+  const { apps } = await convert(`${web(build, 'platform: linux/x86_64')}  worker: { image: shop }\n`, { files })
+  const settings = { context: 'app', dockerfile: 'Prod', target: 'run', args: { A: '1', B: '2' } }
+  expect([apps.web!.build, apps.worker!.build]).toEqual([{ ...settings, platform: ['linux/amd64'] }, settings])
+})
+
+test.each([
+  [{ isFromRegistry: false }, 'shop:latest'],
+  [{ isFromRegistry: true }, 'docker://shop'],
+])('a local image with %j is read from %s', async (shop, source) => {
+  expect((await convert(web(), { images: { shop } })).apps.web!.source).toBe(source)
+})
+
+const ORDERED = `services:
+  web: { image: a, depends_on: { api: {}, migrate: { condition: service_completed_successfully } } }
+  api: { image: a, environment: [CACHE_URL=redis://cache] }
+  cache: { image: redis }
+  migrate: { image: a }
+  debug: { image: a, profiles: [tools] }
+`
+
+test('services come after those that they need, without one-off commands and inactive profiles', async () => {
+  const toDeploy = async (shell = {}) =>
+    (await convert(ORDERED, { shell })).services.filter(each => !each.leftOut).map(({ service }) => service)
+  expect(await toDeploy()).toEqual(['cache', 'api', 'web'])
+  expect(await toDeploy({ COMPOSE_PROFILES: 'tools' })).toContain('debug')
+})
