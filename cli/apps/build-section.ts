@@ -4,7 +4,7 @@ import { settings } from '../../protocol/index.ts'
 
 const path = settings.text.min(1)
 
-export const PLATFORM: RegExp = /^linux\/\w+(\/v[\d.]+)?$/
+export const PLATFORM: RegExp = /^linux\/(?!x86_64|aarch64)\w+(\/v[\d.]+)?$/
 
 const platform = z.string().regex(PLATFORM, 'expected a Linux platform, such as linux/amd64 or linux/arm/v7')
 

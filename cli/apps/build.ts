@@ -33,7 +33,9 @@ export async function buildImage(caller: Caller, file: DeployFile, build: Build)
   for (const platform of build.platform.length === 0 ? [undefined] : new Set(build.platform)) {
     caller.terminal.stderr.write(`building ${file.name}${platform ? ` for ${platform}` : ''} with ${engine}\n`)
     const flags = [...settings, ...(platform === undefined ? [] : [`--platform=${platform}`]), ...paths]
-    images.push(await runBuild(caller, file, engine, flags))
+    const image = await runBuild(caller, file, engine, flags)
+    if (platform !== undefined) assertBuiltFor(platform, image, file)
+    images.push(image)
   }
   return localSource(images) + (build.platform.length === 0 ? '' : `?platform=${build.platform.join(',')}`)
 }
@@ -51,7 +53,17 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
   if (image !== undefined) return image
   throw new FleetError(
     'not-found',
-    `${file.placeOf('build')}: "${engine} build" left no image ${tag}; use a builder that loads its result into ${engine}`,
+    `${file.placeOf('build')}: "${engine} build" left no image ${tag}; use a builder that loads its result`,
+  )
+}
+
+/** The cache of podman 4.3 ignores the platform of a stage that starts from scratch. */
+function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, file: DeployFile): void {
+  if (architecture === undefined || architecture === platform.split('/')[1]) return
+  throw new FleetError(
+    'bad-input',
+    `${file.placeOf('build', 'platform')}: ${engine} built an image for ${architecture}, not for ${platform}; ` +
+      `use a base image that has that platform, or remove the images of earlier builds from ${engine}`,
   )
 }
 
@@ -73,7 +85,8 @@ async function workingEngine(caller: Caller, file: DeployFile): Promise<Engine> 
   }
   throw new FleetError(
     'unavailable',
-    `${file.placeOf('build')}: cannot build ${file.name} without a container engine (${problems.join('; ')}); install or start podman or Docker`,
+    `${file.placeOf('build')}: cannot build ${file.name} without a container engine (${problems.join('; ')}); ` +
+      'install or start podman or Docker',
   )
 }
 

@@ -110,9 +110,10 @@ function* instructionsOf(text: string): Iterable<string[]> {
 
 /** A warning if `COPY . .` would put the context's .env into the image. */
 export async function contextWarning(context: string): Promise<string | undefined> {
-  if (!(await stat(join(context, '.env')).catch(() => undefined))?.isFile()) return undefined
+  const file = join(context, '.env')
+  if (!(await stat(file).catch(() => undefined))?.isFile()) return undefined
   const lists = ['.dockerignore', '.containerignore'].map(name => readFile(join(context, name), 'utf8').catch(() => ''))
   const patterns = (await Promise.all(lists)).join('\n').replaceAll(/^\.\//gm, '')
   if (ignore().add(patterns).ignores('.env')) return undefined
-  return `the build can copy ${join(context, '.env')} into the image, which every member of the fleet can read; list it in .dockerignore`
+  return `the build can copy ${file} into the image, which the whole fleet can read; list it in .dockerignore`
 }

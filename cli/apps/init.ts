@@ -10,7 +10,7 @@ import { initFromCompose } from './init-compose.ts'
 import { buildSettings, dockerfileWarnings } from './init-dockerfile.ts'
 import { warn } from './preflight.ts'
 
-/** `deploy --init`: writes deploy files from a Compose file or a Dockerfile, or guesses how a directory's app is run. */
+/** `deploy --init`: writes deploy files from a Compose file, a Dockerfile or a guess at how the app is run. */
 export async function writeDeployFile(context: Context, place: string, group: string | undefined): Promise<number> {
   const isFile = (await stat(place).catch(() => undefined))?.isFile() === true
   if (isFile && !/dockerfile|containerfile/i.test(basename(place))) return initFromCompose(context, [place], group)

@@ -1,6 +1,7 @@
 // Turns a service into the content of its deploy file.
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker, MARKER, WORD_BREAK } from './credentials.ts'
+import type { Field } from './field.ts'
 import { formatPort, hostPortOf, isLoopback, isOnAllAddresses } from './ports.ts'
 import type { Secrets } from './secrets.ts'
 import type { Command, Service } from './service.ts'
@@ -20,35 +21,43 @@ export interface DeployContent {
   readonly secrets: readonly string[]
 }
 
+/** A dollar sign that is not meant for fleetd. */
+const DOLLAR = /\$(?!\{FLEET_[A-Z0-9_]+\})/g
+
 export function deployContent(service: Service, secrets: Secrets, group: string | undefined): DeployContent {
-  const used = new Set<string>()
+  const used = new Set(
+    [...service.env].filter(([name, { text }]) => secrets.provides(name, text)).map(([name]) => name),
+  )
+  const env = [...service.env].filter(([name, { field }]) => !used.has(name) && isValidName(name, field))
   const nameOf: NameOf = marker => {
     const name = secrets.nameOf(service, marker)
     used.add(name)
     return name
   }
-  const env = new Map<string, string>()
-  for (const [name, { text, field }] of service.env) {
-    if (secrets.provides(name, text)) used.add(name)
-    else if (!/^[A-Za-z_][\w.-]*$/.test(name)) field.drop('a container cannot have a variable of this name')
-    else
-      env.set(
-        name,
-        text.replaceAll(MARKER, marker => `\${${nameOf(marker)}}`),
-      )
-  }
-  for (const setting of [...service.env.values(), service.command, service.check])
-    if (setting?.text.includes('/run/secrets/')) setting.field.review('/run/secrets is empty here; use a variable')
   const command = service.command && commandOf(service.command, nameOf)
+  const texts = [...env.map(([, { text }]) => text), ...(Array.isArray(command) ? command : [])]
+  // Without the key, `deploy` would warn of what looks like a reference.
+  const interpolate = texts.some(hasMarker) || (texts.some(text => text.match(DOLLAR)) ? false : undefined)
+  const template = (text: string): string =>
+    interpolate ? text.replaceAll(DOLLAR, '$$$$').replaceAll(MARKER, marker => `\${${nameOf(marker)}}`) : text
+  const variables = Object.fromEntries(env.map(([name, { text }]) => [name, template(text)]))
   const checks = checksOf(service, nameOf)
-  const run = {
-    ...{ command, env: Object.fromEntries(env), secrets: [...used], ports: service.ports.map(formatPort) },
-    ...{ ...service.run, checks, services: servicesOf(service) },
-  }
+  const run = accepted(service, {
+    command: Array.isArray(command) ? command.map(template) : command,
+    env: variables,
+    secrets: [...used],
+    ports: service.ports.map(formatPort),
+    ...service.run,
+    checks,
+    services: servicesOf(service),
+  })
   const { label, image, placement, deadline } = service
-  const content = { name: label, group, ...image.origin, run: accepted(service, run), placement, rollout: { deadline } }
+  const content = { name: label, group, ...image.origin, interpolate, run, placement, rollout: { deadline } }
   return { content: withoutEmpty(content), secrets: [...used] }
 }
+
+const isValidName = (name: string, field: Field): boolean =>
+  /^[A-Za-z_][\w.-]*$/.test(name) || (field.drop('a container cannot have a variable of this name') ?? false)
 
 const shellLine = ({ kind, text }: Command, nameOf: NameOf): string =>
   expandInShell(kind === 'script' ? text : joinWords(text.split(WORD_BREAK)), nameOf)

@@ -33,10 +33,8 @@ export function readPlacement(service: Field, keepsData: boolean): Pick<Service,
   if (!/^\d{1,3}$/.test(count) || Number(count) > LIMITS.replicas)
     throw field!.mistake(`expected a number from 0 to ${LIMITS.replicas}`)
   const replicas = Math.max(1, Number(count))
-  if (replicas > 1)
-    field!.review(
-      `a host runs at most one replica, so this needs ${replicas} hosts${keepsData ? ', each with volumes of its own' : ''}`,
-    )
+  const data = keepsData ? ', each with volumes of its own' : ''
+  if (replicas > 1) field!.review(`a host runs at most one replica, so this needs ${replicas} hosts${data}`)
   return {
     placement: { replicas, failover: keepsData ? 'never' : undefined },
     leftOut: Number(count) === 0 ? 'it has no replicas' : undefined,

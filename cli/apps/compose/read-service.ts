@@ -27,7 +27,11 @@ export async function readServices(project: Project, findImage: FindImage): Prom
     reviewData(name, field, image, storage, volumeUsers)
     services.push(await readService(project, { name, label: labelFor(name, field, services), field, image }, storage))
   }
-  for (const service of services) reviewDependencies(service, services)
+  for (const service of services) {
+    reviewDependencies(service, services)
+    for (const setting of [...service.env.values(), service.command, service.check])
+      if (setting?.text.includes('/run/secrets/')) setting.field.review('/run/secrets is empty here; use a variable')
+  }
   return services
 }
 

@@ -22,6 +22,7 @@ export type Caller = Pick<Context, 'terminal' | 'signal'>
 const keys = z.record(z.string(), z.unknown()).nullish()
 const imageSchema = z.object({
   Id: z.string().regex(/^(sha256:)?[0-9a-f]{64}$/),
+  Architecture: z.string().optional(),
   RepoDigests: z.array(z.string()).nullish(),
   Config: z.object({ ExposedPorts: keys, Volumes: keys }).nullish(),
 })
@@ -30,6 +31,7 @@ export interface LocalImage {
   readonly engine: Engine
   /** Without `sha256:`. */
   readonly id: string
+  readonly architecture: string | undefined
   /** Whether it may be in a registry. Podman claims that of a built image too, unless it is named `localhost/…`. */
   readonly isFromRegistry: boolean
   /** Such as `80/tcp`. */
@@ -44,7 +46,7 @@ function failure(engine: Engine, args: readonly string[], error: NodeJS.ErrnoExc
   const message =
     error.code === 'ENOENT'
       ? `${engine} is not installed`
-      : `"${engine} ${args.slice(0, args[0] === 'image' ? 2 : 1).join(' ')}" failed: ${lastWords(stderr) || error.message}`
+      : `"${engine} ${args[0]}" failed: ${lastWords(stderr) || error.message}`
   return new FleetError('unavailable', message, { cause: error })
 }
 
@@ -102,10 +104,11 @@ export async function problemOf(caller: Caller, engine: Engine): Promise<string 
 export async function inspect(caller: Caller, engine: Engine, name: string): Promise<LocalImage | undefined> {
   try {
     const [answer] = JSON.parse(await query(caller, engine, ['image', 'inspect', '--', name]))
-    const { Id, RepoDigests, Config } = imageSchema.parse(answer)
+    const { Id, Architecture, RepoDigests, Config } = imageSchema.parse(answer)
     return {
       engine,
       id: Id.replace('sha256:', ''),
+      architecture: Architecture,
       isFromRegistry: (RepoDigests ?? []).some(digest => !digest.startsWith('localhost/')),
       ports: Object.keys(Config?.ExposedPorts ?? {}),
       volumes: Object.keys(Config?.Volumes ?? {}),

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
+import { readDeployFile } from '../../../../cli/apps/file.ts'
 import { convert, web } from './support.ts'
 
 const VALUE = 'hunter2'
@@ -101,4 +102,15 @@ test('a secret of Compose is set from its file, in place of NAME_FILE', async ()
   const { apps, secrets, directory } = await convert(`${service}secrets: { db: { file: db.txt } }\n`)
   expect(apps.web!.run).toEqual({ secrets: ['DB_PASSWORD'] })
   expect(secrets).toMatchObject([{ name: 'DB_PASSWORD', file: `${directory}/db.txt` }])
+})
+
+test('other dollar signs stay literal in a file whose variables refer to a secret', async () => {
+  const { directory } = await convert(
+    web('environment: ["URL=redis://:${TOKEN}@example.com/$$1", HASH=$$2y$$HOME]', 'command: echo $$HOME'),
+  )
+  expect((await readDeployFile(directory)).written).toEqual({
+    command: ['echo', '$HOME'],
+    env: { HASH: '$2y$HOME' },
+    envTemplates: { URL: 'redis://:${TOKEN}@example.com/$$1' },
+  })
 })

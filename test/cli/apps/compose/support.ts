@@ -1,4 +1,5 @@
 import { readdirSync } from 'node:fs'
+import { expect } from 'vitest'
 import { stringify } from 'yaml'
 import { type Conversion, convertCompose, findComposeFiles } from '../../../../cli/apps/compose/index.ts'
 import { readDeployFile } from '../../../../cli/apps/file.ts'
@@ -22,7 +23,7 @@ export interface Converted extends Conversion {
   readonly directory: string
 }
 
-/** Converts a project, and checks that `deploy` accepts each of its files. */
+/** Converts a project, and checks that `deploy` accepts each of its files without a warning. */
 export async function convert(compose: string | undefined, { files, shell = {}, images }: Options = {}) {
   const directory = workspace()
   await writeFiles(directory, { ...(compose !== undefined && { 'compose.yaml': compose }), ...files })
@@ -31,7 +32,7 @@ export async function convert(compose: string | undefined, { files, shell = {}, 
   const conversion = await convertCompose(found, { shell, group: undefined, findImage })
   for (const { content } of conversion.services) {
     await writeFiles(directory, { 'deploy.yaml': stringify(content) })
-    await readDeployFile(directory)
+    expect((await readDeployFile(directory)).warnings).toEqual([])
   }
   return {
     ...conversion,

@@ -92,7 +92,8 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image of the local 
 
   test('is built for each platform', async () => {
     const platform = [`linux/${HOST_ARCHITECTURE}`, 'linux/s390x']
-    const { image } = summaryOf(await deploy({ name: 'two', build: { context: 'app', target: 'base', platform } }))
+    const build = { context: 'app', target: 'base', platform }
+    const { image } = summaryOf(await deploy({ name: 'two', build }, { FLEETCTL_ENGINE: 'docker' }))
     const { manifest } = await host.json<{ manifest: { blobs: unknown[] } }>('image', 'inspect', image.digest)
     // An index, two manifests and two configurations, besides the layers.
     expect(manifest.blobs.length).toBeGreaterThanOrEqual(6)
