@@ -1,6 +1,6 @@
 // Between Compose's lists of words and the command lines that fleetd gives to /bin/sh.
 
-const PIECE = /\s+|'([^']*)'|"((?:[^"\\]|\\.)*)"|((?:[^\s'"\\;&|<>]|\\.)+)/sy
+const PIECE = /([ \t\n]+)|'([^']*)'|"((?:[^"\\]|\\.)*)"|((?:[^ \t\n'"\\;&|<>]|\\.)+)/sy
 /** A credential's marker, or the group in a service's name. */
 const VARIABLE = /(\0\d+\0|\$\{FLEET_GROUP\})/
 
@@ -13,11 +13,10 @@ export function splitWords(line: string): { words: string[]; rest: string } {
   let isInWord = false
   let at = 0
   for (;;) {
-    const [piece, single, double, bare] = Object.assign(PIECE, { lastIndex: at }).exec(line) ?? []
+    const [piece, blank, single, double, bare] = Object.assign(PIECE, { lastIndex: at }).exec(line) ?? []
     if (piece === undefined || (!isInWord && piece.startsWith('#'))) return { words, rest: line.slice(at) }
-    const isBlank = piece.trim() === ''
-    if (!isBlank) words.push((isInWord ? words.pop() : '') + (single ?? unescaped(double ?? bare ?? '')))
-    isInWord = !isBlank
+    if (blank === undefined) words.push((isInWord ? words.pop() : '') + (single ?? unescaped(double ?? bare ?? '')))
+    isInWord = blank === undefined
     at += piece.length
   }
 }
