@@ -49,15 +49,14 @@ function durationOf(field: Field | undefined): number | undefined {
   return ms === 0 ? undefined : ms
 }
 
-type Health = Pick<Service, 'check' | 'checkTiming' | 'deadline'>
+type Health = Pick<Service, 'check' | 'checkTiming' | 'deadline' | 'replacesImageCheck'>
 
 export function readHealthcheck(project: Project, name: string, service: Field): Health {
-  const none = { check: undefined, checkTiming: {}, deadline: undefined }
+  const none = { check: undefined, checkTiming: {}, deadline: undefined, replacesImageCheck: false }
   const health = service.get('healthcheck')
   const test = health?.get('test')
   const [form, ...words] = test?.isText ? ['CMD-SHELL', test.text()] : (test?.items().map(item => item.text()) ?? [])
-  if (health?.get('disable')?.boolean() || form === 'NONE')
-    return health!.drop("an image's own HEALTHCHECK cannot be turned off") ?? none
+  if (health?.get('disable')?.boolean() || form === 'NONE') return { ...none, replacesImageCheck: true }
   if (health === undefined || test === undefined || form === undefined) return none
   if (!['CMD', 'CMD-SHELL'].includes(form) || words.join('') === '')
     throw test.mistake('expected CMD or CMD-SHELL and then a command, or NONE')
@@ -71,6 +70,7 @@ export function readHealthcheck(project: Project, name: string, service: Field):
       form === 'CMD'
         ? commandOf(project, name, 'arguments', test, words.join(WORD_BREAK))
         : commandOf(project, name, 'script', test, words.join(' ')),
+    replacesImageCheck: true,
     checkTiming: {
       interval: formatDuration(interval),
       timeout: formatDuration(timeout),

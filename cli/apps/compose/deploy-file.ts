@@ -48,6 +48,7 @@ export function deployContent(service: Service, secrets: Secrets, group: string 
     secrets: [...used],
     ports: service.ports.map(formatPort),
     ...service.run,
+    healthcheck: service.replacesImageCheck ? false : undefined,
     checks,
     services: servicesOf(service),
   })
@@ -81,7 +82,7 @@ function commandOf(command: Command, nameOf: NameOf): string | string[] | undefi
 function checksOf(service: Service, nameOf: NameOf): object[] {
   const { check, checkTiming, image, listens, ports, field } = service
   if (check !== undefined) return [{ exec: shellLine(check, nameOf), ...checkTiming }]
-  if (image.facts.hasHealthcheck) return []
+  if (image.facts.hasHealthcheck || service.replacesImageCheck) return []
   const port = listens.length === 1 ? ports.find(each => hostPortOf(each, listens[0]!)) : undefined
   if (port !== undefined)
     return [{ tcp: `${isOnAllAddresses(port) ? '127.0.0.1' : port.address}:${hostPortOf(port, listens[0]!)}` }]

@@ -39,6 +39,8 @@ export interface Service {
   readonly command: Command | undefined
   readonly check: Command | undefined
   readonly checkTiming: Record<string, unknown>
+  /** Whether the image's own HEALTHCHECK is turned off, with or without another in its place. */
+  readonly replacesImageCheck: boolean
   readonly ports: Port[]
   /** The container ports that it is known to listen on, the likeliest first. */
   readonly listens: readonly number[]

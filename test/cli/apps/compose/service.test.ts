@@ -108,6 +108,10 @@ test.each([
   expect(apps.web!.rollout).toEqual({ deadline: '370s' })
 })
 
+test.each(['disable: true', 'test: [NONE]', 'test: ok'])("%s turns the image's own check off", async setting => {
+  expect((await runOf(web(`healthcheck: { ${setting} }`))).healthcheck).toBe(false)
+})
+
 test('a service with one port and no healthcheck gets a check of that port', async () => {
   const run = await runOf(web('ports: ["8080:80"]'))
   expect(run).toMatchObject({ checks: [{ tcp: '127.0.0.1:8080' }], services: { web: { port: 8080 } } })
