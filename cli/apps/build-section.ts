@@ -8,24 +8,23 @@ export const PLATFORM: RegExp = /^linux\/(?!x86_64|aarch64)\w+(\/v[\d.]+)?$/
 
 const platform = z.string().regex(PLATFORM, 'expected a Linux platform, such as linux/amd64 or linux/arm/v7')
 
-const buildFields = z.strictObject({
-  /** A directory, relative to the deploy file, or the URL of a Git repository. */
-  context: path.default('.'),
-  /** Relative to the context, as in Compose. */
-  dockerfile: path.optional(),
-  args: z.record(settings.variableName, settings.text).default({}),
-  target: path.optional(),
-  platform: z.array(platform).max(8).default([]),
-})
+/** It has no short form for a context alone, which an environment's `build` would replace instead of adding to. */
+export const buildSection = z.strictObject(
+  {
+    /** A directory, relative to the deploy file, or the URL of a Git repository. */
+    context: path.default('.'),
+    /** Relative to the context, as in Compose. */
+    dockerfile: path.optional(),
+    args: z.record(settings.variableName, settings.text).default({}),
+    target: path.optional(),
+    platform: z.array(platform).max(8).default([]),
+  },
+  {
+    error: ({ code }) => (code === 'invalid_type' ? 'expected its settings, as in "build: { context: . }"' : undefined),
+  },
+)
 
-export type Build = z.output<typeof buildFields>
-
-/** `build: DIRECTORY` is short for `build: { context: DIRECTORY }`. */
-export const buildSection = z
-  .union([path, buildFields], {
-    error: 'expected a directory, or the keys context, dockerfile, args, target and platform',
-  })
-  .transform((build): Build => (typeof build === 'string' ? buildFields.parse({ context: build }) : build))
+export type Build = z.output<typeof buildSection>
 
 export const isRemoteContext = (context: string): boolean => /^([a-z]+:\/\/|git@)/.test(context)
 
@@ -34,7 +33,8 @@ export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
   if (!settings.isRecord(file)) return
   const report = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message })
   if (file.build === undefined) {
-    if (file.source === undefined) report('source', 'it is required')
+    if (file.source === undefined)
+      context.addIssue({ code: 'invalid_type', expected: 'string', input: undefined, path: ['source'] })
     return
   }
   if (file.source !== undefined) report('source', 'it cannot be used with build; name the directory in build.context')

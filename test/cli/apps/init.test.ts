@@ -53,7 +53,7 @@ test('nothing is written if one of the files exists', async () => {
 })
 
 test.each([
-  ['build: app', { context: 'app', args: {}, platform: [] }],
+  ['build: { context: app }', { context: 'app', args: {}, platform: [] }],
   ['build: { args: [A=1], platform: linux/arm64 }', { context: '.', args: { A: '1' }, platform: ['linux/arm64'] }],
 ])('a deploy file can say %s', async (line, build) => {
   const directory = workspace(`echo 'name: shop\n${line}' > deploy.yaml`)
@@ -61,8 +61,9 @@ test.each([
 })
 
 test.each([
-  ['build: .\nsource: .', 'deploy.yaml:3: source: it cannot be used with build'],
-  ['build: .\nexclude: [a]', 'deploy.yaml:3: exclude: it cannot be used with build'],
+  ['build: {}\nsource: .', 'deploy.yaml:3: source: it cannot be used with build'],
+  ['build: app', 'deploy.yaml:2: build: expected its settings, as in "build: { context: . }"'],
+  ['build: {}\nexclude: [a]', 'deploy.yaml:3: exclude: it cannot be used with build'],
   ['build:\n  contxt: .', 'deploy.yaml:3: unknown key build.contxt; did you mean context?'],
   ['build:\n  platform: windows/amd64', 'deploy.yaml:3: build.platform.0: expected a Linux platform'],
 ])('%j is refused with its cause', async (lines, message) => {

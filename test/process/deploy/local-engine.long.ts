@@ -100,7 +100,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image of the local 
   })
 
   test("deploys nothing if its build fails, and shows the engine's error", async () => {
-    const result = await deploy({ name: 'broken', build: 'app' })
+    const result = await deploy({ name: 'broken', build: { context: 'app' } })
     expectExit(result, 2)
     expect(result.stderr).toMatch(/missing.*no such file/)
     expect((await host.ctl('status')).stdout).not.toContain('broken')
