@@ -114,4 +114,4 @@ function completeConfig(yaml: string): string {
 
 /** Adds the required keys that an excerpt leaves out. */
 const completeDeployFile = (yaml: string): string =>
-  `${/^name:/m.test(yaml) ? '' : 'name: shop\n'}${/^source:/m.test(yaml) ? '' : 'source: .\n'}${yaml}`
+  `${/^name:/m.test(yaml) ? '' : 'name: shop\n'}${/^(source|build):/m.test(yaml) ? '' : 'source: .\n'}${yaml}`
