@@ -57,7 +57,7 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
   )
 }
 
-/** The cache of podman 4.3 ignores the platform of a stage that starts from scratch. */
+/** For a stage that starts from scratch, podman's cache and Docker's legacy builder ignore the platform. */
 function assertBuiltFor(platform: string, { engine, architecture }: LocalImage, file: DeployFile): void {
   if (architecture === undefined || architecture === platform.split('/')[1]) return
   throw new FleetError(

@@ -17,6 +17,15 @@ FROM base AS broken
 COPY missing /
 `
 
+const FOR_TWO_PLATFORMS = `ARG TARGETARCH
+FROM scratch AS s390x
+COPY Multi /
+FROM scratch AS ${HOST_ARCHITECTURE}
+COPY busybox /bin/
+CMD ["/bin/busybox", "sleep", "600"]
+FROM $TARGETARCH
+`
+
 describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image of the local engine', { timeout: 180_000 }, () => {
   let box: Sandbox
   let host: Daemon
@@ -92,11 +101,11 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image of the local 
 
   test('is built for each platform', async () => {
     const platform = [`linux/${HOST_ARCHITECTURE}`, 'linux/s390x']
-    const build = { context: 'app', target: 'base', platform }
-    const { image } = summaryOf(await deploy({ name: 'two', build }, { FLEETCTL_ENGINE: 'docker' }))
+    await writeFiles(box.dir, { 'app/Multi': FOR_TWO_PLATFORMS })
+    const { image } = summaryOf(await deploy({ name: 'two', build: { context: 'app', dockerfile: 'Multi', platform } }))
     const { manifest } = await host.json<{ manifest: { blobs: unknown[] } }>('image', 'inspect', image.digest)
-    // An index, two manifests and two configurations, besides the layers.
-    expect(manifest.blobs.length).toBeGreaterThanOrEqual(6)
+    // An index, and for each platform a manifest, a configuration and a layer.
+    expect(manifest.blobs).toHaveLength(7)
   })
 
   test("deploys nothing if its build fails, and shows the engine's error", async () => {
