@@ -17,6 +17,7 @@ import { openYaml, type YamlFile } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
+import { buildSection, checkOrigin } from './build-section.ts'
 import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
@@ -31,7 +32,8 @@ const deployFileSchema = z
     name: appName,
     layer: appName.optional(),
     group: fields.label.optional(),
-    source: z.string().min(1),
+    source: z.string().min(1).optional(),
+    build: buildSection.optional(),
     exclude: patterns,
     include: patterns,
     interpolate: z.boolean().optional(),
@@ -59,6 +61,7 @@ const deployFileSchema = z
   })
   // Also when other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
+  .superRefine(checkOrigin, { when: () => true })
 
 function checkVariables(file: unknown, context: z.RefinementCtx): void {
   if (!isRecord(file) || !isRecord(file.run)) return
@@ -83,6 +86,8 @@ export interface Destination {
 
 export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer' | 'environments'> {
   readonly path: string
+  /** With `build`, its context. */
+  readonly source: string
   readonly layer: string
   /** The environment that was merged over the file. */
   readonly environment: string | undefined
@@ -142,6 +147,7 @@ export async function readDeployFile(place: string, environment?: string): Promi
   return {
     ...file,
     path,
+    source: file.source ?? file.build!.context,
     layer: file.layer ?? file.name,
     environment,
     others: variants.filter(variant => variant !== chosen).map(destinationOf),

@@ -1,12 +1,11 @@
 import type { Manifest } from '../../../protocol/index.ts'
 import { findEarlierImage } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { isContainerSource } from '../../images/build/container/index.ts'
 import { type Measured, measureOnce, openSource } from '../../images/build/index.ts'
 import { selectionOf } from '../../images/build/selection.ts'
 import type { DeployFile } from '../file.ts'
 import { warn } from '../preflight.ts'
-import { isInFleet, locateTree } from '../source.ts'
+import { isTree, locateTree } from '../source.ts'
 import type { Namesake } from '../versions.ts'
 import { packageUse } from './unpacked-package.ts'
 
@@ -19,9 +18,9 @@ export async function deployedEarlier(
   manifest: Manifest,
   namesakes: readonly Namesake[],
 ): Promise<{ manifest: Manifest; measured: Measured } | undefined> {
-  if (isInFleet(file.source) || isContainerSource(file.source)) return undefined
   // The source is read a second time only if one of them may be another packing of it.
   if (namesakes.every(({ hasOtherFiles }) => !hasOtherFiles)) return undefined
+  if (!(await isTree(file))) return undefined
   const earlier = await findEarlierImage({
     manifest,
     namesakes: namesakes.map(({ digest }) => digest),
