@@ -18,6 +18,8 @@ export interface Computer {
   readonly home: string
   /** Runs a line of shell and gives all that it printed, and its exit code. */
   type(line: string): Promise<{ readonly code: number; readonly output: string }>
+  /** A command for this machine's shell that runs the line there, with the caller's TERM. */
+  commandLine(line: string): string
   /** Starts a daemon there, which goes on; resolves once it is ready. */
   daemon(line: string): Promise<void>
   /** Its end of the cable: down is as if it were pulled. */
@@ -76,6 +78,7 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
       name,
       home,
       type,
+      commandLine: line => `nsenter ${shell.join(' ')} TERM=$TERM ${env.join(' ')} '${line}'`,
       async daemon(line) {
         const daemon = spawn('nsenter', [...shell, ...env, `exec ${line}`], { stdio: ['ignore', 'pipe', 'pipe'] })
         let said = ''

@@ -1,0 +1,27 @@
+# PostgreSQL, pinned to the host that has its data. See docs/stack.md.
+name: db
+source: db
+interpolate: true
+run:
+  command: ./start
+  user: postgres
+  env:
+    PATH: /usr/lib/postgresql/15/bin:${PATH}
+    PGDATA: ${FLEET_DATA}/data
+    # For psql and pg_dump in "fleetctl run db".
+    PGHOST: ${FLEET_DATA}
+    PGUSER: shop
+    PGDATABASE: postgres
+    LISTEN: ${FLEET_ADDRESS}
+  secrets: [PGPASSWORD]
+  # SIGTERM would wait for every client to disconnect.
+  stopSignal: SIGINT
+  checks:
+    - { exec: pg_isready --quiet, interval: 2s, timeout: 5s }
+  services:
+    db: { port: 5432 }
+rollout: { minHealthy: 1s }
+
+environments:
+  staging: { group: staging, placement: { hosts: [staging1] } }
+  production: { group: prod, placement: { hosts: [prod1] } }

@@ -1,0 +1,17 @@
+# Ships the orders that the web app takes. See docs/stack.md.
+name: worker
+source: shop
+run:
+  command: ./manage.py ship
+  user: 60001
+  env:
+    PGHOST: db.service.${FLEET_GROUP}.fleet
+  secrets: [PGPASSWORD]
+  checks:
+    - exec: test "$(find "$FLEET_DATA/heartbeat" -newermt '10 seconds ago')"
+placement: { replicas: 2, failover: 1m }
+rollout: { minHealthy: 2s }
+
+environments:
+  staging: { group: staging, placement: { replicas: 1 } }
+  production: { group: prod }

@@ -1,0 +1,92 @@
+import { cpSync, readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type Computer, type Office, office } from '../support/hosts.ts'
+import { ability, lacks } from '../support/needs.ts'
+import { NAMESPACES } from '../support/netns.ts'
+import { openPty } from '../support/pty.ts'
+import { follow } from './follow.ts'
+
+// Follows docs/stack.md from prod1. The hosts are namespaces with this machine's packages, set up as "host add" would.
+
+const ROOT = resolve(import.meta.dirname, '../..')
+const GROUPS = { prod1: 'prod', prod2: 'prod', staging1: 'staging' }
+const NEEDS = [
+  ...[...NAMESPACES, 'caddy', 'gunicorn', 'hey', 'curl', 'openssl', 'perl', '/usr/lib/postgresql/15/bin/postgres'],
+  ability('Django and psycopg2', '/usr/bin/python3 -c "import django, psycopg2"'),
+]
+
+/** The resolver rewrites resolv.conf, so each host gets an /etc of its own. */
+const START_RESOLVER = `mount -t tmpfs tmpfs /run; mkdir /run/upper /run/work
+  mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
+  perl ${ROOT}/packaging/debian/share/resolver-interface add
+  ${process.execPath} ${ROOT}/dist/fleetd-resolver.js > resolver.log 2>&1 &`
+
+describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
+  let hosts: Office
+  let operator: Computer
+
+  async function type(line: string, on = operator): Promise<string> {
+    const { code, output } = await on.type(line)
+    expect(code, `${line}: ${output}`).toBe(0)
+    return output.trim()
+  }
+  const sql = (group: string, query: string) => type(`fleetctl run db --group ${group} -- psql -Atc "${query}"`)
+
+  beforeAll(async () => {
+    hosts = await office(Object.keys(GROUPS))
+    operator = hosts.computers.get('prod1')!
+    for (const example of ['stack', 'ingress'])
+      cpSync(join(ROOT, 'examples', example), join(operator.home, 'examples', example), { recursive: true })
+    cpSync('/usr/bin/caddy', join(operator.home, 'examples/ingress/caddy'))
+    for (const [name, group] of Object.entries(GROUPS)) {
+      const host = hosts.computers.get(name)!
+      await type(START_RESOLVER, host)
+      const invite = host === operator ? undefined : await type(`fleetctl --format json invite --group ${group}`)
+      await host.daemon(`fleetd --group ${group} ${invite === undefined ? '--init' : `--join ${JSON.parse(invite).token}`}`)
+    }
+    await expect.poll(() => type('fleetctl members | grep -c " alive "'), { timeout: 60_000 }).toBe('3')
+  }, 180_000)
+  afterAll(() => hosts?.close())
+
+  test('the guide works as written', { timeout: 900_000 }, async () => {
+    await follow(readFileSync(join(ROOT, 'docs/stack.md'), 'utf8'), hosts.computers, { patience: 90 })
+  })
+
+  test('no request failed, and each made one order', async () => {
+    const report = readFileSync(join(operator.home, 'load.txt'), 'utf8')
+    console.log(report.match(/^\s*(Total|Slowest|Requests\/sec):.*/gm)?.join('\n'))
+    expect(report).not.toContain('Error distribution')
+    const orders = await sql('prod', 'SELECT count(*) FROM orders_order')
+    expect(report.match(/\[\d+\]\s+\d+ responses/g)).toEqual([`[201]\t${orders} responses`])
+    expect(Number(orders)).toBeGreaterThan(1_000)
+  })
+
+  test('preDeploy ran once for each deploy, and not in the rollback', async () => {
+    const read = (name: string) => type('cat /var/lib/fleetd/layers/web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
+    const production = (await read('prod1')) + (await read('prod2'))
+    expect(production.match(/Running migrations/g)).toHaveLength(3)
+    expect(production.match(/Applying orders.0002_note/g)).toHaveLength(1)
+    expect((await read('staging1')).match(/Running migrations/g)).toHaveLength(2)
+  })
+
+  test('nothing crossed between staging and production', async () => {
+    const hostsIn = (group: string) =>
+      sql(group, 'SELECT taken_by FROM orders_order UNION SELECT shipped_by FROM orders_order WHERE shipped_by IS NOT NULL ORDER BY 1')
+    expect([await hostsIn('prod'), await hostsIn('staging')]).toEqual(['prod1\nprod2', 'staging1'])
+    expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')
+    const crossing = await operator.type('fleetctl run db --group staging -- psql -h db.service.prod.fleet -c "SELECT 1"')
+    expect(crossing).toMatchObject({ code: 2, output: expect.stringContaining('password authentication failed') })
+  })
+
+  test('fleetctl run gives a psql prompt in a terminal', async () => {
+    const pty = openPty(operator.commandLine('fleetctl run db --group staging -- psql'))
+    await pty.until(/postgres=# $/)
+    pty.type('SELECT shipped_by FROM orders_o\t')
+    await pty.until(/rder $/)
+    pty.type(';\r')
+    await pty.until(/staging1[\s\S]*\(1 row\)[\s\S]*postgres=# $/)
+    pty.type('\x04')
+    expect(await pty.ended()).toBe(0)
+  })
+})
