@@ -5,6 +5,7 @@ import { type Computer, type Office, office } from '../support/hosts.ts'
 import { ability, lacks } from '../support/needs.ts'
 import { NAMESPACES } from '../support/netns.ts'
 import { openPty } from '../support/pty.ts'
+import { eventually } from '../support/wait.ts'
 import { follow } from './follow.ts'
 
 // Follows docs/stack.md from prod1. The hosts are namespaces with this machine's packages, set up as "host add" would.
@@ -45,7 +46,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
       const invite = host === operator ? undefined : await type(`fleetctl --format json invite --group ${group}`)
       await host.daemon(`fleetd --group ${group} ${invite === undefined ? '--init' : `--join ${JSON.parse(invite).token}`}`)
     }
-    await expect.poll(() => type('fleetctl members | grep -c " alive "'), { timeout: 60_000 }).toBe('3')
+    await eventually('three members', async () => (await type('fleetctl members | grep -c " alive "')) === '3')
   }, 180_000)
   afterAll(() => hosts?.close())
 
