@@ -10,7 +10,7 @@ describe.skipIf(lacks(...DOCKER_NEEDS))('under Docker with userns-remap', { time
 
   test('a release whose HEALTHCHECK fails does not deploy', async () => {
     const config = { Healthcheck: { Test: ['CMD-SHELL', 'test -e /ready'] } }
-    const result = await host.deploy('broken', { config, rollout: { minHealthy: '200ms', deadline: '3s' } })
+    const result = await host.deploy('broken', { config, rollout: { minHealthy: '200ms', deadline: '6s' } })
     expectExit(result, 1)
     expect(result.stderr).toMatch(/check HEALTHCHECK .*test -e \/ready/)
     expect(result.stderr).not.toContain('has no run.checks')
