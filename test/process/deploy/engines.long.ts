@@ -1,4 +1,4 @@
-// To test another version of podman, put it first in PATH. From 4.4 on, a client of podman's socket passes SIGTERM
+// To test another podman, 4.0 or later, put it first in PATH. From 4.4 on, a client of its socket passes SIGTERM
 // on twice.
 import { describe, expect, test } from 'vitest'
 import { PODMAN_NEEDS } from '../../support/containers.ts'
