@@ -1,5 +1,5 @@
 // When an app's pre-deploy command and scheduled jobs run, and on which host. The ledger grants each run once.
-export { lostRuns, trackUnreachable } from './losses.ts'
+export { lostRuns, type RunWatch, watchRuns } from './losses.ts'
 export {
   createJobScheduler,
   type JobEffect,

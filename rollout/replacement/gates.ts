@@ -32,9 +32,10 @@ export function consentGate(
     now,
   }: { readonly consent: Consent | null; readonly current: Digest | null; readonly now: Millis },
   { id }: Statement<Plan>,
+  mayMigrate = false,
 ): Gate | undefined {
-  // An empty slot has nothing to protect.
-  if (consent === null || current === null || hasConsent(consent, id, now)) return undefined
+  // An empty slot has nothing to protect, but a migration changes what other hosts use.
+  if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
   return gate(`its group is protected: waiting for an operator's consent (${consent.ask})`)
 }
 

@@ -172,11 +172,12 @@ function forward(situation: InRollout, index: number): Move {
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   if (current === body.image && mark === null) return { type: 'already', image: current }
+  const preDeploy = preDeployGate(value, body)
   const blocked =
     stageGate(value, body, index, failing) ??
     windowGate(body, now) ??
-    consentGate(situation, plan) ??
-    preDeployGate(value, body)
+    consentGate(situation, plan, preDeploy !== undefined && body.previous !== null) ??
+    preDeploy
   return replace(situation, { plan, kind: 'replace', converges: false, ...nextOnUpgradePath(body, current) }, blocked)
 }
 

@@ -229,9 +229,12 @@ export function createBaseDriver(
           throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
         }
         const { keepSettings = false, restartFor = restartedFor, unpack } = options
+        const scratch = runner.perImage?.scratch(image) ?? []
+        // The repair empties the scratch space of a command that still runs there.
+        if (unpack !== undefined && scratch.length > 0) await runner.tasks?.vacate([slots.current().directory], signal)
         if (unpack !== undefined)
           await slots
-            .repair(image, unpack, signal, runner.perImage?.scratch(image))
+            .repair(image, unpack, signal, scratch)
             .catch(error => log.error({ err: error, image }, 'cannot restore a slot from its image; using it as it is'))
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)

@@ -187,7 +187,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { digest } = this.context.slots.current()
     if (digest === undefined) return
     const workload = this.current()
-    if (workload?.runtime === 'nothing') {
+    // The next deploy may have begun already.
+    if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
       await this.context.slots.clearOthers()
     }

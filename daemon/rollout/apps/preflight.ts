@@ -109,5 +109,6 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
     refuse(`${has}; use "fleetctl rollout start" for it`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
     refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
+  if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy`)
   return [`layer ${layer} is in its own configuration, which wins over the release's run settings and secrets`]
 }

@@ -1,6 +1,6 @@
 import { isReachable, type RunSettings } from '../../../protocol/index.ts'
 import { type AppState, appState, isPlaced, type JobHost } from '../../../rollout/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { failingLayers } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Tasks } from '../../host/drivers/index.ts'
@@ -15,6 +15,8 @@ const COALESCE_MS = 20
 /** Each host leaves a scheduled time this much longer to the others than the one before it. */
 const TURN_MS = 2_000
 const MAX_DELAY_MS = 60_000
+/** A host that leaves must have time left to hand over its vote. A task's runner finishes a slower stop. */
+const STOP_TIMEOUT_MS = 30_000
 const REPORT_TIMEOUT_MS = 5_000
 
 /** The pre-deploy commands and scheduled jobs of all apps on this host. */
@@ -107,7 +109,8 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     async endAll() {
       isEnding = true
       update()
-      await Promise.all([...layers.drivers.values()].map(({ tasks }) => tasks?.stopAll()))
+      const stopped = Promise.all([...layers.drivers.values()].map(({ tasks }) => tasks?.stopAll()))
+      await unlessAborted(stopped, timeLimit(STOP_TIMEOUT_MS))
       const limit = timeLimit(REPORT_TIMEOUT_MS)
       await Promise.all([...apps.values()].map(jobs => jobs.untilIdle(limit)))
     },

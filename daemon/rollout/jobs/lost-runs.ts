@@ -1,4 +1,4 @@
-import { type Absences, type LedgerValue, lostRuns, trackUnreachable } from '../../../rollout/index.ts'
+import { type RunWatch, type LedgerValue, lostRuns, watchRuns } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { pause, withDeadline } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -9,7 +9,7 @@ const PROPOSE_TIMEOUT_MS = 10_000
 /** Each voter waits this much longer than the one before it, so that they do not compete. */
 const TURN_MS = 2_000
 
-/** As a voter, ends the runs whose hosts are gone. */
+/** As a voter, ends the runs whose hosts cannot report. */
 export interface LostRuns {
   observe(value: LedgerValue): void
   stop(): void
@@ -23,29 +23,29 @@ export function watchForLostRuns(
   const { signal } = stopping
   const watched = new Set<string>()
 
-  async function endLost(value: LedgerValue, absences: Absences, watchedMs: number): Promise<void> {
+  async function endLost(value: LedgerValue, seen: RunWatch, watchedMs: number): Promise<void> {
     const { group, voters } = value
-    for (const action of lostRuns(value, absences, watchedMs - TURN_MS * voters.indexOf(network.self), wallClock())) {
+    for (const action of lostRuns(value, seen, watchedMs - TURN_MS * voters.indexOf(network.self), wallClock())) {
       const { app, job, node } = action
       const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => ledger.propose(group, action, limit))
       if (outcome.type === 'committed')
         log.warn(
           { group, app, job, event: 'job-lost' },
-          `the outcome of ${job} of ${app} is unknown, since ${directory.find(node)?.name ?? node} is gone`,
+          `the outcome of ${job} of ${app} is unknown: ${directory.find(node)?.name ?? node} has not reported it`,
         )
     }
   }
 
   async function watch(group: string): Promise<void> {
     watched.add(group)
-    let absences: Absences | undefined = new Map()
+    let seen: RunWatch | undefined = new Map()
     // Counts intervals instead of reading a clock: a voter that was suspended has not seen anybody stay away.
     for (let watchedMs = 0; !signal.aborted; watchedMs += INTERVAL_MS) {
       const value = ledger.known(group)
       if (value?.voters.includes(network.self) !== true) break
-      absences = trackUnreachable(absences, value, directory.find, watchedMs)
-      if (absences === undefined) break
-      await endLost(value, absences, watchedMs).catch(error =>
+      seen = watchRuns(seen, value, directory.find, watchedMs)
+      if (seen === undefined) break
+      await endLost(value, seen, watchedMs).catch(error =>
         log.debug({ group, err: error }, 'failed to end the run of a lost host; will retry'),
       )
       await pause(INTERVAL_MS, signal)

@@ -27,6 +27,8 @@ import { openUsedOrders } from './used-orders.ts'
 
 const SERVICE = 'run'
 const CONNECT_TIMEOUT_MS = 10_000
+/** A long command line takes several audit entries. A character counts twice at most. */
+const AUDIT_TEXT = new RegExp(`.{1,${LIMITS.reason / 2}}`, 'gsu')
 const MAX_SESSIONS = 32
 /** One member must not use up all sessions with handshakes. */
 const MAX_SESSIONS_PER_PEER = 16
@@ -71,7 +73,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
         `this request expired on ${new Date(notAfter).toISOString()}; check the clocks, or sign it again`,
       )
     const consent = consents.current()
-    if (consent !== null && consent.until <= latest())
+    if (consent !== null && (consent.until <= latest() || consent.plan !== null))
       throw new FleetError('refused', `group ${group} is protected; an operator must first run: ${consent.ask}`)
     return driver.tasks
   }
@@ -93,11 +95,10 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   const start: StartCommand = async (bytes, caller, terminal) => {
     const [{ id, signers, body }, tasks] = await accept(bytes, caller)
     const { app, image, command } = body
-    const note = (text: string): void =>
-      audit.note({
-        ...{ kind: 'run', subject: app, by: signers.join(' '), text: text.slice(0, LIMITS.reason) },
-        detail: { layer: app, image, order: id },
-      })
+    const entry = { kind: 'run', subject: app, by: signers.join(' '), detail: { layer: app, image, order: id } } as const
+    const note = (whole: string): void => {
+      for (const [text] of whole.matchAll(AUDIT_TEXT)) audit.note({ ...entry, text })
+    }
     note(`a one-off command starts in ${app}: ${JSON.stringify(command.map(init.redact))}`)
     const task = await tasks.attach(image, command, terminal).catch(error => {
       note(`the one-off command in ${app} could not start`)
@@ -120,11 +121,12 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       .finally(() => sessions.splice(sessions.indexOf(peer), 1))
   }
 
-  network.acceptChannels(SERVICE, channel => serve(channel.peer, streamOf(channel)))
+  network.acceptChannels(SERVICE, channel => serve(channel.peer, streamOf(channel, 'destroy')))
   return {
     async connect(peer) {
       if (peer === network.self) return client => serve(peer, client)
-      const host = streamOf(await network.openChannel(peer, SERVICE, { signal: timeLimit(CONNECT_TIMEOUT_MS) }))
+      const channel = await network.openChannel(peer, SERVICE, { signal: timeLimit(CONNECT_TIMEOUT_MS) })
+      const host = streamOf(channel, 'read on')
       return client => relay(client, host)
     },
   }
@@ -138,7 +140,11 @@ function relay(client: Duplex, host: Duplex): void {
   host.once('close', () => client.end().resume())
 }
 
-function streamOf(channel: Channel): Duplex {
+/**
+ * A relay reads on after a failed write, since the host's last frames may have arrived. A host must not: a command that
+ * ignores its input would keep it from ever reading as far as the end.
+ */
+function streamOf(channel: Channel, afterFailedWrite: 'read on' | 'destroy'): Duplex {
   const frames = channel.frames[Symbol.asyncIterator]()
   const stream = new Duplex({
     allowHalfOpen: false,
@@ -148,11 +154,10 @@ function streamOf(channel: Channel): Duplex {
         error => this.destroy(error),
       )
     },
-    // A closed channel ends the reading side, after the frames that have arrived.
     write: (chunk: Buffer, _encoding, done) =>
       void channel.send(chunk).then(
         () => done(),
-        () => done(),
+        error => done(afterFailedWrite === 'destroy' ? error : null),
       ),
     destroy(error, done) {
       channel.close()

@@ -26,7 +26,7 @@ import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
 
 /** For the handshake and the request. */
 const START_TIMEOUT_MS = 15_000
-/** How long the client has to read the last message and close. */
+/** How long a client that was refused has to close. One that reads a command's output may take as long as it likes. */
 const LINGER_MS = 60_000
 
 /** Checks an order, and starts its command. `caller` is the key that the client has proved. */
@@ -65,14 +65,13 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
       return converse(task, requests, send, closed)
     }
     const last = await run().catch((error): RunReply => ({ type: 'problem', problem: toProblem(toFleetError(error)) }))
-    clearInterval(heartbeat)
     // The client closes first. Closing a socket with unread input would discard what it has not read yet.
     await send(last)
     void requests.next().then(
       ({ done }) => done && closed.abort(),
       () => closed.abort(),
     )
-    await pause(LINGER_MS, signal)
+    await (last.type === 'ended' ? signal.aborted || once(signal, 'abort') : pause(LINGER_MS, signal))
   } finally {
     clearTimeout(late)
     clearInterval(heartbeat)

@@ -19,7 +19,7 @@ import {
 import { isPausedByStall } from '../stall.ts'
 import { type ActionOf, type AppState, isHostPermit, type Permit, type Reason, type Refusal } from '../value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
-import { isPreDeploying } from './runs.ts'
+import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
 import { completed, held, rolledBack } from './target.ts'
 
 // How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
@@ -42,10 +42,11 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
-  // The old hosts must not stop if every new one was skipped or has failed.
-  if (plan.placement !== undefined && plan.previous !== null && countSettled(app).ok === 0) {
+  // If every host was skipped or has failed, the old hosts must not stop, and no later host may skip the migration.
+  const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
+  if (needsHost && countSettled(app).ok === 0) {
     const reason = { code: 'no-host', detail: '' } as const
-    return plan.reversible
+    return plan.reversible && plan.previous !== null
       ? advance({ ...going, reason, phase: 'reversing' }, plan)
       : { ...going, reason, phase: 'aborted', target: held(app.target, 'aborted', app.terms!) }
   }

@@ -121,12 +121,17 @@ test.concurrent('a job runs on one host for each time, and a time during its run
 test('preDeploy goes on while its daemon is killed, and the deploy completes', async ({ expect }) => {
   const migration = gate(box, 'interrupted')
   const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
-  const deployed = release('db', 'v1', { preDeploy, placement: { hosts: ['n2'] } })
+  const placement = { hosts: ['n2'] }
+  // A daemon that starts cleans up after an app that was undeployed.
+  expectExit(await release('db', 'v0', { placement }), 0)
+  expectExit(await hosts[0].ctl('undeploy', 'db'), 0)
+  const deployed = release('db', 'v1', { preDeploy, placement })
   await expect.poll(() => linesOf('db', 'migrations'), POLL).toEqual(['v1'])
   hosts[2]!.kill('SIGKILL')
   await hosts[2]!.exited()
-  migration.open()
   hosts[2] = await hosts[2]!.restart()
+  await expect.poll(async () => (await hosts[2]!.ctl('status', 'db')).stdout, POLL).toContain('pre-deploy')
+  migration.open()
   expectExit(await deployed, 0)
   expect((await deployed).stdout).toContain('| migrated')
   expect(linesOf('db', 'migrations')).toEqual(['v1'])

@@ -98,6 +98,20 @@ test.concurrent('killing fleetctl stops the command and what it has started', as
   await expect.poll(() => pids.map(isRunning), POLL).toEqual([false, false])
 })
 
+test.concurrent('killing fleetctl stops a command that has unread input', async ({ expect }) => {
+  const child = start('sh', '-c', 'echo $$; exec sleep 3600')
+  const pid = Number((await once(child.stdout, 'data'))[0])
+  child.stdin.write(Buffer.alloc(64 * 1024 * 1024))
+  expectExit(await relay.ctl('run', 'shop', '--', 'true'), 0)
+  child.kill('SIGKILL')
+  await expect.poll(() => isRunning(pid), POLL).toBe(false)
+})
+
+test.concurrent('the audit log holds the end of a long command line', async ({ expect }) => {
+  expectExit(await host.ctl('run', 'shop', '--', 'true', ' '.repeat(3_000), 'hidden'), 0)
+  expect((await host.ctl('audit', 'list')).stdout).toContain('"hidden"]')
+})
+
 test.concurrent('in a terminal the command has one, with its size and its Ctrl-C', async ({ expect }) => {
   const run = [process.execPath, ...argv('run', 'shop', '--', 'sh', '-i')].join(' ')
   const pty = openPty(`tty; ${run}; echo "exit $?"; stty -a`, { columns: 100 })

@@ -1,6 +1,6 @@
 import { millis, type NodeId, PRE_DEPLOY, type RunResult } from '../../../protocol/index.ts'
 import {
-  type Absences,
+  type RunWatch,
   apply,
   appState,
   createJobScheduler,
@@ -11,7 +11,7 @@ import {
   type JobInput,
   type LocalRun,
   lostRuns,
-  trackUnreachable,
+  watchRuns,
 } from '../../../rollout/index.ts'
 import { appOf } from './checks/read.ts'
 import { propose } from './proposals.ts'
@@ -107,14 +107,14 @@ const awaitEnd = (world: World, host: Host, layer: Layer, { run, result, endsAt 
   )
 
 /** A voter ends the runs of hosts that are gone, as daemon/rollout/jobs/lost-runs.ts does. */
-export function endLostRuns(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {
+export function endLostRuns(world: World, host: Host, before: RunWatch = new Map(), watchedMs = 0): void {
   const value = host.heard ?? host.first
   const isVoter = value.voters.includes(host.node)
   const find = (node: NodeId) => ({ status: seesAlive(world, host, node) ? 'alive' : 'failed' })
-  const absences = (isVoter && trackUnreachable(before, value, find, watchedMs)) || new Map()
+  const seen = (isVoter && watchRuns(before, value, find, watchedMs)) || new Map()
   const patience = world.broken === 'lost-at-once' ? Number.POSITIVE_INFINITY : watchedMs
-  const [action] = lostRuns(value, absences, patience, millis(host.clock()))
-  const again = (): void => world.at(host, CHECK_MS, () => endLostRuns(world, host, absences, watchedMs + CHECK_MS))
+  const [action] = lostRuns(value, seen, patience, millis(host.clock()))
+  const again = (): void => world.at(host, CHECK_MS, () => endLostRuns(world, host, seen, watchedMs + CHECK_MS))
   // A rollout is not late while it waits for its pre-deploy command.
   const isWaiting = world.schedule.apps.some(({ name }) =>
     appOf(world.watch.newest(), name)?.jobs?.some(job => job.name === PRE_DEPLOY && job.runs.at(-1)?.end === null),

@@ -1,6 +1,6 @@
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { readFile, rm } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Readable, Writable } from 'node:stream'
 import * as z from 'zod'
@@ -89,5 +89,3 @@ export async function cleanUp(id: string, directory: string, record: TaskRecord,
   const cause = result.outcome === 'exited' && result.code !== 0 ? await oneOff.exitCause() : undefined
   return { ...result, outcome: cause ?? result.outcome }
 }
-
-export const deleteTask = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true })

@@ -5,17 +5,16 @@ import { dirname, join } from 'node:path'
 import { finished } from 'node:stream/promises'
 import type { Logger } from 'pino'
 import { type Digest, FleetError, PRE_DEPLOY, type RunResult, type RunSettings } from '../../../../protocol/index.ts'
-import type { LocalRun } from '../../../../rollout/index.ts'
+import { erase, type LocalRun } from '../../../../rollout/index.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import { bootId, identify, writeDurably } from '../../../base/state/index.ts'
-import { unlessAborted } from '../../../base/time-limit.ts'
+import { pause, timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { LogWriter } from '../logs/log-writer.ts'
 import type { OneOff, ProgramInstance } from '../runtime.ts'
 import { TASK_VARIABLE, type TaskSpec } from './spec.ts'
 import { type TerminalSize, withPipes, withTerminal } from './streams.ts'
 import {
   cleanUp,
-  deleteTask,
   exitOf,
   RECORD_FILE,
   readRecord,
@@ -65,6 +64,8 @@ interface Request {
   readonly terminal?: Terminal | undefined
 }
 
+const RELEASE_MS = 3_000
+const REMOVE_RETRY_MS = 2_000
 const NOT_STARTED: RunResult = { outcome: 'not-started', code: null }
 
 /** The commands that run to their end in a layer's releases: its pre-deploy command, jobs and one-off commands. */
@@ -72,6 +73,8 @@ export class Tasks {
   private readonly root: string
   private readonly active = new Set<Entry>()
   private readonly released = new AbortController()
+  /** Their records stay, so that the next daemon tries again. */
+  private readonly unremoved = new Set<string>()
   private recovered: JobTask[] = []
 
   constructor(
@@ -129,13 +132,17 @@ export class Tasks {
     signal.throwIfAborted()
   }
 
+  isPreDeploying(): boolean {
+    return [...this.active].some(({ run }) => run?.job === PRE_DEPLOY)
+  }
+
   stopAll(): Promise<void> {
     return this.stop([...this.active])
   }
 
-  /** Leaves the jobs to the next daemon. */
+  /** Leaves the jobs to the next daemon, and the one-off commands that are slow to stop. */
   async release(): Promise<void> {
-    await this.stop([...this.active].filter(({ run }) => run === undefined))
+    await unlessAborted(this.stop([...this.active].filter(({ run }) => run === undefined)), timeLimit(RELEASE_MS))
     this.released.abort()
   }
 
@@ -153,8 +160,10 @@ export class Tasks {
   private adopt(id: string, record: TaskRecord): void {
     const { slot, run, runtime } = record
     const oneOff = this.source.oneOff(runtime, id, join(this.root, id))
-    const result = this.finish(id, record, oneOff, untilGone(record, this.released.signal))
-    const task = this.track({ slot, run, result, stop: () => void stopRunner(record) })
+    const stopping = new AbortController()
+    stopping.signal.addEventListener('abort', () => void stopRunner(record))
+    const result = this.finish(id, record, oneOff, untilGone(record, this.released.signal), stopping.signal)
+    const task = this.track({ slot, run, result, stop: () => stopping.abort() })
     if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
   }
 
@@ -164,7 +173,7 @@ export class Tasks {
     const stopping = new AbortController()
     const launched = this.launch(id, request, stopping.signal)
     const result = launched.then(
-      ({ record, oneOff, child }) => this.finish(id, record, oneOff, endOf(child, record, stopping.signal)),
+      ({ record, oneOff, child }) => this.finish(id, record, oneOff, endOf(child, record, stopping.signal), stopping.signal),
       () => this.discard(id).then(() => NOT_STARTED),
     )
     const task = this.track({ slot: release?.slot ?? '', run: request.job?.run, result, stop: () => stopping.abort() })
@@ -220,13 +229,27 @@ export class Tasks {
     }
   }
 
-  private async finish(id: string, record: TaskRecord, oneOff: OneOff, ended: Promise<unknown>): Task['result'] {
+  private async finish(id: string, record: TaskRecord, oneOff: OneOff, ended: Promise<unknown>, stopping: AbortSignal): Task['result'] {
     await unlessAborted(ended, this.released.signal)
     if (this.released.signal.aborted) return undefined
     const result = await cleanUp(id, join(this.root, id), record, oneOff)
-    await oneOff.remove().catch(error => this.log.warn({ err: error }, 'cannot clean up after a command'))
+    await this.remove(id, oneOff, AbortSignal.any([stopping, this.released.signal]))
     if (record.run === undefined) await this.discard(id)
     return result
+  }
+
+  /** A container outlives its engine's client, so its task has not ended until the engine has removed it. */
+  private async remove(id: string, oneOff: OneOff, until: AbortSignal): Promise<void> {
+    do {
+      try {
+        await oneOff.remove()
+        return void this.unremoved.delete(id)
+      } catch (error) {
+        if (!this.unremoved.has(id)) this.log.warn({ err: error }, 'cannot clean up after a command; will retry')
+        this.unremoved.add(id)
+      }
+      await pause(REMOVE_RETRY_MS, until)
+    } while (!until.aborted)
   }
 
   private async logOf(job: string): Promise<string> {
@@ -245,8 +268,9 @@ export class Tasks {
       .catch(() => undefined)
   }
 
-  private discard(id: string): Promise<void> {
-    return deleteTask(join(this.root, id)).catch(error => this.log.warn({ err: error }, 'cannot delete a task'))
+  private async discard(id: string): Promise<void> {
+    if (this.unremoved.has(id)) return
+    await erase(join(this.root, id)).catch(error => this.log.warn({ err: error }, 'cannot delete a task'))
   }
 }
 

@@ -13,6 +13,7 @@ import {
   lostRuns,
   recovered,
   stalled,
+  watchRuns,
 } from '../../../../rollout/index.ts'
 import { image, knownPlans, later, NODES, NOW } from '../fixtures.ts'
 import { refused } from '../formats.ts'
@@ -34,6 +35,13 @@ function runAt(ledger: Group, due: number, job?: string): string {
     ledger.value = result
   }
   return 'ran'
+}
+
+/** How many runs a voter ends that has seen host b like this for so long. */
+function lostAfter({ value }: Group, member: { status: string; group?: string }, ms: number): number {
+  const find = (node: NodeId) => (node === b ? member : { status: 'alive' })
+  const first = watchRuns(new Map(), value, find, 0)!
+  return lostRuns(value, watchRuns(first, value, find, ms)!, ms, NOW).length
 }
 
 describe('a scheduled job', () => {
@@ -91,10 +99,14 @@ describe('a scheduled job', () => {
 
   test('of a host that is gone is given up only after its timeout, or its write-off', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
-    const lostAfter = (ms: number) => lostRuns(ledger.value, new Map([[b, 0]]), ms, NOW).length
-    expect([MINUTE, 2 * MINUTE].map(lostAfter)).toEqual([0, 1])
+    expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'failed' }, ms))).toEqual([0, 1])
     ledger.act({ type: 'write-off', node: b, reason: '' })
-    expect(lostAfter(0)).toBe(1)
+    expect(lostAfter(ledger, { status: 'failed' }, 0)).toBe(1)
+  })
+
+  test('of a host that is there and never reports is given up after its timeout', () => {
+    const ledger = group().roll('v1').act(claim(b, NOW))
+    expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'alive' }, ms))).toEqual([0, 1])
   })
 })
 
@@ -153,6 +165,21 @@ describe('a pre-deploy command', () => {
     ledger.act(finish(a, 2, PRE_DEPLOY))
     expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
     expect(refused(ledger.value, claim(b, 3, PRE_DEPLOY))).toBe('allowed')
+  })
+
+  test('is given up soon if its host has failed or moved to another group', () => {
+    const ledger = deploying().act(claim(b, 2, PRE_DEPLOY))
+    const members = [{ status: 'failed' }, { status: 'alive', group: 'other' }, { status: 'alive' }]
+    expect(members.map(member => lostAfter(ledger, member, MINUTE))).toEqual([1, 1, 0])
+  })
+
+  test.each([
+    ['rolled-back', () => deploying({ roster: [b], canary: 0 })],
+    ['aborted', () => group().start('v2', { preDeploy: true, roster: [b], canary: 0 })],
+  ])('that no host is left to run leaves the rollout %s', (phase, start) => {
+    const app = start().act({ type: 'write-off', node: b, reason: '' }).app()
+    expect(app).toMatchObject({ phase, reason: { code: 'no-host' } })
+    expect(app.target?.image).not.toBe(image('v2'))
   })
 
   test('is refused by a ledger of 0.2, which would ignore it', () => {
