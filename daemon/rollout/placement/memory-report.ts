@@ -22,7 +22,7 @@ export function memoryRefusal(
     const left = users.length === 0 ? '' : `, and ${mebibytes(memoryLeft(view, member, others))} left beside `
     return `${member.name} has ${mebibytes(member.memory ?? 0)}${left}${users.slice(0, MAX_NAMED).join(', ')}`
   })
-  const more = full.length > MAX_NAMED ? [`so do ${full.length - MAX_NAMED} more hosts`] : []
+  const more = full.length > MAX_NAMED ? [`${full.length - MAX_NAMED} more hosts have too little`] : []
   return new FleetError(
     'refused',
     `too little memory for ${app.layer}, which needs ${mebibytes(need)} on each host: ${[...hosts, ...more].join('; ')}; lower a run.resources.memory, change the placement, or add a host`,
