@@ -37,7 +37,8 @@ function coerceScalar(expected: unknown, given: unknown): unknown {
   if (text === undefined) return value
   if (expected instanceof z.ZodString) return text
   if (expected instanceof z.ZodBoolean) return parseBoolean(text) ?? value
-  if (expected instanceof z.ZodNumber) return /^\d{1,15}$/.test(text) && value === text ? Number(text) : value
+  if (expected instanceof z.ZodNumber)
+    return /^\d{1,15}(\.\d{1,6})?$/.test(text) && value === text ? Number(text) : value
   if (expected instanceof z.ZodEnum) return expected.options.find(each => each === text.trim().toLowerCase()) ?? value
   return value
 }

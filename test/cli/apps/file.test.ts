@@ -48,6 +48,10 @@ test('numbers and booleans stay as they were typed where text is meant', async (
   })
 })
 
+test('a fraction in quotes is a number where one is meant', async () => {
+  expect((await read(`${CLEAN}  resources: { cpus: "1.5" }\n`)).written.resources).toEqual({ cpus: 1.5 })
+})
+
 const withEnv = (...lines: string[]): string =>
   `name: shop\nsource: .\nrun:\n  command: x\n  env:\n${lines.map(line => `    ${line}\n`).join('')}`
 
