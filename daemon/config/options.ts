@@ -274,7 +274,7 @@ export const OPTIONS = {
       key: 'dns',
       flags: '--dns <host:port>',
       kind: 'text',
-      help: 'Serve DNS for NAME.node.fleet and NAME.service.fleet over UDP and TCP (default: off; typically 127.0.0.1:8600)',
+      help: 'Serve DNS for NAME.node.fleet and NAME.service[.GROUP].fleet over UDP and TCP (default: off; typically 127.0.0.1:8600)',
     },
     {
       key: 'oci',

@@ -60,6 +60,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       const output = () => readFileSync(join(debian.root, 'var/lib/fleetd/data', name, 'out'), 'utf8')
       await expect.poll(output, SOON).toMatch(new RegExp(`Address: ${HOST}[^]*Address: ${OUTSIDE}`))
       expect(output().match(/^nameserver.*/gm)).toEqual(['nameserver 169.254.53.53'])
+      expect(output()).toContain('search example.com')
       await debian.shell(`fleetctl undeploy ${name}`)
     }
 
@@ -95,7 +96,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
         fleetctl context use local`)
       put(debian, 'root/db/version', '1')
       const command = 'getent ahostsv4 alpha.node.${FLEET_GROUP}.fleet && exec sleep 9999'
-      await deploy({ name: 'db', source: '.', run: { command, services: { db: { port: 5432, drain: '1ms' } } } })
+      await deploy({ name: 'db', source: '.', run: { command, services: { db: { port: 5432, drain: '10ms' } } } })
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
       expect(lookUp('www')).toBe(OUTSIDE)
       expect(doctor()).toContain('names under .fleet resolve on alpha')
@@ -136,6 +137,18 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
+    test('are left off, with the cause, if another name server has the port', async () => {
+      debian.run(SET_RESOLVER, 'off')
+      const listen = "require('net').createServer().listen(53, '0.0.0.0')"
+      debian.run('systemd-run', '--unit=other-dns', '/root/laptop/usr/lib/fleetd/node', '-e', listen)
+      await expect.poll(() => debian.run('cat', '/proc/net/tcp'), SOON).toContain('00000000:0035')
+      expect(debian.attempt(SET_RESOLVER, 'on')).toEqual({ code: 1, output: expect.stringContaining('EADDRINUSE') })
+      expect([debian.run(SET_RESOLVER), resolvConf(), ...both()]).toEqual(['off\n', RESOLV_CONF, '', OUTSIDE])
+      debian.run('systemctl', 'stop', 'other-dns')
+      debian.run(SET_RESOLVER, 'on')
+      await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
+    })
+
     test('resolve in a Docker container', async () => {
       const settings = { 'storage-driver': 'vfs', iptables: false, 'exec-opts': ['native.cgroupdriver=cgroupfs'] }
       put(debian, 'etc/docker/daemon.json', JSON.stringify(settings))
@@ -144,9 +157,10 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
     })
 
     test('resolve through systemd-resolved, which keeps its own servers and its file', async () => {
-      put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\n`)
+      put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\nDomains=example.com\n`)
       installFromMirror(debian, 'systemd-resolved')
-      debian.run('systemctl', 'start', 'systemd-resolved')
+      // Until then, D-Bus does not know its user.
+      debian.run('sh', '-ec', 'systemctl reload dbus; systemctl restart systemd-resolved; resolvectl')
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
       expect(resolvConf().match(/^nameserver.*/gm)).toEqual(['nameserver 127.0.0.53'])
       debian.run('systemctl', 'restart', 'systemd-resolved')
