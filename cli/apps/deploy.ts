@@ -16,8 +16,8 @@ import { type DeployFile, readDeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { writeDeployFile } from './init.ts'
 import { deployedEarlier } from './legacy/earlier-release.ts'
-import { leftRunning, USE_PLACEMENT } from './misplaced.ts'
 import { requireCurrentDaemon } from './legacy/old-daemon.ts'
+import { leftRunning, USE_PLACEMENT } from './misplaced.ts'
 import { isPlacedAs, placementOf, placementToSend } from './placement.ts'
 import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
@@ -60,7 +60,7 @@ export async function deploy(context: Context, place: string | undefined, option
     )
   if (signer !== undefined && output !== undefined) await assertExportable(context, signer, file, output, asked)
   await requireQuorum(context, group)
-  if (file.run.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
+  if (file.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
   const release = await releaseOf(context, file, group)
   const placement = await placementToSend(
     context,

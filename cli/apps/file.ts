@@ -15,9 +15,9 @@ import {
 } from '../../protocol/index.ts'
 import { openYaml, type YamlFile } from '../input/yaml-file.ts'
 import { planFileSchema } from '../rollouts/plan/file.ts'
+import { buildSection, checkOrigin } from './build-section.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
-import { buildSection, checkOrigin } from './build-section.ts'
 import { placementSection } from './placement.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'

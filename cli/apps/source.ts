@@ -46,7 +46,12 @@ export async function withSource<T>(
   file.assertRunnable(!isProgram)
   const content = isProgram
     ? await openTree(context, file)
-    : await openContainer(context, await containerSource(context, file), dirname(file.path), await imageTargetOf(context, file, group))
+    : await openContainer(
+        context,
+        await containerSource(context, file),
+        dirname(file.path),
+        await imageTargetOf(context, file, group),
+      )
   try {
     const measured = await measure(context, content)
     for (const warning of content.warnings) warn(context, warning)

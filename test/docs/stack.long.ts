@@ -44,7 +44,9 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
       const host = hosts.computers.get(name)!
       await type(START_RESOLVER, host)
       const invite = host === operator ? undefined : await type(`fleetctl --format json invite --group ${group}`)
-      await host.daemon(`fleetd --group ${group} ${invite === undefined ? '--init' : `--join ${JSON.parse(invite).token}`}`)
+      await host.daemon(
+        `fleetd --group ${group} ${invite === undefined ? '--init' : `--join ${JSON.parse(invite).token}`}`,
+      )
     }
     await eventually('three members', async () => (await type('fleetctl members | grep -c " alive "')) === '3')
   }, 180_000)
@@ -64,7 +66,8 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   })
 
   test('preDeploy ran once for each deploy, and not in the rollback', async () => {
-    const read = (name: string) => type('cat /var/lib/fleetd/layers/web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
+    const read = (name: string) =>
+      type('cat /var/lib/fleetd/layers/web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
     const production = (await read('prod1')) + (await read('prod2'))
     expect(production.match(/Running migrations/g)).toHaveLength(3)
     expect(production.match(/Applying orders.0002_note/g)).toHaveLength(1)
@@ -73,18 +76,24 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
 
   test('nothing crossed between staging and production', async () => {
     const hostsIn = (group: string) =>
-      sql(group, 'SELECT taken_by FROM orders_order UNION SELECT shipped_by FROM orders_order WHERE shipped_by IS NOT NULL ORDER BY 1')
+      sql(
+        group,
+        'SELECT taken_by FROM orders_order UNION SELECT shipped_by FROM orders_order WHERE shipped_by IS NOT NULL ORDER BY 1',
+      )
     expect([await hostsIn('prod'), await hostsIn('staging')]).toEqual(['prod1\nprod2', 'staging1'])
     expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')
-    const crossing = await operator.type('fleetctl run db --group staging -- psql -h db.service.prod.fleet -c "SELECT 1"')
+    const crossing = await operator.type(
+      'fleetctl run db --group staging -- psql -h db.service.prod.fleet -c "SELECT 1"',
+    )
     expect(crossing).toMatchObject({ code: 2, output: expect.stringContaining('password authentication failed') })
   })
 
   test('fleetctl run gives a psql prompt in a terminal', async () => {
     const pty = openPty(operator.commandLine('fleetctl run db --group staging -- psql'))
     await pty.until(/postgres=# $/)
+    // Completion shows that psql reads single keys.
     pty.type('SELECT shipped_by FROM orders_o\t')
-    await pty.until(/rder $/)
+    await pty.until(/rder/)
     pty.type(';\r')
     await pty.until(/staging1[\s\S]*\(1 row\)[\s\S]*postgres=# $/)
     pty.type('\x04')

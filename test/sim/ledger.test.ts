@@ -12,8 +12,9 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
     return violations.map(violation => `seed ${seed}: ${violation}`)
   }).flat()
 
-test('no schedule of faults, churn, orders and intruders breaks I1 to I12, P1, S2 or agreement', () => {
-  expect(violations(500, {}, 201)).toEqual([])
+test('no schedule of faults, churn, orders and intruders breaks I1 to I12, J1, P1, S2 or agreement', () => {
+  expect(violations(440, {}, 201)).toEqual([])
+  expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
@@ -99,27 +100,34 @@ const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['no-catch-up', 'I2: ', 9],
   ['witness-ignored', 'I2: ', 17],
 ]
+const CAUGHT_WITH_JOBS: typeof CAUGHT = [
+  ['claim-by-gossip', 'J1: preDeploy of api started twice', 2],
+  ['job-restarted', 'J1: tick of app started twice', 1],
+  ['lost-at-once', 'J1: tick of app overlaps itself', 3],
+  ['pre-deploy-ignored', 'J1: a host took generation', 1],
+]
 const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'grant-without-re-read': 'pause-after-grant',
   'earlier-answers-count': 'pause-in-reread',
   'offers-expire': 'pause-after-offers',
 }
 describe.each([
-  { churn: false, rogue: false, caught: CAUGHT },
-  { churn: true, rogue: false, caught: CAUGHT_WITH_CHURN },
-  { churn: false, rogue: true, caught: CAUGHT_WITH_ROGUE },
-])('churn: $churn, rogue: $rogue', ({ churn, rogue, caught }) => {
+  { churn: false, rogue: false, jobs: false, caught: CAUGHT },
+  { churn: true, rogue: false, jobs: false, caught: CAUGHT_WITH_CHURN },
+  { churn: false, rogue: true, jobs: false, caught: CAUGHT_WITH_ROGUE },
+  { churn: true, rogue: false, jobs: true, caught: CAUGHT_WITH_JOBS },
+])('churn: $churn, rogue: $rogue, jobs: $jobs', ({ churn, rogue, jobs, caught }) => {
   test.each(caught)('with %s it reports "%s"', (broken, violation, seed) => {
-    const options = { churn, rogue, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
+    const options = { churn, rogue, jobs, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
     expect(runSchedule(seed, options).violations).toEqual([])
     const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
     expect(violations.some(text => text.startsWith(violation))).toBe(true)
   })
 })
 
-test('every planted fault is reported, and each of I1 to I12 and P1 by one of them', () => {
-  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE]
+test('every planted fault is reported, and each of I1 to I12, J1 and P1 by one of them', () => {
+  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
-  const reported = all.flatMap(([, violation]) => violation.match(/^[IP]\d+/) ?? [])
-  expect(new Set(reported)).toEqual(new Set(['P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]))
+  const reported = all.flatMap(([, violation]) => violation.match(/^[IJP]\d+/) ?? [])
+  expect(new Set(reported)).toEqual(new Set(['J1', 'P1', ...Array.from({ length: 12 }, (_, index) => `I${index + 1}`)]))
 })

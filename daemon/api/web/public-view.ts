@@ -58,6 +58,7 @@ const app = (value: AppView): AppView => ({
   hosts: value.hosts.map(host => ({
     ...host,
     problem: withhold(host.problem),
+    ...(host.warnings && { warnings: host.warnings.map(withhold) }),
     ...(host.standing === undefined ? {} : { standing: withoutReason(host.standing) }),
   })),
 })
@@ -67,6 +68,7 @@ const rolloutHost = (host: RolloutHost): RolloutHost => ({
   steps: host.steps.map(withoutReason),
   problem: withhold(host.problem),
   failure: host.failure && { reason: WITHHELD.reason, output: WITHHELD.output },
+  ...(host.firstExit && { firstExit: { reason: WITHHELD.reason, output: WITHHELD.output } }),
 })
 
 const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): DriftReportView => ({

@@ -1,4 +1,4 @@
-import { type RunWatch, type LedgerValue, lostRuns, watchRuns } from '../../../rollout/index.ts'
+import { type LedgerValue, lostRuns, type RunWatch, watchRuns } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { pause, withDeadline } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'

@@ -95,7 +95,12 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   const start: StartCommand = async (bytes, caller, terminal) => {
     const [{ id, signers, body }, tasks] = await accept(bytes, caller)
     const { app, image, command } = body
-    const entry = { kind: 'run', subject: app, by: signers.join(' '), detail: { layer: app, image, order: id } } as const
+    const entry = {
+      kind: 'run',
+      subject: app,
+      by: signers.join(' '),
+      detail: { layer: app, image, order: id },
+    } as const
     const note = (whole: string): void => {
       for (const [text] of whole.matchAll(AUDIT_TEXT)) audit.note({ ...entry, text })
     }

@@ -36,6 +36,16 @@ test('a host is not touched before it is consented to that, and says what gives 
   expect(world.run(() => world.rollout.phase === 'done', 300)).toBe(true)
 })
 
+test('a host with an empty slot needs consent before it runs a migration', () => {
+  const world = guarded()
+  const [host] = world.hosts as [World['hosts'][number]]
+  host.current = null
+  world.submit(planFor(world, { image: v2, preDeploy: true }))
+  expect(world.run(() => host.machine.view().awaitsPreDeploy !== undefined, 120)).toBe(false)
+  world.consent(host, until(world, 600))
+  expect(world.run(() => host.machine.view().awaitsPreDeploy !== undefined, 120)).toBe(true)
+})
+
 test('a consent is good for the plan that it was used for and no other, and no longer than its time', () => {
   const world = guarded()
   const first = planFor(world, { image: v2 })

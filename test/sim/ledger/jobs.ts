@@ -1,6 +1,5 @@
 import { millis, type NodeId, PRE_DEPLOY, type RunResult } from '../../../protocol/index.ts'
 import {
-  type RunWatch,
   apply,
   appState,
   createJobScheduler,
@@ -11,6 +10,7 @@ import {
   type JobInput,
   type LocalRun,
   lostRuns,
+  type RunWatch,
   watchRuns,
 } from '../../../rollout/index.ts'
 import { appOf } from './checks/read.ts'
@@ -35,7 +35,7 @@ export function bootJobs(world: World, host: Host, layer: Layer): void {
   }
   const runs = layer.tasks.map(({ run }) => run)
   layer.scheduler = createJobScheduler({ node: host.node, layer: layer.name, runs, random: world.random })
-  for (const task of layer.tasks) {
+  for (const task of [...layer.tasks]) {
     world.tally['job-adopted'] += 1
     awaitEnd(world, host, layer, task)
     if (world.broken === 'job-restarted') start(world, host, layer, task.run)

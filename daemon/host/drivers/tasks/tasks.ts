@@ -173,7 +173,8 @@ export class Tasks {
     const stopping = new AbortController()
     const launched = this.launch(id, request, stopping.signal)
     const result = launched.then(
-      ({ record, oneOff, child }) => this.finish(id, record, oneOff, endOf(child, record, stopping.signal), stopping.signal),
+      ({ record, oneOff, child }) =>
+        this.finish(id, record, oneOff, endOf(child, record, stopping.signal), stopping.signal),
       () => this.discard(id).then(() => NOT_STARTED),
     )
     const task = this.track({ slot: release?.slot ?? '', run: request.job?.run, result, stop: () => stopping.abort() })
@@ -229,7 +230,13 @@ export class Tasks {
     }
   }
 
-  private async finish(id: string, record: TaskRecord, oneOff: OneOff, ended: Promise<unknown>, stopping: AbortSignal): Task['result'] {
+  private async finish(
+    id: string,
+    record: TaskRecord,
+    oneOff: OneOff,
+    ended: Promise<unknown>,
+    stopping: AbortSignal,
+  ): Task['result'] {
     await unlessAborted(ended, this.released.signal)
     if (this.released.signal.aborted) return undefined
     const result = await cleanUp(id, join(this.root, id), record, oneOff)
