@@ -26,8 +26,13 @@ beforeAll(async () => {
   lab = await openLab()
   vm = await lab.boot('m1')
   // The example is unconfined. A new installation has the sandbox, which makes the cgroups read-only.
-  await vm.run('mkdir -p /run/systemd/system/fleetd.service.d')
-  await vm.run('ln -s /dev/null /run/systemd/system/fleetd.service.d/01-unconfined.conf && systemctl daemon-reload')
+  // It also hides the disks, so the example's machine layer has to go.
+  await vm.run(`set -e
+    printf 'group: ${GROUP}\\nlogFormat: pretty\\n' >/run/fleetd.yaml
+    mount --bind /run/fleetd.yaml /etc/fleetd/fleetd.yaml
+    mkdir -p /run/systemd/system/fleetd.service.d
+    ln -s /dev/null /run/systemd/system/fleetd.service.d/01-unconfined.conf
+    systemctl daemon-reload`)
   await restartDaemon()
   expect(await vm.run('systemctl show --value -p ProtectControlGroups fleetd')).toBe('yes')
 })
