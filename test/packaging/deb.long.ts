@@ -136,6 +136,35 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
       expect(debian.attempt('runuser', '-u', 'www-data', '--', 'test', '-r', `/var/lib/fleetd/${file}`).code).toBe(1)
   })
 
+  test('may change only the cgroups of its programs, which outlast its restart', () => {
+    const group = '/sys/fs/cgroup/system.slice/fleetd-programs.service/app-probe'
+    const inSandbox = (script: string) =>
+      debian.attempt(
+        'nsenter',
+        '--mount',
+        `--target=${daemonPid(debian)}`,
+        'setpriv',
+        '--bounding-set=-all',
+        'sh',
+        '-ec',
+        script,
+      )
+    expect(inSandbox('mkdir /sys/fs/cgroup/system.slice/other').output).toContain('Read-only file system')
+    const started = inSandbox(`mkdir ${group}; sleep 600 >/dev/null 2>&1 & echo $! | tee ${group}/cgroup.procs`)
+    expect(started.code, started.output).toBe(0)
+    debian.run('systemctl', 'daemon-reload')
+    debian.run('systemctl', 'restart', 'fleetd')
+    expect(debian.run('cat', `${group}/cgroup.procs`)).toBe(started.output)
+    expect(inSandbox(`mkdir ${group}/below; rmdir ${group}/below; kill ${started.output}`).code).toBe(0)
+
+    const run = { command: 'sleep 600', resources: { memory: '64M' } }
+    put(debian, 'root/limited/file', '')
+    put(debian, 'root/limited/deploy.yaml', stringify({ name: 'limited', source: '.', run }))
+    expect(debian.run('fleetctl', 'deploy', '/root/limited', '--dry-run')).toContain(
+      'it cannot enforce run.resources: fleetd-programs.service has no memory controller',
+    )
+  })
+
   test('reloads through the launcher without procps', async () => {
     const daemon = daemonPid(debian)
     put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\ntag: { reloaded: again }\n')
