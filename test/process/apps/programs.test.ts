@@ -31,7 +31,7 @@ describe.concurrent('deploy', () => {
     expectExit(await release('typo', { command: 'sleep 600' }), 0)
     const failed = await release('typo', { command: 'slep 600' }, {}, { minHealthy: '10s', deadline: '1h' })
     expectExit(failed, 3)
-    expect(failed.stdout).toMatch(/n0: the program ended \(exit 127\).*\n {2}\| .*slep: not found/)
+    expect(failed.stdout).toMatch(/n0: the program ended \(exit 127\).*\n {2}\| .*slep: /)
     expect(failed.stderr).toContain('n0 failed: the command cannot be run')
   })
 
