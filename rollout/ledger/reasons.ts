@@ -17,7 +17,7 @@ export function describeReason({ code, node, detail, result }: Reason, nameOf: N
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
     return 'more hosts than the budget were lost with the new image; it is not denied, since the cause is unknown'
-  if (code === 'no-host') return 'no host of the new placement became healthy'
+  if (code === 'no-host') return 'none of its hosts became healthy with the new image'
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }
 

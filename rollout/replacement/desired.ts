@@ -75,7 +75,8 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
   if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
   // A host that missed the end of an earlier attempt still runs that one's image.
   const wasStopped = ({ image, end }: HistoryEntry): boolean =>
-    image === current && ['host-failed', 'hosts-lost'].includes((end ?? value).reason.code)
+    image === current &&
+    ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? value).reason.code)
   if (value.stopped && (current === null || value.history.some(wasStopped)))
     return { type: 'stop', cause: 'failed', reason: 'its first release failed' }
   if (isPlaced(value, node, host) || (active !== undefined && isNeededBy(active, value, node))) return undefined

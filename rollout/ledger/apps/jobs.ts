@@ -4,9 +4,8 @@ import { WRITTEN_OFF } from '../readmit.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isForward } from '../stages.ts'
 import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../value.ts'
-import { advance, giveUp, notInRoster, unstalled, wrongPhase } from './progress.ts'
+import { advance, giveUpForGood, notInRoster, unstalled, wrongPhase } from './progress.ts'
 import { openRunOf, runOf } from './runs.ts'
-import { held } from './target.ts'
 
 // A host starts a job only after its claim is committed, and each time can be claimed once (J1).
 
@@ -92,9 +91,5 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   const app = { ...unstalled(recorded, plan), progressAt: now }
   if (hasSucceeded(action)) return advance(app, plan)
   // The image is not denied: a migration also fails when its database is down.
-  const ended = giveUp(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
-  // A pause would wait for a second run, which there never is.
-  return ended.phase === 'paused'
-    ? { ...ended, phase: 'aborted', resumeTo: null, target: held(app.target, 'aborted', app.terms!) }
-    : ended
+  return giveUpForGood(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
 }

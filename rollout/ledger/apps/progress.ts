@@ -45,10 +45,7 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   // If every host was skipped or has failed, the old hosts must not stop, and no later host may skip the migration.
   const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
   if (needsHost && countSettled(app).ok === 0) {
-    const reason = { code: 'no-host', detail: '' } as const
-    return plan.reversible && plan.previous !== null
-      ? advance({ ...going, reason, phase: 'reversing' }, plan)
-      : { ...going, reason, phase: 'aborted', target: held(app.target, 'aborted', app.terms!) }
+    return giveUpForGood({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
   }
   const { placement, assignment } = app
   const undeployedFrom = isUndeployment(plan.version) ? (app.undeployedFrom ?? { placement, assignment }) : null
@@ -84,6 +81,14 @@ export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   if (rollbackImage(plan) !== null) return advance({ ...ended, phase: 'reversing' }, plan)
   if (plan.previous === null && plan.onFailure === 'stop') return { ...ended, phase: 'aborted', stopped: true }
   return { ...ended, phase: 'paused', resumeTo: phase }
+}
+
+/** Like `giveUp`, for a rollout that could never resume. */
+export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppState {
+  const ended = giveUp(app, plan, reason)
+  return ended.phase === 'paused'
+    ? { ...ended, phase: 'aborted', resumeTo: null, target: held(app.target, 'aborted', app.terms!) }
+    : ended
 }
 
 /** Records a failed host, and gives up at the failure limit. An `inconclusive` failure denies nothing (I12). */

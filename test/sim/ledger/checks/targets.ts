@@ -68,7 +68,7 @@ function wantedIn(world: World, value: LedgerValue, host: Host, layer: Layer): D
   if (!includes(appOf(value, layer.name), host)) return null
   const rollouts = rolloutsOf(world, value, layer)
   const hasFailed = ({ plan, phase }: Rollout): boolean =>
-    phase === 'aborted' && !world.watch.wasOrdered('abort', plan.generation)
+    phase === 'aborted' && plan.onFailure === 'stop' && !world.watch.wasOrdered('abort', plan.generation)
   const origin = rollouts.findLast(({ plan }) => plan.image === layer.current)
   const isStopped = origin !== undefined && hasFailed(origin) && hasFailed(rollouts.at(-1)!)
   return targetOf(world, rollouts, layer).image ?? (isStopped ? null : undefined)

@@ -51,7 +51,7 @@ const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean 
 function failedItsPreDeploy(value: LedgerValue, { layer, generation, preDeploy }: Plan): boolean {
   const app = appOf(value, layer)
   const hasEnded = app?.jobs?.some(({ runs }) => runs.some(({ due, end }) => due === generation && end !== null))
-  return preDeploy === true && hasEnded === true && app?.reason.code === 'pre-deploy-failed'
+  return preDeploy === true && app?.reason.code === (hasEnded === true ? 'pre-deploy-failed' : 'no-host')
 }
 
 /** In the old format, a voter aborts a rollout without a way back when it loses a host during that host's turn. */
