@@ -167,6 +167,15 @@ test('a host of 0.2 refuses a variable that it would leave literal, and takes on
   })
 })
 
+test('a release with preDeploy is refused by a host of 0.2, and through a daemon of 0.2', async () => {
+  const file = { name: 'tool', group: 'web', source: '.', preDeploy: 'true', run: { command: 'true' } }
+  const directory = writeFiles(join(box.dir, 'migration'), { 'deploy.yaml': stringify(file) })
+  expect(await Promise.all([newCtl(), newCtl(other)].map(ctl => ctl.run('deploy', directory)))).toMatchObject([
+    { code: 5, stderr: expect.stringMatching(/n1: .*upgrade fleetd on this host/) },
+    { code: 5, stderr: expect.stringContaining('too old for preDeploy') },
+  ])
+})
+
 const READS = [
   ...['members', 'info', 'doctor', 'status', 'status shop', 'secret list', 'invites list', 'image list', 'policy show'],
   ...['rollout status', 'rollout history', 'ledger show', 'why n0', 'why n1', 'drift n0', 'drift n1', 'audit verify'],

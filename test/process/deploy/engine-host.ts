@@ -19,6 +19,8 @@ export interface ContainerRelease {
   readonly config?: object
   readonly run?: object
   readonly rollout?: object
+  readonly preDeploy?: string
+  readonly jobs?: object
 }
 
 interface RunningEngine {
@@ -81,11 +83,17 @@ export function useEngineHost(kind: EngineKind) {
     state: (app: string, file: string) => readFile(inState(app, file), 'utf8'),
     touch: (app: string, file: string) => writeFile(inState(app, file), ''),
     async deploy(name: string, release: ContainerRelease, ...flags: string[]) {
-      const { script = '', files = {}, config, run, rollout = PATIENT } = release
+      const { script = '', files = {}, config, run, rollout = PATIENT, ...keys } = release
       const Cmd = ['/bin/busybox', 'sh', '-ec', `trap 'exit 0' TERM\n${script}\nsleep 3600 & wait`]
       const apps = join(box.dir, 'apps', name)
       await writeFiles(apps, { 'image.tar': await tarOf(await busyboxImage(files, { Cmd, ...config })) })
-      const file = { name, source: 'oci-archive:image.tar', run: { volumes: ['state:/state'], ...run }, rollout }
+      const file = {
+        name,
+        source: 'oci-archive:image.tar',
+        run: { volumes: ['state:/state'], ...run },
+        rollout,
+        ...keys,
+      }
       return deploy(host, apps, file, ...flags)
     },
   }

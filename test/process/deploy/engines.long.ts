@@ -84,6 +84,18 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)('under %s',
     expect(host.daemon().log()).toContain('the program ended (exit 137)')
   })
 
+  test('preDeploy, a job and a one-off command each run in a container with the volumes', async () => {
+    const jobs = { slow: { command: 'echo job >/state/job; sleep 3600', schedule: '* * * * * *', timeout: '2s' } }
+    const release = { preDeploy: 'echo migrating; echo once >>/state/migrations', jobs, run: { stopTimeout: '1s' } }
+    const deployed = await host.deploy('tasks', release)
+    expectExit(deployed, 0)
+    expect(deployed.stdout).toContain('| migrating')
+    await eventually('the timeout', async () => /slow .* timed out/.test((await ctl('jobs', 'tasks')).stdout), 60)
+    const read = await ctl('run', 'tasks', '--', 'sh', '-c', 'cat /state/migrations /state/job; exit 9')
+    expect(read).toMatchObject({ code: 9, stdout: 'once\njob\n' })
+    expectExit(await ctl('undeploy', 'tasks'), 0)
+  })
+
   test.skipIf(kind.startsWith('podman'))('a published port answers its check', async () => {
     const run = { ports: ['8080:80'], checks: [httpCheck(8080)] }
     expectExit(await host.deploy('web', { script: 'httpd -h /www', files: { 'www/index.html': 'hello' }, run }), 0)
