@@ -2,13 +2,13 @@ import {
   type Digest,
   FleetError,
   type Health,
-  type Millis,
   type NodeId,
   type RunSettings,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { Donor, Exit, SlotMark, SwitchReport } from '../../../rollout/index.ts'
+import type { Donor, SlotMark, SwitchReport } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
+import type { ProgramState } from './program-state.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -16,23 +16,6 @@ export interface HookAnswer {
   readonly answer: 'ok' | 'busy' | 'failed'
   /** For the operator: how the hook ended, with its last line of output. */
   readonly reason: string
-}
-
-/** The state of a layer's program. `backoff`: it exited and is waiting to be restarted. */
-export interface ProgramState {
-  readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping'
-  readonly reason: string
-  /** The leader of its process group, while it runs. */
-  readonly pid: number | undefined
-  /** The last time that a program which fleetd supervises ended unasked, since fleetd was told to start it. */
-  readonly lastExit?: ProgramExit | undefined
-}
-
-export interface ProgramExit extends Exit {
-  /** Increases with each start of the program. */
-  readonly run: number
-  /** By the driver's monotonic clock. */
-  readonly at: Millis
 }
 
 export interface SlotInfo {

@@ -29,7 +29,6 @@ export {
   type FlipOptions,
   flipFailure,
   type HookAnswer,
-  type ProgramState,
   type SlotInfo,
 } from './driver.ts'
 export { describeCommandEnd } from './hooks.ts'
@@ -65,3 +64,4 @@ export function createDriver(config: LayerConfig | undefined, init: SupervisedIn
       return config satisfies never
   }
 }
+export type { ProgramState } from './program-state.ts'

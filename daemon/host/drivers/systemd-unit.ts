@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { FleetError } from '../../../protocol/index.ts'
 import { environmentWith } from '../../base/environment.ts'
-import type { ProgramState } from './driver.ts'
+import type { ProgramState } from './program-state.ts'
 
 /** The timeout for reading a unit's state or journal. */
 const QUERY_TIMEOUT_MS = 5_000

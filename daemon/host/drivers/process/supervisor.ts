@@ -1,6 +1,6 @@
 import type { Random } from '../../../../protocol/index.ts'
 import { type Millis, millis } from '../../../../protocol/index.ts'
-import type { ProgramExit } from '../driver.ts'
+import type { ProgramExit } from '../program-state.ts'
 
 const FOREGROUND =
   ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'

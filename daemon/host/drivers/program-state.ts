@@ -1,0 +1,19 @@
+import type { Millis } from '../../../protocol/index.ts'
+import type { Exit } from '../../../rollout/index.ts'
+
+/** The state of a layer's program. `backoff`: it exited and is waiting to be restarted. */
+export interface ProgramState {
+  readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping'
+  readonly reason: string
+  /** The leader of its process group, while it runs. */
+  readonly pid: number | undefined
+  /** The last time that a program which fleetd supervises ended unasked, since fleetd was told to start it. */
+  readonly lastExit?: ProgramExit | undefined
+}
+
+export interface ProgramExit extends Exit {
+  /** Increases with each start of the program. */
+  readonly run: number
+  /** By the driver's monotonic clock. */
+  readonly at: Millis
+}
