@@ -27,12 +27,15 @@ const LONG_IN_CI = [
   'netns/doctor',
   'packaging/first-fleet',
   'packaging/deb',
+  'docs/stack',
   'process/convergence/targets',
   'process/convergence/undo',
   'docs/from-serf',
   'packaging/self-contained',
   'docs/readme',
   'process/recovery',
+  'process/deploy/ingress',
+  'process/deploy/compose',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)

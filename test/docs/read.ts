@@ -71,7 +71,10 @@ const DAEMON = [...ALL_OPTIONS.map(long), '--config', '--check-config', '--help'
 
 /** Names the unknown command, flag or script in a command line, if there is one. */
 export function problemIn(command: string, scripts: readonly string[]): string | undefined {
-  const [program, ...words] = command.replaceAll(/"[^"]*"|'[^']*'/g, 'TEXT').split(/\s+/)
+  const [program, ...words] = command
+    .replaceAll(/"[^"]*"|'[^']*'/g, 'TEXT')
+    .split(' -- ')[0]!
+    .split(/\s+/)
   if (program === 'npm') return scripts.includes(words[1]!) ? undefined : `there is no script ${words[1]}`
   const flags = words.filter(word => /^--\w/.test(word)).map(word => word.replace(/=.*/, ''))
   if (program === 'fleetd') return unknown(flags, DAEMON)

@@ -20,7 +20,7 @@ const KINDS = {
   key: /^node\.key$/,
   /** Restored from their spare copies. */
   spared:
-    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders|peers|pins|reboot|revocations|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
+    /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
   spare: /^spare\//,
   /** Rebuilt, or fetched again. */
   replaceable:

@@ -2,6 +2,7 @@ import {
   type Digest,
   FleetError,
   type Health,
+  type Millis,
   type NodeId,
   type RunSettings,
   toFleetError,

@@ -130,6 +130,7 @@ describe('a deployer key over TLS', () => {
       () => upload(remote, { name: 'shop' }, { layer: 'shop' }, billing),
       () => remote.stream('GET /v1/logs/:group/:app', { params: { ...web, app: 'billing' }, query: {} }, ignore),
       () => remote.stream('GET /v1/logs/:group/:app', { params: { group: 'db', app: 'shop' }, query: {} }, ignore),
+      () => remote.call('GET /v1/jobs/:group/:app', { params: { ...web, app: 'billing' } }),
       () => remote.call('GET /v1/apps', { query: { app: 'billing' } }),
       () => remote.call('GET /v1/rollouts/:group', { params: { group: 'db' } }),
     ]

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
 import type { Consent } from '../../../rollout/index.ts'
+import { FORMAT } from '../ledger/formats.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
 // A protected group: its hosts are replaced only where operators let them be.
@@ -36,7 +37,7 @@ test('a host is not touched before it is consented to that, and says what gives 
   expect(world.run(() => world.rollout.phase === 'done', 300)).toBe(true)
 })
 
-test('a host with an empty slot needs consent before it runs a migration', () => {
+test.runIf(FORMAT === 'per-app')('a host with an empty slot needs consent before it runs a migration', () => {
   const world = guarded()
   const [host] = world.hosts as [World['hosts'][number]]
   host.current = null

@@ -28,6 +28,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       current: () => ({ digest: runs, slot: 'a', marks: [] }),
       health: () => ({ health: 'unknown', reason: 'no check has run' }),
       onHealth: () => undefined,
+      state: () => ({ state: 'stopped', reason: '', pid: undefined }),
       settings: () => ({ changed: false }),
       ready: async () => ({ answer: 'ok', reason: '' }),
       stage: async () => undefined,

@@ -1,11 +1,19 @@
 import { DNS_ROUTES } from '../../../../../protocol/api/services.ts'
-import { APP_ROUTES, INVITE_ROUTES, LOG_ROUTES, SECRET_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
+import {
+  APP_ROUTES,
+  INVITE_ROUTES,
+  JOB_ROUTES,
+  LOG_ROUTES,
+  SECRET_ROUTES,
+  UPLOAD_ROUTES,
+} from '../../../../../protocol/index.ts'
 
 /** Routes that are tested against real daemons. The fake answers them with `not-found`. */
 export const UNFAKED_ROUTES = {
   ...APP_ROUTES,
   ...DNS_ROUTES,
   ...INVITE_ROUTES,
+  ...JOB_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
   ...UPLOAD_ROUTES,
