@@ -13,7 +13,7 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
   }).flat()
 
 test('no schedule of faults, churn, orders and intruders breaks I1 to I12, J1, P1, S2 or agreement', () => {
-  expect(violations(440, {}, 201)).toEqual([])
+  expect(violations(500, {}, 201)).toEqual([])
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
