@@ -23,7 +23,7 @@ export const RUN_TLS = {
 export const RUN_PSK = { identity: 'fleetd/run/1', psk: createHash('sha256').update('fleetd/run/1').digest() }
 
 /** The host sends a message at least this often, so that both ends notice a lost connection. */
-export const RUN_HEARTBEAT_MS = 10_000
+export const RUN_HEARTBEAT_MS = 2_000
 export const MAX_RUN_DATA_BYTES = 64 * 1024
 const MAX_MESSAGE_BYTES = 2 * MAX_RUN_DATA_BYTES
 

@@ -68,12 +68,13 @@ function channelOver(peer: NodeId, over: Frames): Channel {
     byPeer = true
     over.abort(new Error('the peer closed the channel'))
   }
-  const close = () => {
+  const close: Channel['close'] = how => {
     if (closed) return
     closed = true
     wake()
     // Queued frames are still sent. The peer resets the stream once it has read them; otherwise we do, later.
     const reset = () => over.abort(new Error('the channel is closed'))
+    if (how?.discard === true) return reset()
     void over.end().then(() => setTimeout(reset, LINGER_MS).unref())
   }
 

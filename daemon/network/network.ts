@@ -54,7 +54,8 @@ export interface Channel {
   readonly frames: AsyncIterable<Uint8Array>
   /** Bytes received, including an incomplete frame. On a slow link this is the only sign of progress. */
   readonly receivedBytes: number
-  close(): void
+  /** Sends what is queued first, unless `discard` is set. A peer that has stopped reading notices only a discard. */
+  close(how?: { readonly discard: boolean }): void
 }
 
 export interface NetworkEvents {

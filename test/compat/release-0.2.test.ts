@@ -171,7 +171,7 @@ test('a release with preDeploy is refused by a host of 0.2, and through a daemon
   const file = { name: 'tool', group: 'web', source: '.', preDeploy: 'true', run: { command: 'true' } }
   const directory = writeFiles(join(box.dir, 'migration'), { 'deploy.yaml': stringify(file) })
   expect(await Promise.all([newCtl(), newCtl(other)].map(ctl => ctl.run('deploy', directory)))).toMatchObject([
-    { code: 5, stderr: expect.stringMatching(/n1: .*upgrade fleetd on this host/) },
+    { code: 5, stderr: expect.stringContaining('needs a newer fleetd on n1') },
     { code: 5, stderr: expect.stringContaining('too old for preDeploy') },
   ])
 })

@@ -24,7 +24,7 @@ import {
 } from '../../../protocol/run-session.ts'
 import type { Context, Terminal } from '../../context.ts'
 
-const SILENCE_MS = 4 * RUN_HEARTBEAT_MS
+const SILENCE_MS = 20 * RUN_HEARTBEAT_MS
 
 type Send = (request: RunRequest) => boolean
 

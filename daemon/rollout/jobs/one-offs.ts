@@ -126,12 +126,12 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       .finally(() => sessions.splice(sessions.indexOf(peer), 1))
   }
 
-  network.acceptChannels(SERVICE, channel => serve(channel.peer, streamOf(channel, 'destroy')))
+  network.acceptChannels(SERVICE, channel => serve(channel.peer, streamOf(channel, 'host')))
   return {
     async connect(peer) {
       if (peer === network.self) return client => serve(peer, client)
       const channel = await network.openChannel(peer, SERVICE, { signal: timeLimit(CONNECT_TIMEOUT_MS) })
-      const host = streamOf(channel, 'read on')
+      const host = streamOf(channel, 'relay')
       return client => relay(client, host)
     },
   }
@@ -146,11 +146,12 @@ function relay(client: Duplex, host: Duplex): void {
 }
 
 /**
- * A relay reads on after a failed write, since the host's last frames may have arrived. A host must not: a command that
- * ignores its input would keep it from ever reading as far as the end.
+ * A command that ignores its input keeps the host from ever reading as far as the end. So a relay discards that input
+ * when it closes, and a host closes when a write fails. A relay reads on then, since the host's last frames may be there.
  */
-function streamOf(channel: Channel, afterFailedWrite: 'read on' | 'destroy'): Duplex {
+function streamOf(channel: Channel, side: 'host' | 'relay'): Duplex {
   const frames = channel.frames[Symbol.asyncIterator]()
+  const close = (): void => channel.close({ discard: side === 'relay' })
   const stream = new Duplex({
     allowHalfOpen: false,
     read() {
@@ -162,14 +163,14 @@ function streamOf(channel: Channel, afterFailedWrite: 'read on' | 'destroy'): Du
     write: (chunk: Buffer, _encoding, done) =>
       void channel.send(chunk).then(
         () => done(),
-        error => done(afterFailedWrite === 'destroy' ? error : null),
+        error => done(side === 'host' ? error : null),
       ),
     destroy(error, done) {
-      channel.close()
+      close()
       done(error)
     },
     final(done) {
-      channel.close()
+      close()
       done()
     },
   })

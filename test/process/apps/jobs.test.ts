@@ -130,7 +130,8 @@ test('preDeploy goes on while its daemon is killed, and the deploy completes', a
   hosts[2]!.kill('SIGKILL')
   await hosts[2]!.exited()
   hosts[2] = await hosts[2]!.restart()
-  await expect.poll(async () => (await hosts[2]!.ctl('status', 'db')).stdout, POLL).toContain('pre-deploy')
+  const waitsFor = async () => (await hosts[0].ctl('rollout', 'explain', 'n2')).stdout
+  await expect.poll(waitsFor, POLL).toContain('pre-deploy')
   migration.open()
   expectExit(await deployed, 0)
   expect((await deployed).stdout).toContain('| migrated')

@@ -112,7 +112,7 @@ const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
 describe('a deployer key over TLS', () => {
   test('is refused on every route that deploying does not need', async () => {
     const needed =
-      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|secrets\/:group|(rollouts|logs|manifests).*)$|uploads|^POST \/v1\/(rollouts.*|orders|images\/:ref\/(endorsement|fetch|spare))$/
+      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|secrets\/:group|(rollouts|logs|jobs|manifests).*)$|uploads|^POST \/v1\/(rollouts.*|orders|images\/:ref\/(endorsement|fetch|spare))$/
     const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
     expect(others).toContain('POST /v1/images/build')
     const params = new Proxy({}, { get: () => 'web' })
