@@ -78,6 +78,7 @@ function causeOf({ code, message, pos }: YAMLError, text: string): string {
   if (line.startsWith('```')) return 'remove the Markdown code fence (```)'
   if (line.includes('\u00a0')) return 'replace the no-break space (U+00A0) with an ordinary space'
   if (text.startsWith('${', pos[0] - 1)) return 'inside { } or [ ], put a value with ${...} in quotes'
+  if (/: +(@|\*[/ ])/.test(line)) return 'put a value that starts with * or @ in quotes'
   return message.split('\n')[0]!
 }
 

@@ -137,6 +137,10 @@ test.each([
     'deploy.yaml:8: run.stopTimeout: expected a length of time with its unit, such as 30s',
   ],
   [`${CLEAN}exclude: [*.map]\n`, 'put a value that starts with * in quotes'],
+  ...['*/5 * * * *', '* * * * *', '@daily'].map(schedule => [
+    `jobs:\n  report:\n    schedule: ${schedule}\n`,
+    'deploy.yaml:3: not valid YAML: put a value that starts with * or @ in quotes',
+  ]),
   ['name: shop\nrun:\n\tcommand: x\n', 'deploy.yaml:3: not valid YAML: indent with spaces, not tabs'],
   [`\`\`\`yaml\n${CLEAN}\`\`\`\n`, 'deploy.yaml:1: not valid YAML: remove the Markdown code fence'],
   ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
