@@ -18,6 +18,8 @@ export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {
   const { stage } = m
   // A revert or a reinstall has nothing to go back to, and a failed start says nothing about the image.
   if (stage.at !== 'verifying' || stage.intent.kind !== 'replace' || exit.cause === 'not-started') return
+  // A system's early outages do not count, so its contact check could not excuse it.
+  if (m.system !== null) return
   const elapsed = now - stage.flippedAt
   const crashes: Crashes = {
     count: exit.ranFor < SETTLED_MS ? (stage.crashes?.count ?? 0) + 1 : 0,

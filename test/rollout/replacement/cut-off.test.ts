@@ -21,11 +21,18 @@ const CUT_OFF = { type: 'cut-off' } as const
 const IN_CONTACT = { type: 'contact-checked', isCutOff: false } as const
 
 /** The first host of a rollout from v1 to v2, which ends at the first failure. */
-function firstHost(terms: Partial<Plan> = {}) {
+function firstHost(terms: Partial<Plan> = {}, layer = {}) {
   const ledger = group()
     .roll('v1')
     .start('v2', { minHealthy: 5_000, deadline: DEADLINE_MS, maxFailed: 1, ...terms })
-  const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
+  const machine = createReplacement({
+    node,
+    layer: 'app',
+    current: image('v1'),
+    intent: null,
+    random: seededRandom(1),
+    ...layer,
+  })
   let ms = 0
   const step = (...inputs: (ReplacementInput | number)[]) =>
     inputs.flatMap(input => {
@@ -204,6 +211,15 @@ describe('a program that keeps exiting', () => {
     const inputs = [...exits(5, 2_000), { ...IN_CONTACT, isCutOff: true }, DEADLINE_MS]
     expect(attempt(inputs)).toMatchObject({ outcome: 'skipped' })
     expect(ledger.app().denied).toEqual([])
+  })
+
+  test('waits for the deadline in a system, whose early outages are not noted', () => {
+    const { flip, step } = firstHost(
+      {},
+      { system: { isRestorable: false, hasTrial: false, isOnTrial: false, report: null } },
+    )
+    flip()
+    expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)
   })
 
   test('goes on if it runs by the time that contact is confirmed, and contact is checked again at the deadline', () => {
