@@ -85,7 +85,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(KINDS)('under %s',
   })
 
   test('preDeploy, a job and a one-off command each run in a container with the volumes', async () => {
-    const jobs = { slow: { command: 'echo job >/state/job; sleep 3600', schedule: '* * * * * *', timeout: '2s' } }
+    const jobs = { slow: { command: 'echo job >/state/job; sleep 3600', schedule: '*/5 * * * * *', timeout: '2s' } }
     const release = { preDeploy: 'echo migrating; echo once >>/state/migrations', jobs, run: { stopTimeout: '1s' } }
     const deployed = await host.deploy('tasks', release)
     expectExit(deployed, 0)
