@@ -25,7 +25,7 @@ export interface Host {
   /** Whether its data directory holds a membership. */
   readonly hasJoined: boolean
   readonly client: ApiClient
-  /** `say` is told while another program holds dpkg's lock. */
+  /** `say` reports progress while another program holds dpkg's lock. */
   install(deb: DebianPackage, say: (text: string) => void): Promise<void>
   /** Starts the daemon unless it runs, and waits until it answers. */
   start(): Promise<Info>

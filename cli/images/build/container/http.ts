@@ -83,7 +83,7 @@ export class HttpClient {
     })
     const answer = await sent.catch((error: Error) => Promise.reject(this.unreachable(url, error)))
     this.answered.add(url.host)
-    // Whoever reads the body gets its error.
+    // The error reaches the caller when it reads the body.
     answer.body.on('error', () => undefined)
     return {
       status: answer.statusCode,

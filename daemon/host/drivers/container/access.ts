@@ -1,4 +1,4 @@
-// How a container's user gets to write to FLEET_DATA and the volumes in it, whoever wrote there before.
+// Makes FLEET_DATA and its volumes writable for a container's user, also after another user has written there.
 import { chownSync } from 'node:fs'
 import { chmod, chown, mkdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
