@@ -14,6 +14,7 @@ import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
+import { refusePreDeployOnOldDaemon } from './legacy/pre-deploy.ts'
 import { adjustments } from './plan/adjustments.ts'
 import { blastRadius, inOrder } from './plan/blast-radius.ts'
 import { composePlan, type PlanRequest } from './plan/compose.ts'
@@ -51,6 +52,7 @@ export async function rolloutStart(context: Context, flags: RolloutStartOptions)
 
   await requireQuorum(context, group)
   const drafted = await draftPlan(context, authority, { ...options, layer, image, group })
+  await refusePreDeployOnOldDaemon(context, drafted.plan)
   if (operator === undefined) {
     const { plan, draft, adjusted } = drafted
     const all = [...adjusted, ...risksOf(authority, drafted)]

@@ -64,7 +64,7 @@ export async function startFleetd(
     beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
-  const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
+  const rolloutServices = await createRolloutServices(node, { ledger, layers, host }, imageServices)
   live.onTagsChanged(rolloutServices.rollouts.tagsChanged)
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined

@@ -2,15 +2,16 @@ import type { RolloutDeps } from '../../api/deps.ts'
 import { wallClock } from '../../base/clock.ts'
 import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import type { Holders } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { createNodeOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
 import type { HostParts } from './host.ts'
+import type { ImageServices } from './images.ts'
 
 /** What takes operators' plans and orders. */
 export async function createRolloutServices(
   node: NodeContext,
-  { ledger, layers, host, holders }: { ledger: Ledger; layers: LayerSet; host: HostParts; holders: Holders },
+  { ledger, layers, host }: { ledger: Ledger; layers: LayerSet; host: HostParts },
+  { images, holders }: Pick<ImageServices, 'images' | 'holders'>,
 ): Promise<RolloutDeps> {
   const { dataDir, network, trust, documents, audit } = node
   const { drains, consents, hostLock } = host
@@ -32,6 +33,7 @@ export async function createRolloutServices(
     hostName: host.name,
     holders,
     memory: host.memory,
+    manifestOf: image => images.get(image)?.manifest,
     audited: await lastAudited(audit),
   })
   documents.subscribe('plan', rollouts.acceptPlan)

@@ -1,9 +1,11 @@
 import {
   assertMayOrder,
   assertNotFromTheFuture,
+  type Digest,
   FleetError,
   isDeployerPlan,
   isNodeVerb,
+  type Manifest,
   type Millis,
   type Order,
   openOrder,
@@ -34,6 +36,7 @@ import { orderAccepted, orderRefused, planRefused } from '../../ledger/audit-ent
 import { assertPerApp, refusalError } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { serveConfirmations } from '../layer/confirmation.ts'
+import { assertKeepsPreDeploy } from '../legacy/pre-deploy.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
 import { draftPlacement, type PlacementDraft, type ReleaseNeeds } from '../placement/draft.ts'
 import { type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
@@ -73,7 +76,9 @@ export interface Rollouts extends RolloutReports {
   stop(): void
 }
 
-export type RolloutsInit = LedgerObserverInit & RolloutReportsInit
+export interface RolloutsInit extends LedgerObserverInit, RolloutReportsInit {
+  readonly manifestOf: (image: Digest) => Manifest | undefined
+}
 
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {
   const { trust, network, directory: members, latest, log } = node
@@ -141,6 +146,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       validator.logRefusal(plan, rejection)
       throw rejectionError(rejection, newestRollout(value))
     }
+    assertKeepsPreDeploy(plan.body, init.manifestOf(plan.body.image), appState(value, plan.body.layer))
     // Store and gossip the plan before the ledger names it.
     plans.add(plan)
     await members.spread('plan', plan.bytes)

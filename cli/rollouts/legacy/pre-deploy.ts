@@ -1,0 +1,10 @@
+import type { Plan } from '../../../protocol/index.ts'
+import { oldDaemon, requireCurrentDaemon } from '../../apps/legacy/old-daemon.ts'
+import type { Context } from '../../context.ts'
+
+/** A draft of 0.2 does not say that its release has a pre-deploy command, so the plan would leave it out. */
+export async function refusePreDeployOnOldDaemon(context: Context, { image, layer }: Plan): Promise<void> {
+  if ((await oldDaemon(context)) === undefined) return
+  const { release } = (await context.client.call('GET /v1/images/:ref', { params: { ref: image } })).manifest
+  if (release?.layer === layer && release.run.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
+}

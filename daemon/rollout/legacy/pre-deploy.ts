@@ -1,0 +1,13 @@
+import { FleetError, type Manifest, type Plan } from '../../../protocol/index.ts'
+import type { AppState } from '../../../rollout/index.ts'
+
+/** fleetctl 0.1 and 0.2 do not know `preDeploy`, so their plan would start a new release without its migration. */
+export function assertKeepsPreDeploy(plan: Plan, manifest: Manifest | undefined, { history }: AppState): void {
+  const release = manifest?.release
+  if (release?.layer !== plan.layer || release.run.preDeploy === undefined) return
+  const hasRun = [...plan.lineage, ...history.filter(({ end }) => end !== null && end.ok > 0)].some(
+    ({ image }) => image === plan.image,
+  )
+  if (plan.preDeploy === true || plan.purpose !== undefined || plan.image === plan.previous || hasRun) return
+  throw new FleetError('refused', `${plan.version} has a preDeploy command that this plan leaves out; upgrade fleetctl`)
+}
