@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, test, vi } from 'vitest'
 import type { JobView } from '../../../protocol/index.ts'
+import { isRunning } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
@@ -116,6 +117,21 @@ test.concurrent('a job runs on one host for each time, and a time during its run
   expect(first! % 5_000).toBe(0)
   expect(started).toBeLessThanOrEqual(Math.ceil((later.at(-1)! - deployed) / 5_000))
   expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
+})
+
+test.concurrent('a rollback stops a job that still runs in the scratch space that it empties', async ({ expect }) => {
+  const placement = { hosts: ['n1'] }
+  const run = { command: 'exec sleep 3600', writable: ['tmp'] }
+  const jobs = { index: { command: 'echo $$ >> "$FLEET_DATA/pids"; exec sleep 3600', schedule: '*/5 * * * * *' } }
+  expectExit(await release('search', 'v1', { run, jobs, placement }), 0)
+  await expect.poll(() => linesOf('search', 'pids').map(Number), POLL).toEqual([expect.toSatisfy(pid => pid > 0)])
+  const pid = Number(linesOf('search', 'pids')[0])
+
+  expectExit(await release('search', 'v2', { run, placement }), 0)
+  expect(isRunning(pid)).toBe(true)
+  expectExit(await hosts[0].ctl('rollback', 'search'), 0)
+  expect(isRunning(pid)).toBe(false)
+  expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
 })
 
 test('preDeploy goes on while its daemon is killed, and the deploy completes', async ({ expect }) => {

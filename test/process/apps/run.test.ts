@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer, text } from 'node:stream/consumers'
 import { afterAll, beforeAll, test, vi } from 'vitest'
@@ -14,7 +14,7 @@ import { type Daemon, FLEETCTL, fleetctl, type Sandbox, sandbox } from '../../su
 import { openPty } from '../../support/pty.ts'
 import { type DeployerFleet, deployerFleet } from '../deploy/deployer-fleet.ts'
 import { deploy, expectExit, writeFiles } from '../deploy/fleet.ts'
-import { POLL } from './support.ts'
+import { gate, POLL } from './support.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -175,6 +175,30 @@ test('a daemon that is killed takes its commands along, and still refuses a repl
   await expect.poll(() => readdirSync(join(host.dir, 'layers/shop/tasks')), POLL).toEqual([])
   const again = await host.ctl('--key', deployerKey, 'run', '--approve', join(box.dir, 'saved.run'))
   expect(again).toMatchObject({ code: 5, stderr: expect.stringContaining('cannot be replayed') })
+})
+
+test('in a protected group, a command needs a consent that no rollout has used', async ({ expect }) => {
+  const file = join(box.dir, 'protected.yaml')
+  async function applyPolicy(groups: object): Promise<void> {
+    writeFileSync(file, stringify({ ...parse((await host.ctl('policy', 'show', '--yaml')).stdout), groups }))
+    expectExit(await host.ctl('policy', 'apply', file), 0)
+  }
+  const run = () => host.ctl('run', 'shop', '--', 'true')
+  const refused = { code: 5, stderr: expect.stringContaining('must first run: fleetctl node consent n1') }
+  await applyPolicy({ web: { protected: true } })
+  expect(await run()).toMatchObject(refused)
+  expectExit(await host.ctl('node', 'consent', 'n1', '--ttl', '1h'), 0)
+  expectExit(await run(), 0)
+
+  const healthy = gate(box, 'admin')
+  const checks = [{ exec: `touch "$FLEET_DATA/checked"; ${healthy.isOpen}`, interval: '200ms', timeout: '20s' }]
+  const admin = { name: 'admin', group: 'web', run: { command: 'exec sleep 3600', checks } }
+  const deployed = deploy(host, join(box.dir, 'admin'), admin)
+  await expect.poll(() => existsSync(join(host.dir, 'data/admin/checked')), POLL).toBe(true)
+  expect(await run()).toMatchObject(refused)
+  healthy.open()
+  expectExit(await deployed, 0)
+  await applyPolicy({})
 })
 
 test('under a threshold of two, a command needs a second operator', async ({ expect }) => {

@@ -98,7 +98,12 @@ test('a command that never worked is replaced as soon as the configuration is co
 test("the host's configuration wins over a release, and deploy says so", LONG, async () => {
   const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
   const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
-  const result = await deploy(host, directory, { name: 'shop', layer: 'app', run: { command: 'exit 1' } })
+  const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
+  expect(await deploy(host, directory, { ...file, preDeploy: 'true' })).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining("so it cannot run the release's preDeploy"),
+  })
+  const result = await deploy(host, directory, file)
   expectExit(result, 0)
   expect(result.stderr).toContain(
     "a: layer app is in its own configuration, which wins over the release's run settings",

@@ -1,0 +1,78 @@
+import { once } from 'node:events'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { Tasks } from '../../../../daemon/host/drivers/tasks/tasks.ts'
+import { settings } from '../../../../protocol/index.ts'
+import { image, type Lab, lab, quiet, runningIn } from './support.ts'
+
+const POLL = { timeout: 20_000 }
+
+let place: Lab
+beforeEach(() => {
+  place = lab()
+})
+afterEach(() => place.close())
+
+/** A layer whose commands are programs. `remove` stands for the engine that removes a command's container. */
+function tasksWith(remove: () => Promise<void>): Tasks {
+  const run = settings.runSchema.parse({ command: 'true', stopTimeout: '1h' })
+  const slot = place.directory
+  return new Tasks(
+    place.directory,
+    {
+      release: () => ({ slot, runtime: 'process', run }),
+      instance: async digest => ({ image: digest, slot, run, fromRelease: true, env: {} }),
+      oneOff: () => ({
+        invocation: async instance => ({ command: instance.run.command, env: {} }),
+        exitCause: async () => undefined,
+        remove,
+      }),
+    },
+    quiet,
+  )
+}
+
+async function start(tasks: Tasks, script: string) {
+  const task = await tasks.attach(image('v1'), ['sh', '-c', script], undefined)
+  task.stderr.resume()
+  await once(task.stdout.resume(), 'data')
+  return task
+}
+
+const records = (): string[] => readdirSync(join(place.directory, 'tasks'))
+const engineIsDown = (): Promise<void> => Promise.reject(new Error('the engine is down'))
+
+test('a command has not ended until its container is removed', async () => {
+  const remove = vi.fn().mockImplementationOnce(engineIsDown).mockResolvedValue(undefined)
+  const task = await start(tasksWith(remove), 'echo')
+  expect(await task.result).toEqual({ outcome: 'exited', code: 0 })
+  expect(remove).toHaveBeenCalledTimes(2)
+  expect(records()).toEqual([])
+})
+
+test('the next daemon removes a container that this one could not', async () => {
+  const failing = vi.fn(engineIsDown)
+  const first = tasksWith(failing)
+  await start(first, 'echo')
+  await expect.poll(() => failing.mock.calls.length, POLL).toBeGreaterThan(0)
+  await first.release()
+  expect(records()).toHaveLength(1)
+
+  const remove = vi.fn(async () => undefined)
+  await tasksWith(remove).load()
+  await expect.poll(records, POLL).toEqual([])
+  expect(remove).toHaveBeenCalledOnce()
+})
+
+test('a daemon that stops does not wait for a command that ignores its stop signal', async () => {
+  const tasks = tasksWith(async () => undefined)
+  const task = await start(tasks, 'trap "" TERM; echo; exec sleep 3600')
+  await tasks.release()
+  expect(await task.result).toBeUndefined()
+  expect(records()).toHaveLength(1)
+
+  for (const pid of runningIn(place.directory)) process.kill(pid, 'SIGKILL')
+  await tasksWith(async () => undefined).load()
+  await expect.poll(records, POLL).toEqual([])
+})
