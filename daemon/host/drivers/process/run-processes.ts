@@ -35,7 +35,7 @@ export interface ProgramRun {
 export class RunProcesses {
   /** As of the last scan. They stay members when the parent that tied them to the run ends. */
   private known: readonly ProcessInfo[] = []
-  private isKilling = false
+  private killAt = Number.POSITIVE_INFINITY
 
   constructor(private readonly run: ProgramRun) {}
 
@@ -68,22 +68,28 @@ export class RunProcesses {
   async end(signal: AbortSignal): Promise<void> {
     const { signal: stopSignal, mode } = this.run.stopMethod ?? DEFAULT_STOP
     const signalledGroups = new Set<number>()
+    const beganAt = performance.now()
+    /** How long the first signal took to go out. That is seconds on a busy host, and no part of the grace period. */
+    let delayMs: number | undefined
+    const isKilling = (): boolean =>
+      this.killAt <= beganAt || (delayMs !== undefined && performance.now() >= this.killAt + delayMs)
     // Each pass finds what the processes of the pass before have started in the meantime.
     while (!signal.aborted && (await this.scan()).length > 0) {
       let awaited = this.known
-      if (!this.isKilling && mode === 'all') this.signalAll(stopSignal, signalledGroups)
-      else if (!this.isKilling) awaited = await this.signalRound(stopSignal)
+      if (!isKilling() && mode === 'all') this.signalAll(stopSignal, signalledGroups)
+      else if (!isKilling()) awaited = await this.signalRound(stopSignal)
+      delayMs ??= performance.now() - beganAt
       for (let wait = GONE_POLL_MS.first; !signal.aborted; wait = Math.min(GONE_POLL_MS.last, wait * 2)) {
         if (!awaited.some(isRunning)) break
-        if (this.isKilling) for (const { pid } of await this.scan()) sendSignal(pid, 'SIGKILL')
+        if (isKilling()) for (const { pid } of await this.scan()) sendSignal(pid, 'SIGKILL')
         await pause(wait, signal)
       }
     }
   }
 
-  /** Makes `end` use SIGKILL from now on. */
+  /** Ends the grace period, so that `end` uses SIGKILL. */
   kill(): void {
-    this.isKilling = true
+    this.killAt = Math.min(this.killAt, performance.now())
   }
 
   /** Waits up to `graceMs` for the leader to exit unasked, and then calls `kill`. */
@@ -105,7 +111,7 @@ export class RunProcesses {
     const { leader } = this.run
     const members = await Promise.all(this.known.map(info => inspectMember(info, stopSignal)))
     const round = nextRound(members, leader !== undefined && isRunning(leader) ? leader.pid : undefined)
-    if (round === undefined) this.kill()
+    if (round === undefined) this.killAt = 0
     for (const member of round?.signalled ?? []) if (isRunning(member)) sendSignal(member.pid, stopSignal)
     return round?.awaited ?? members
   }

@@ -1,7 +1,9 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createProgram, type Program } from '../../../../../daemon/host/drivers/process/program.ts'
+import { RunProcesses } from '../../../../../daemon/host/drivers/process/run-processes.ts'
 import { DEFAULT_STOP, type StopMethod } from '../../../../../daemon/host/drivers/process/stop-order.ts'
 import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
@@ -90,4 +92,17 @@ test('an adopted program is stopped with the stopSignal of its settings', async 
   await second.start()
   await second.stop({ leaveRunning: false })
   expect(noted()).toEqual(['main QUIT', 'done'])
+})
+
+test('the program gets its stop signal although finding its processes takes longer than the stop timeout', async () => {
+  const graceMs = 1_500
+  const program = await start('exec perl server.pl')
+  const { scan } = RunProcesses.prototype
+  const slow = vi.spyOn(RunProcesses.prototype, 'scan').mockImplementation(async function (this: RunProcesses) {
+    await sleep(2 * graceMs)
+    slow.mockRestore()
+    return scan.call(this)
+  })
+  await program.stop(graceMs)
+  expect(noted()[0]).toBe('main TERM')
 })
