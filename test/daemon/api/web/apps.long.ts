@@ -23,7 +23,8 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     const project = join(box.dir, 'shop')
     mkdirSync(project, { recursive: true })
     const rollout = { strategy: 'at-once', minHealthy: '1s', deadline: '8s' }
-    writeFileSync(join(project, 'deploy.yaml'), stringify({ name: 'shop', source: '.', run: { command }, rollout }))
+    const file = { name: 'shop', source: '.', preDeploy: 'echo migrated', run: { command }, rollout }
+    writeFileSync(join(project, 'deploy.yaml'), stringify(file))
     writeFileSync(join(project, 'index.html'), 'shop')
     return daemons[0]!.ctl('deploy', project, '--group', 'web')
   }
@@ -50,9 +51,10 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await box?.close()
   })
 
-  test('it shows the output of every host', async () => {
+  test('it shows the output of every host, and names the job that wrote a line', async () => {
     await page.goto(`${url}#/apps/web/shop`)
     for (const host of ['n0', 'n1']) await page.getByText(`${host} <b>serving</b>`).waitFor()
+    await page.getByText(/n\d preDeploy migrated/).waitFor()
     await page.getByRole('img', { name: 'shop in web: 2 healthy' }).waitFor()
     await expectUsable()
   }, 60_000)

@@ -11,7 +11,7 @@ const FOLLOWING_PX = 24
 interface Row {
   readonly key: number
   /** Undefined for a notice of the daemon. */
-  readonly source: { readonly at: number; readonly host: string } | undefined
+  readonly source: { readonly at: number; readonly writer: string } | undefined
   readonly text: string
 }
 
@@ -55,7 +55,11 @@ function useLogs(path: string): { rows: readonly Row[]; problem: string } {
     const rowsOf = (update: LogUpdate): Row[] =>
       update.type === 'notice'
         ? [{ key: key++, source: undefined, text: printable(update.message) }]
-        : update.lines.map(({ at, name, text }) => ({ key: key++, source: { at, host: name }, text: printable(text) }))
+        : update.lines.map(({ at, name, job, text }) => ({
+            key: key++,
+            source: { at, writer: job === undefined ? name : `${name} ${printable(job)}` },
+            text: printable(text),
+          }))
     setRows([])
     return follow<LogUpdate>(path, {
       // Every connection starts with the last lines again.
@@ -90,7 +94,7 @@ function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
           {source !== undefined && (
             <span class="quiet">
               <span class="wide">{stampOf(source.at)} </span>
-              {source.host}{' '}
+              {source.writer}{' '}
             </span>
           )}
           {text}
