@@ -69,6 +69,7 @@ const READING: Readonly<Record<string, Reading>> = {
   },
   ps: { args: of('ps'), json: ['instances[0].name'], table: true },
   status: { args: of('status'), json: ['apps'] },
+  jobs: { args: of('jobs', 'app', ...group), json: ['jobs'] },
   'secret list': { args: of('secret', 'list', ...group), json: ['secrets'] },
   promises: { args: of('promises'), json: ['promises'] },
   'image inspect': { args: of('image', 'inspect', NEWER), json: ['manifest.labels.team', 'digest'] },
@@ -98,7 +99,7 @@ const READING: Readonly<Record<string, Reading>> = {
 
 /** Those that change something, or print what a program reads or somebody copies. */
 const OTHERS =
-  'deploy scale restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy scale restart rollback undeploy logs run init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')
