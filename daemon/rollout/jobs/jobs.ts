@@ -55,14 +55,19 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
       Math.min(MAX_DELAY_MS, TURN_MS * (at < 0 ? serving.length : (at + jobs.indexOf(job)) % serving.length))
   }
 
-  function hostOf(layer: Layer, tasks: Tasks, app: AppState, labels: ObservedLedger['host']): JobHost {
+  function hostOf(
+    layer: Layer,
+    tasks: Tasks,
+    app: AppState,
+    labels: ObservedLedger['host'],
+    isAvailable: boolean,
+  ): JobHost {
     const { digest: image } = layer.status()
     const current = image === null ? undefined : tasks.settingsOf(image)
     const timeoutOf = ({ stopTimeout }: RunSettings, { timeout }: { timeout: number }): number => timeout + stopTimeout
     const jobs = Object.entries(current?.jobs ?? {}).map(
       ([name, job]) => [name, { ...job, timeout: timeoutOf(current!, job) }] as const,
     )
-    const isAvailable = !isEnding && !isOutOfService()
     const staged = isAvailable ? layer.awaitsPreDeploy() : undefined
     const next = staged && tasks.settingsOf(staged.image)
     return {
@@ -87,12 +92,14 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     clearTimeout(timer)
     timer = undefined
     if (observed === undefined || isStopped) return
+    // Asked once, since the answer takes the status of every layer.
+    const isAvailable = !isEnding && !isOutOfService()
     for (const layer of layers.all) {
       const tasks = layers.drivers.get(layer.name)?.tasks
       if (tasks === undefined) continue
       const app = appState(observed.value, layer.name, observed.plans)
       const jobs = apps.get(layer.name) ?? open(layer.name, tasks)
-      jobs.observe(app, hostOf(layer, tasks, app, observed.host))
+      jobs.observe(app, hostOf(layer, tasks, app, observed.host, isAvailable))
     }
   }
 
