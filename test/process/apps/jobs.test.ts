@@ -103,19 +103,20 @@ test.concurrent('a job runs on one host for each time, and a time during its run
   expectExit(await release('report', 'v1', { jobs }), 0)
   await expect.poll(async () => (await jobsOf('report'))[0]?.missed.at(-1)?.count, POLL).toBeGreaterThanOrEqual(2)
   expect(linesOf('report', 'slow')).toEqual(['v1'])
+  // Once the run has ended, a claim that was delayed on its way to the voters can still get one of these times.
+  const listed = async (): Promise<string> => (await hosts[0].ctl('jobs', 'report')).stdout
+  expect(await listed()).toMatch(/slow .* running\nslow .* missed \d+ times/)
   done.open()
   await expect.poll(() => linesOf('report', 'slow').length, POLL).toBeGreaterThan(1)
 
-  const listed = await hosts[0].ctl('jobs', 'report')
-  expect(listed.stdout).toMatch(/slow .* succeeded\nslow .* missed \d+ times/)
-  expect(listed.stdout).toMatch(/tick .* n\d .* failed with exit code 3/)
+  await expect.poll(listed, POLL).toMatch(/slow .* succeeded\n[\s\S]*tick .* n\d .* failed with exit code 3/)
   expect((await hosts[1]!.ctl('logs', 'report')).stdout).toMatch(/^n\d tick +\| tick says hello$/m)
 
   const started = linesOf('report', 'ticks').length
-  const [first, ...later] = (await jobsOf('report'))[1]!.runs.map(({ scheduled }) => scheduled!)
+  const times = (await jobsOf('report'))[1]!.runs.map(({ scheduled }) => scheduled!)
   const deployed = (await hosts[0].json('rollout', 'history', '--app', 'report')).generations[0].since
-  expect(first! % 5_000).toBe(0)
-  expect(started).toBeLessThanOrEqual(Math.ceil((later.at(-1)! - deployed) / 5_000))
+  expect(times[0]! % 5_000).toBe(0)
+  expect(started).toBeLessThanOrEqual(Math.ceil((Math.max(...times) - deployed) / 5_000))
   expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
 })
 
