@@ -1,16 +1,24 @@
 // `fleetctl deploy` of this project's node_modules until it runs on a second host, beside rsync and sync.
-// `--rows first,changed,large` chooses the rows. Only a run of all rows is recorded.
+// Also updates of a small app, with a short and a long check interval.
+// `--rows small,first,changed,large` chooses the rows; `large` takes minutes. Only a run of all rows is recorded.
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { sandbox } from '../test/support/daemons.ts'
+import { freePort } from '../test/support/ports.ts'
 import { type Pair, startPair, type Timing } from './deploy/fleet.ts'
+import { writeSmallApp } from './deploy/small-app.ts'
 import { changeOneFile, rsync, run, writeTree } from './deploy/tree.ts'
-import { type Figure, report } from './report.ts'
+import { type Figure, median, report } from './report.ts'
+import { mean } from './usage.ts'
 
-const ROWS = ['first', 'changed', 'large']
+const ROWS = ['small', 'first', 'changed', 'large']
 const LARGE_COPIES = 10
-const MAX_RATIO = 3
+const TREE_RUN = { command: 'exec sleep 100000', checks: [{ exec: 'test -d copy0' }] }
+const SMALL_ROUNDS = 3
+const MAX_INTERVAL_COST_S = 1
+const MAX_FIRST_RATIO = 2.5
+const MAX_CHANGED_RATIO = 3
 const PERMIT_AND_CHECKS_S = 1.5
 const MAX_GROWTH = 12
 const MAX_RESIDENT_MB = 200
@@ -21,26 +29,58 @@ if (rows.some(row => !ROWS.includes(row))) fail(`--rows takes a list of ${ROWS.j
 if (spawnSync('rsync', ['--version']).status !== 0) fail('bench:deploy needs rsync (apt-get install rsync)')
 
 const figures: Figure[] = []
-// The other rows need the first: one replaces it, and one is compared with it.
-const firstSeconds = await withTree(1, async (pair, dir) => {
-  const seconds = await firstDeploy('first deploy', pair, dir, MAX_RATIO)
-  if (rows.includes('changed')) await changedDeploy('one file changed', pair, dir)
-  return seconds
-})
-if (rows.includes('large')) {
+if (rows.some(row => row !== 'small')) await treeDeploys()
+if (rows.includes('small')) await smallDeploys('small app')
+if (ROWS.every(row => rows.includes(row))) report('deploy', figures)
+else for (const { what, value, unit, held } of figures) console.log(what, value.toFixed(2), unit, held ?? '')
+
+async function treeDeploys(): Promise<void> {
+  // The other rows need the first: one replaces it, and one is compared with it.
+  const firstSeconds = await withTree(1, async (pair, dir) => {
+    const seconds = await firstDeploy('first deploy', pair, dir, MAX_FIRST_RATIO)
+    if (rows.includes('changed')) await changedDeploy('one file changed', pair, dir)
+    return seconds
+  })
+  if (!rows.includes('large')) return
   const column = 'ten times the files'
   const seconds = await withTree(LARGE_COPIES, (pair, dir) => firstDeploy(column, pair, dir))
   add(column, 'fleetd / its first deploy', seconds / firstSeconds, 'x', MAX_GROWTH)
 }
-if (ROWS.every(row => rows.includes(row))) report('deploy', figures)
-else for (const { what, value, unit, held } of figures) console.log(what, value.toFixed(2), unit, held ?? '')
+
+async function smallDeploys(column: string): Promise<void> {
+  const box = await sandbox()
+  try {
+    const [pair, port] = [await startPair(box, { isWatched: false }), await freePort()]
+    const deploy = (checkInterval: string): Promise<Timing> => {
+      pair.configure(writeSmallApp(join(box.dir, 'tree'), port, checkInterval))
+      return pair.deploy()
+    }
+    // An install takes no permit and stops no program, so it is not compared.
+    await deploy('100ms')
+    const often: Timing[] = []
+    const seldom: Timing[] = []
+    for (let round = 0; round < SMALL_ROUNDS; round++) {
+      often.push(await deploy('100ms'))
+      seldom.push(await deploy('10s'))
+    }
+    const secondsOf = (timings: readonly Timing[]): number => median(timings.map(({ seconds }) => seconds))
+    add(column, 'check interval 100ms', secondsOf(often), 's')
+    add(column, 'check interval 10s', secondsOf(seldom), 's')
+    add(column, '10s minus 100ms', secondsOf(seldom) - secondsOf(often), 's', MAX_INTERVAL_COST_S)
+    const cpuSeconds = [...often, ...seldom].map(timing => timing.cpuSeconds['second daemon'])
+    add(column, 'second daemon, processor time', mean(cpuSeconds), 's')
+  } finally {
+    await box.close()
+  }
+}
 
 async function withTree<T>(copies: number, work: (pair: Pair, dir: string) => Promise<T>): Promise<T> {
   const box = await sandbox()
   try {
     const { files, bytes } = await writeTree(join(box.dir, 'tree'), copies)
     console.log(`${files} files, ${Math.round(bytes / 1e6)} MB`)
-    const pair = await startPair(box)
+    const pair = await startPair(box, { isWatched: true })
+    pair.configure(TREE_RUN)
     return await work(pair, box.dir).finally(pair.stop)
   } finally {
     await box.close()
@@ -61,15 +101,17 @@ async function changedDeploy(column: string, pair: Pair, dir: string): Promise<v
   const peer = await rsync(join(dir, 'tree'), join(dir, 'rsync2'), join(dir, 'rsync1'))
   const build = await pair.build()
   await run('sync')
-  addTimes(column, await pair.deploy(), build, peer, MAX_RATIO + PERMIT_AND_CHECKS_S / peer)
+  addTimes(column, await pair.deploy(), build, peer, MAX_CHANGED_RATIO + PERMIT_AND_CHECKS_S / peer)
   addDaemons(column, pair)
 }
 
-function addTimes(column: string, { seconds, phases }: Timing, build: number, peer: number, maxRatio?: number): void {
+function addTimes(column: string, timing: Timing, build: number, peer: number, maxRatio?: number): void {
+  const { seconds, phases, cpuSeconds } = timing
   add(column, 'rsync and sync', peer, 's')
   add(column, 'fleetd', seconds, 's')
   add(column, 'fleetd / rsync', seconds / peer, 'x', maxRatio)
   for (const [phase, value] of Object.entries(phases)) add(column, phase, value, 's')
+  for (const [who, value] of Object.entries(cpuSeconds)) add(column, `${who}, processor time`, value, 's')
   add(column, 'build alone (--dry-run)', build, 's')
 }
 

@@ -3,27 +3,26 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { stringify } from 'yaml'
 import { type ApiClient, createClient } from '../../cli/connection/client.ts'
 import { type Daemon, FLEETCTL, type Sandbox } from '../../test/support/daemons.ts'
 
 const POLL_MS = 250
 const GROUP = 'web'
-const DEPLOY_FILE = `name: app
-group: ${GROUP}
-source: tree
-run:
-  command: exec sleep 100000
-  checks: [{ exec: test -d copy0 }]
-rollout: { minHealthy: 0s, deadline: 10m }
-`
+const DEPLOY_FILE = { name: 'app', group: GROUP, source: 'tree', rollout: { minHealthy: '0s', deadline: '10m' } }
+const TICKS_PER_SECOND = 100
 
 export interface Timing {
   readonly seconds: number
   /** Consecutive parts of `seconds`. */
   readonly phases: Readonly<Record<string, number>>
+  /** Processor time, with that of the child processes that have ended. */
+  readonly cpuSeconds: Readonly<Record<'fleetctl' | 'first daemon' | 'second daemon', number>>
 }
 
 export interface Pair {
+  /** Writes the deploy file, with this `run` section. */
+  configure(run: object): void
   /** Deploys the directory `tree` of the sandbox, and resolves when the second host runs it. */
   deploy(): Promise<Timing>
   /** The seconds of `deploy --dry-run`, which builds and uploads nothing. It has a build cache of its own. */
@@ -36,9 +35,8 @@ export interface Pair {
   stop(): void
 }
 
-/** Two daemons: the first takes the upload, and the second runs the app. */
-export async function startPair(box: Sandbox): Promise<Pair> {
-  writeFileSync(join(box.dir, 'deploy.yaml'), DEPLOY_FILE)
+/** Two daemons: the first takes the upload, and the second runs the app. Watching them costs them processor time. */
+export async function startPair(box: Sandbox, { isWatched }: { readonly isWatched: boolean }): Promise<Pair> {
   const daemons = await box.fleet(2, index => ({ group: index === 0 ? 'ops' : GROUP, flags: ['--log-level', 'info'] }))
   const stopped = new AbortController()
   const clients = daemons.map(({ socket }) =>
@@ -55,10 +53,18 @@ export async function startPair(box: Sandbox): Promise<Pair> {
       await sleep(POLL_MS, undefined, { signal: stopped.signal })
     }
   }
-  for (const client of clients) watch(client).catch(error => stopped.signal.aborted || Promise.reject(error))
+  if (isWatched)
+    for (const client of clients) watch(client).catch(error => stopped.signal.aborted || Promise.reject(error))
+  const usage = (): number[] => [
+    cpuTimesOf(process.pid).children,
+    ...daemons.map(daemon => cpuTimesOf(daemon.process.pid!)).map(({ own, children }) => own + children),
+  ]
   return {
+    configure: run => writeFileSync(join(box.dir, 'deploy.yaml'), stringify({ ...DEPLOY_FILE, run })),
     async deploy() {
+      const before = usage()
       const { began, uploaded, ended } = await fleetctlDeploy(box, daemons[0]!, 'cache')
+      const [fleetctl = 0, first = 0, second = 0] = usage().map((seconds, at) => seconds - before[at]!)
       const { hosts } = await clients[0]!.call('GET /v1/rollouts/:group/hosts', { params: { group: GROUP } })
       if (hosts[0]?.outcome !== 'ok') throw new Error(`the second host does not run the app: ${JSON.stringify(hosts)}`)
       const { steps } = hosts[0]
@@ -69,7 +75,8 @@ export async function startPair(box: Sandbox): Promise<Pair> {
         unpack: (waiting! - unpacking!) / 1000,
         'permit and checks': (ended - waiting!) / 1000,
       }
-      return { seconds: (ended - began) / 1000, phases }
+      const cpuSeconds = { fleetctl, 'first daemon': first, 'second daemon': second }
+      return { seconds: (ended - began) / 1000, phases, cpuSeconds }
     },
     async build() {
       const { began, ended } = await fleetctlDeploy(box, daemons[0]!, 'dry-run-cache', '--dry-run')
@@ -102,6 +109,13 @@ async function fleetctlDeploy(
   const [code] = await once(child, 'close')
   if (code !== 0) throw new Error(`fleetctl deploy exited with ${code}:\n${output}`)
   return { began, uploaded, ended: Date.now() }
+}
+
+/** Fields 14 to 17 of /proc/PID/stat, in seconds. */
+function cpuTimesOf(pid: number): { own: number; children: number } {
+  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ')
+  const secondsAt = (at: number): number => (Number(fields[at]) + Number(fields[at + 1])) / TICKS_PER_SECOND
+  return { own: secondsAt(11), children: secondsAt(13) }
 }
 
 function peakMb({ process: { pid } }: Daemon): number {
