@@ -1,9 +1,12 @@
 import type { Digest } from '../../../protocol/index.ts'
 import { type ImageDifference, run as runDifference } from './difference.job.ts'
 import type { Donor } from './donor.ts'
-import { type Drift, run as runDrift } from './drift.job.ts'
+import { run as runDrift } from './drift.job.ts'
+import { type Drift, findDrift } from './drift.ts'
+import { hasFewEntries, isSmall } from './small-work.ts'
 import { chunkCalls, type ImageSource, layoutOf } from './source.ts'
 import { run as runUnpack } from './unpack.job.ts'
+import { unpack } from './unpack.ts'
 
 /**
  * Unpacks an image into an empty directory: a tree as it is, a file as `image`, and a container image as an OCI image
@@ -16,7 +19,8 @@ export async function unpackImage(
   directory: string,
   { signal, donor }: { signal: AbortSignal; donor?: Donor | undefined },
 ): Promise<void> {
-  await runUnpack({ image: await layoutOf(store, digest), directory, donor }, chunkCalls(store), signal)
+  const image = await layoutOf(store, digest)
+  await (isSmall(image) ? unpack : runUnpack)({ image, directory, donor }, chunkCalls(store), signal)
 }
 
 export interface DriftOptions {
@@ -39,7 +43,9 @@ export async function driftOf(
 ): Promise<Drift> {
   // Each byte of the image is compared with one of the slot.
   const calls = chunkCalls(store, bytes => pace(2 * bytes))
-  return runDrift({ image: await layoutOf(store, digest), directory, ignore }, calls, signal)
+  const image = await layoutOf(store, digest)
+  const scan = isSmall(image) && hasFewEntries(directory) ? findDrift : runDrift
+  return scan({ image, directory, ignore }, calls, signal)
 }
 
 /** Compares the unpacked content of two images, reading both in full. Throws `not-found` if a chunk is missing. */

@@ -3,6 +3,8 @@ import { FleetError } from '../../../protocol/errors.ts'
 import type { Digest } from '../../../protocol/index.ts'
 
 const WINDOW_BYTES = 2 * 1024 * 1024
+/** Room for the record heads of an image that fits one window. */
+const HEADS_BYTES = 4096
 
 /** A chunk that starts at `offset` in its image. `at` is its place in the memory, or null if it is all zeros. */
 export interface LoadedChunk {
@@ -41,8 +43,8 @@ interface Window {
 
 /** Reads an image's verified content, and loads the next window meanwhile. */
 export class ImageReader implements ContentReader {
-  #window: Window = { memory: new SharedArrayBuffer(WINDOW_BYTES), chunks: [] }
-  #spare = new SharedArrayBuffer(WINDOW_BYTES)
+  #window: Window
+  #spare: SharedArrayBuffer
   #next: Promise<readonly LoadedChunk[]> = Promise.resolve([])
   #chunk: { readonly offset: number; readonly bytes: Buffer } = { offset: 0, bytes: Buffer.alloc(0) }
   #zeros = Buffer.alloc(0)
@@ -52,7 +54,11 @@ export class ImageReader implements ContentReader {
     readonly size: number,
     private readonly store: ChunkCalls,
     private readonly signal: AbortSignal,
-  ) {}
+  ) {
+    const bytes = Math.min(WINDOW_BYTES, size + HEADS_BYTES)
+    this.#window = { memory: new SharedArrayBuffer(bytes), chunks: [] }
+    this.#spare = new SharedArrayBuffer(bytes)
+  }
 
   async piece(offset: number, end: number): Promise<Buffer> {
     if (offset < this.#chunk.offset || offset >= this.#chunk.offset + this.#chunk.bytes.byteLength)

@@ -1,6 +1,8 @@
 import { spawn } from 'node:child_process'
 import { lstat } from 'node:fs/promises'
-import { run, type Task } from './seal.job.ts'
+import { run } from './seal.job.ts'
+import { hasFewEntries } from './small-work.ts'
+import { runTask, type Task } from './tree-tasks.ts'
 
 // Changes to a whole directory tree. None follows a symbolic link, and each does nothing if the tree is missing.
 
@@ -11,7 +13,9 @@ const isMissing = (root: string): Promise<boolean> =>
   )
 
 async function start(task: Task, signal = new AbortController().signal): Promise<boolean> {
-  return !(await isMissing(task.root)) && (await run(task, {}, signal)) === true
+  if (await isMissing(task.root)) return false
+  const copiesFiles = task.action === 'unshare' || task.action === 'open'
+  return (await (!copiesFiles && hasFewEntries(task.root) ? runTask : run)(task, {}, signal)) === true
 }
 
 /** Makes a tree read-only and syncs it to disk. Slots are replaced, never edited. Rejects if aborted. */

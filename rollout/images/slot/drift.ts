@@ -1,0 +1,152 @@
+import { accessSync, closeSync, constants, openSync, readlinkSync, type Stats } from 'node:fs'
+import { basename } from 'node:path'
+import { FleetError } from '../../../protocol/errors.ts'
+import { type Entry, entriesOf, type FileEntry, hasContent, type ImageLayout, isBelowAny, parentOf } from './entries.ts'
+import { openBeneath, PathHandle, type WalkEntry, walk } from './path-handle.ts'
+import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
+import { TimeSlices } from './small-work.ts'
+
+/** How a path in a slot differs from its image. */
+export interface Difference {
+  readonly path: string
+  /** `mode`: its permissions differ from those of a sealed slot. `unreadable`: it could not be compared. */
+  readonly what: 'missing' | 'extra' | 'content' | 'type' | 'link' | 'mode' | 'unreadable'
+}
+
+/** Limit on the differences listed. An emptied slot differs in every file. */
+const MAX_DIFFERENCES = 64
+
+export interface Drift {
+  readonly files: number
+  readonly bytes: number
+  /** The first MAX_DIFFERENCES differences, sorted by path. */
+  readonly differences: readonly Difference[]
+  readonly total: number
+}
+
+interface Scan {
+  readonly image: ImageLayout
+  readonly directory: string
+  readonly ignore: readonly string[]
+}
+
+export async function findDrift(scan: Scan, store: ChunkCalls, signal: AbortSignal): Promise<Drift> {
+  const { image, directory, ignore } = scan
+  const reader = new ImageReader(image.digest, image.size, store, signal)
+  const expected = new Set<string>()
+  const parents = new ParentCache(directory)
+  const slices = new TimeSlices()
+  let differences: Difference[] = []
+  let [files, bytes, total] = [0, 0, 0]
+  const found = (difference: Difference): void => {
+    total += 1
+    if (differences.push(difference) > 2 * MAX_DIFFERENCES) differences = firstOf(differences)
+  }
+  try {
+    for await (const entry of entriesOf(reader, image.entries)) {
+      if (slices.isOver) await slices.next()
+      expected.add(entry.path)
+      if (isBelowAny(entry.path, ignore)) continue
+      files += 1
+      if (entry.type === 'file') bytes += entry.size
+      const what = await compare(parents.of(entry.path), entry, ignore, reader)
+      if (what !== undefined) found({ path: entry.path, what })
+    }
+  } finally {
+    parents.close()
+  }
+  // A directory that cannot be listed is reported by its mode.
+  const enters = ([handle, path]: WalkEntry): boolean => !isBelowAny(path, ignore) && canList(handle)
+  for (const [, path] of walk(PathHandle.open(directory), enters))
+    if (path !== '' && !expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore))
+      found({ path, what: 'extra' })
+  return { files, bytes, differences: firstOf(differences), total }
+}
+
+const firstOf = (differences: Difference[]): Difference[] =>
+  differences.sort((a, b) => (a.path < b.path ? -1 : a.path > b.path ? 1 : 0)).slice(0, MAX_DIFFERENCES)
+
+/** Keeps the directory of the last entry open, since an image lists the entries of a directory together. */
+class ParentCache {
+  private path: string | undefined
+  private handle: PathHandle | undefined
+
+  constructor(private readonly root: string) {}
+
+  of(entry: string): PathHandle | undefined {
+    if (parentOf(entry) === this.path) return this.handle
+    this.close()
+    this.path = parentOf(entry)
+    this.handle = unlessDenied(() => openBeneath(this.root, parentOf(entry)))
+    return this.handle
+  }
+
+  close(): void {
+    this.handle?.close()
+    this.handle = undefined
+  }
+}
+
+/** The program can create entries in the directory above an ignored path, and that directory may not be in the image. */
+const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
+  ignore.some(each => each.startsWith(`${path}/`))
+
+async function compare(
+  parent: PathHandle | undefined,
+  entry: Entry,
+  ignore: readonly string[],
+  reader: ContentReader,
+): Promise<Difference['what'] | undefined> {
+  const name = basename(entry.path)
+  const handle = unlessDenied(() => parent?.child(name))
+  if (parent === undefined || handle === undefined) return 'missing'
+  try {
+    const { info, path } = handle
+    if (typeOf(info) !== entry.type) return 'type'
+    if (entry.type === 'symlink')
+      return unlessDenied(() => readlinkSync(parent.entry(name))) === entry.target ? undefined : 'link'
+    if (entry.type === 'directory') return isSealed(info, true) || isAboveAny(entry.path, ignore) ? undefined : 'mode'
+    const what = info.size === entry.size ? await compareContent(path, entry, reader) : 'content'
+    return what ?? (isSealed(info, (entry.mode & 0o100) !== 0) ? undefined : 'mode')
+  } finally {
+    handle.close()
+  }
+}
+
+async function compareContent(
+  path: string,
+  entry: FileEntry,
+  reader: ContentReader,
+): Promise<'content' | 'unreadable' | undefined> {
+  const file = unlessDenied(() => openSync(path, 'r'))
+  if (file === undefined) return 'unreadable'
+  try {
+    return (await hasContent(file, reader, entry)) ? undefined : 'content'
+  } catch (error) {
+    // Only a failure to read the slot is a finding.
+    if (error instanceof FleetError || (error as NodeJS.ErrnoException).syscall !== 'read') throw error
+    return 'unreadable'
+  } finally {
+    closeSync(file)
+  }
+}
+
+const canList = ({ path }: PathHandle): boolean =>
+  unlessDenied(() => accessSync(path, constants.R_OK | constants.X_OK) ?? true) === true
+
+/** Undefined if the slot's state makes the call fail. A daemon that is out of descriptors has found no drift. */
+function unlessDenied<T>(call: () => T): T | undefined {
+  try {
+    return call()
+  } catch (error) {
+    if (['EMFILE', 'ENFILE', 'ENOMEM'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    return undefined
+  }
+}
+
+const typeOf = (info: Stats): Entry['type'] | 'other' =>
+  info.isSymbolicLink() ? 'symlink' : info.isDirectory() ? 'directory' : info.isFile() ? 'file' : 'other'
+
+/** Sealed means: no write, setuid, setgid or sticky bit, owner-readable, and executable only if the image says so. */
+const isSealed = ({ mode }: Stats, executable: boolean): boolean =>
+  (mode & 0o7222) === 0 && ((mode & 0o100) !== 0) === executable && (mode & 0o400) !== 0

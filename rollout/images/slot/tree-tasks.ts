@@ -1,0 +1,153 @@
+import { spawnSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import * as fs from 'node:fs'
+import { release } from 'node:os'
+import { basename, dirname } from 'node:path'
+import { promisify } from 'node:util'
+import { isPrivate } from '../../../protocol/tree/index.ts'
+import { parentOf } from './entries.ts'
+import { openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
+import { FEW_ENTRIES } from './small-work.ts'
+import { SparseWriter } from './sparse.ts'
+
+/** seal.ts says what each action does. */
+export type Task = { readonly root: string } & (
+  | { readonly action: 'seal' | 'unseal' | 'unshare' | 'open' }
+  | { readonly action: 'hand-over'; readonly uid: number; readonly gid: number }
+  | { readonly action: 'find-edit'; readonly sinceMs: number }
+)
+
+const COPY_BYTES = 1024 * 1024
+
+const fsync = promisify(fs.fsync)
+
+export async function runTask(task: Task, _daemon: object, signal: AbortSignal): Promise<boolean | undefined> {
+  const { root } = task
+  signal.throwIfAborted()
+  if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
+  if (task.action === 'hand-over') handOver(root, task.uid, task.gid)
+  else await { seal, unseal, unshare, open }[task.action](root)
+  return undefined
+}
+
+async function seal(root: string): Promise<void> {
+  let count = 0
+  for (const [{ path, info }] of walk(PathHandle.open(root))) {
+    if (info.isSymbolicLink()) continue
+    // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
+    const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
+    if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
+    count += 1
+  }
+  await makeDurable(root, count)
+}
+
+/** Node has no syncfs(2), so `sync -f` calls it. Before Linux 5.8 it reports no write errors. */
+function syncFileSystem(path: string): boolean {
+  const [major = 0, minor = 0] = release().split('.').map(Number)
+  if (process.platform !== 'linux' || major < 5 || (major === 5 && minor < 8)) return false
+  return spawnSync('sync', ['-f', path], { stdio: 'ignore' }).status === 0
+}
+
+/** Few entries are synced one by one, since syncing the file system also waits for other programs' writes. */
+async function makeDurable(root: string, changedEntries: number): Promise<void> {
+  if (changedEntries > FEW_ENTRIES && syncFileSystem(root)) return
+  for (const [{ path, info }] of walk(PathHandle.open(root))) {
+    if (!info.isFile() && !info.isDirectory()) continue
+    const file = fs.openSync(path, 'r')
+    await fsync(file).finally(() => fs.closeSync(file))
+  }
+}
+
+function unseal(root: string): void {
+  for (const [directory] of walk(PathHandle.open(root))) if (directory.info.isDirectory()) takeBack(directory)
+}
+
+function takeBack({ path, info }: PathHandle): void {
+  try {
+    if (!isOurs(info)) fs.chownSync(path, process.geteuid!(), -1)
+    fs.chmodSync(path, 0o700)
+  } catch (error) {
+    // A program that runs as another user created this directory. The rest can still be removed.
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
+  }
+}
+
+const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
+
+/** Private files are never shared. A link to one was planted, and its copy would be handed to the app. */
+const isShared = (info: fs.Stats): boolean =>
+  info.isFile() && info.nlink > 1 && isOurs(info) && !isPrivate('file', info.mode)
+
+/** The copies are durable before they replace anything, so a power cut leaves every file whole. */
+async function unshare(root: string): Promise<void> {
+  // Beside the slots, where the next start deletes what a crash has left.
+  const copies = `${dirname(root)}/copies-${randomUUID()}`
+  const shared: string[] = []
+  try {
+    for (const [file, path] of walk(PathHandle.open(root))) {
+      if (!isShared(file.info)) continue
+      if (shared.length === 0) fs.mkdirSync(copies, 0o700)
+      copy(file.path, `${copies}/${shared.length}`)
+      shared.push(path)
+    }
+    if (shared.length === 0) return
+    await makeDurable(copies, shared.length)
+    for (const [position, path] of shared.entries())
+      openBeneath(root, parentOf(path))?.use(parent => {
+        if (!parent.info.isDirectory()) return
+        fs.chmodSync(parent.path, parent.info.mode | 0o200)
+        fs.renameSync(`${copies}/${position}`, parent.entry(basename(path)))
+        fs.chmodSync(parent.path, parent.info.mode)
+      })
+  } finally {
+    fs.rmSync(copies, { recursive: true, force: true })
+  }
+  await makeDurable(root, shared.length)
+}
+
+let buffer: Buffer | undefined
+
+function copy(from: string, to: string): void {
+  buffer ??= Buffer.allocUnsafeSlow(COPY_BYTES)
+  const piece = buffer
+  using(from, 'r', source =>
+    using(to, 'wx', target => {
+      const writer = new SparseWriter(target)
+      for (let read = fs.readSync(source, piece); read > 0; read = fs.readSync(source, piece))
+        writer.append(piece.subarray(0, read))
+      writer.finish()
+      const { mode, atimeMs, mtimeMs } = fs.fstatSync(source)
+      fs.fchmodSync(target, mode & 0o777)
+      fs.futimesSync(target, atimeMs / 1000, mtimeMs / 1000)
+    }),
+  )
+}
+
+async function open(root: string): Promise<void> {
+  await unshare(root)
+  for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
+    if (info.isDirectory() || info.isFile()) fs.chmodSync(path, (info.mode & 0o7777) | (info.isFile() ? 0o200 : 0o700))
+}
+
+function handOver(root: string, uid: number, gid: number): void {
+  for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
+    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) fs.chownSync(path, uid, gid)
+}
+
+function hasEdit(root: string, sinceMs: number): boolean {
+  for (const [{ info }] of walk(PathHandle.open(root))) {
+    if (!info.isFile()) continue
+    if (isOurs(info) ? Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0 : info.nlink > 1) return true
+  }
+  return false
+}
+
+function using(path: string, flags: fs.OpenMode, work: (file: number) => void): void {
+  const file = fs.openSync(path, flags, 0o600)
+  try {
+    work(file)
+  } finally {
+    fs.closeSync(file)
+  }
+}

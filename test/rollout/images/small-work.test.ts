@@ -1,0 +1,67 @@
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, type Mock, test, vi } from 'vitest'
+import { run as driftJob } from '../../../rollout/images/slot/drift.job.ts'
+import { run as sealJob } from '../../../rollout/images/slot/seal.job.ts'
+import { FEW_ENTRIES, hasFewEntries } from '../../../rollout/images/slot/small-work.ts'
+import { run as unpackJob } from '../../../rollout/images/slot/unpack.job.ts'
+import { buildImage, driftOf, isEditedSince, openStore, seal, unpackImage, unseal } from '../../../rollout/index.ts'
+import { memoryMetadata, type Scratch, scratch } from './support.ts'
+
+const { spied } = vi.hoisted(() => ({
+  spied: async (original: () => Promise<{ run: () => unknown }>) => ({ run: vi.fn((await original()).run) }),
+}))
+vi.mock('../../../rollout/images/slot/unpack.job.ts', spied)
+vi.mock('../../../rollout/images/slot/seal.job.ts', spied)
+vi.mock('../../../rollout/images/slot/drift.job.ts', spied)
+
+const { signal } = new AbortController()
+let disk: Scratch
+beforeEach(async () => {
+  disk = await scratch()
+  vi.clearAllMocks()
+})
+afterEach(async () => {
+  await unseal(disk.dir)
+  await disk.close()
+})
+
+function writeFiles(directory: string, count: number, bytes = 1): string {
+  mkdirSync(directory, { recursive: true })
+  for (let at = 0; at < count; at++) writeFileSync(join(directory, `file-${at}`), Buffer.alloc(bytes, at + 1))
+  return directory
+}
+
+/** Takes an image through a slot's life, and counts the jobs that would each have started a thread. */
+async function jobsFor(files: number, bytes: number): Promise<Record<string, number>> {
+  const store = await openStore(join(disk.dir, 'store'), memoryMetadata())
+  const path = writeFiles(join(disk.dir, 'source'), files, bytes)
+  const request = { path, name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } as const
+  const { digest } = await buildImage(store, request, { signal })
+  const slot = writeFiles(join(disk.dir, 'slot'), 0)
+  await unpackImage(store, digest, slot, { signal })
+  await seal(slot, signal)
+  expect(await isEditedSince(slot, Date.now())).toBe(false)
+  expect((await driftOf(store, digest, slot, { signal, ignore: [], pace: async () => undefined })).total).toBe(0)
+  await store.close()
+  const calls = (job: unknown): number => (job as Mock).mock.calls.length
+  return { unpack: calls(unpackJob), seal: calls(sealJob), drift: calls(driftJob) }
+}
+
+test('a small image starts no thread', async () => {
+  expect(await jobsFor(20, 100_000)).toEqual({ unpack: 0, seal: 0, drift: 0 })
+})
+
+test('a large image is read in threads', async () => {
+  expect(await jobsFor(1, 5_000_000)).toEqual({ unpack: 1, seal: 0, drift: 1 })
+})
+
+test('a slot with many entries is walked in threads', async () => {
+  expect(await jobsFor(FEW_ENTRIES, 1)).toEqual({ unpack: 0, seal: 2, drift: 1 })
+})
+
+test('counts the entries of subdirectories, and none behind a link', () => {
+  const many = writeFiles(join(disk.dir, 'many/below'), FEW_ENTRIES)
+  symlinkSync(many, join(writeFiles(join(disk.dir, 'few'), 1), 'link'))
+  expect(['many', 'few', 'missing'].map(name => hasFewEntries(join(disk.dir, name)))).toEqual([false, true, false])
+})
