@@ -80,7 +80,7 @@ export async function createHostPromises(init: HostPromisesInit): Promise<HostPr
   const promises = Object.entries(config).map(([name, config]): TrackedPromise => {
     const { ttl, repair, replace } = config
     const kind = config.http !== undefined ? 'http' : config.tcp !== undefined ? 'tcp' : 'exec'
-    const checkConfigs = ttl === undefined ? [{ ...config, name: kind }] : []
+    const checkConfigs = ttl === undefined ? [{ ...config, name: kind, keepsInterval: true } as const] : []
     const checks =
       checkConfigs.length === 0
         ? undefined

@@ -1,8 +1,9 @@
 import type { Health } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { pause } from '../../../base/time-limit.ts'
-import { advance, type Check, type CheckTally, healthOf, UNKNOWN } from './health.ts'
+import { type Check, type CheckTally, healthOf, UNKNOWN } from './health.ts'
 import { probe } from './probes.ts'
+import { afterProbe, UNPROBED } from './schedule.ts'
 
 /** Runs a program's health checks, each at its own interval. */
 export interface Checks {
@@ -30,19 +31,20 @@ export function createChecks(
 
   const repeat = async (index: number, shell: Shell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
-    let isOwn = false
+    let schedule = UNPROBED
     const since = performance.now()
     while (!signal.aborted) {
+      const beganAt = performance.now() - since
       let problem = await probe(config, shell, signal)
-      if (problem === undefined && !isOwn) problem = await foreignAnswer?.(config)
-      isOwn ||= problem === undefined
+      if (problem === undefined && !schedule.hasPassed) problem = await foreignAnswer?.(config)
       if (signal.aborted) return
       const before = health()
-      const { tally, wait } = advance(tallies[index]!, problem, config, performance.now() - since)
-      tallies[index] = tally
+      const endedAt = performance.now() - since
+      schedule = afterProbe(schedule, config, { problem, beganAt, endedAt })
+      tallies[index] = schedule.tally
       const after = health()
       if (after.health !== before.health || after.reason !== before.reason) onChange()
-      await pause(wait, signal)
+      await pause(Math.max(0, Math.round(schedule.nextAt - endedAt)), signal)
     }
   }
 

@@ -6,6 +6,8 @@ export interface Check extends CheckConfig {
   readonly argv?: readonly string[]
   /** Until its first verdict, the check runs at this `interval`, and failures within `period` do not count. */
   readonly startup?: { readonly period: number; readonly interval: number }
+  /** Makes no early probes before the first success. */
+  readonly keepsInterval?: true
 }
 
 /** The results of one check since the program started. */

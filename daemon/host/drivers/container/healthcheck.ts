@@ -38,6 +38,7 @@ export function imageChecks(
       failures,
       successes: 1,
       startup,
+      keepsInterval: true,
     },
   ]
 }
