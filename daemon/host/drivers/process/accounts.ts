@@ -1,6 +1,5 @@
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { FleetError } from '../../../../protocol/index.ts'
+import { createAccountLookup } from './account-lookup.ts'
 
 export interface Account {
   readonly name: string
@@ -11,19 +10,9 @@ export interface Account {
 /** What a release runs as under a root daemon when it names no user. */
 export const DEFAULT_USER = 'nobody'
 
-/** A directory service that is down can make a lookup hang. */
-const LOOKUP_TIMEOUT_MS = 10_000
-
 export const isRoot = (): boolean => process.geteuid?.() === 0
 
-/** `id` and `getent` ask NSS, so they also find users that are not in /etc/passwd. */
-async function lookUp(program: string, ...args: string[]): Promise<string | undefined> {
-  try {
-    return (await promisify(execFile)(program, args, { timeout: LOOKUP_TIMEOUT_MS })).stdout.trim()
-  } catch {
-    return undefined
-  }
-}
+const lookUp = createAccountLookup()
 
 const numeric = (text: string | undefined): number | undefined =>
   /^\d{1,9}$/.test(text ?? '') ? Number(text) : undefined

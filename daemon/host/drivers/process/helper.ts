@@ -9,6 +9,8 @@ const DIRECTORY = import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'
 /** These keep the process small. */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
 const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
+/** Node would parse all these certificates at its start, which doubles its cost. No helper uses TLS. */
+const UNUSED_VARIABLES = { NODE_EXTRA_CA_CERTS: undefined }
 
 /** Starts one of fleetd's own programs that outlive the daemon. */
 export async function spawnHelper(
@@ -20,7 +22,7 @@ export async function spawnHelper(
   const program = fileURLToPath(new URL(`${DIRECTORY}/${file}`, import.meta.url))
   const spawn = await prepareSpawn({
     command: [process.execPath, ...NODE_FLAGS, program, ...args],
-    env: environmentWith({ ...NODE_VARIABLES, ...env }),
+    env: { ...environmentWith({ ...NODE_VARIABLES, ...env }), ...UNUSED_VARIABLES },
     cwd: '/',
   })
   const child = spawn(stdio)

@@ -36,6 +36,8 @@ export class RunProcesses {
   /** As of the last scan. They stay members when the parent that tied them to the run ends. */
   private known: readonly ProcessInfo[] = []
   private killAt = Number.POSITIVE_INFINITY
+  /** The leader's ancestors, once they are known. Of the older processes, only they can inherit an orphan of the run. */
+  private ancestors: ReadonlySet<number> | undefined
 
   constructor(private readonly run: ProgramRun) {}
 
@@ -145,6 +147,12 @@ export class RunProcesses {
     return true
   }
 
+  /** Such a process does not descend from the run, so its markers need not be read. */
+  private isStrangersChild(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>): boolean {
+    const parent = all.get(info.parent)
+    return parent !== undefined && this.isOlder(parent) && this.ancestors?.has(parent.pid) === false
+  }
+
   private async survey(): Promise<{ all: Map<number, ProcessInfo>; marked: Set<number>; helpers: Set<number> }> {
     const all = new Map<number, ProcessInfo>()
     const [seen, marked, helpers] = [new Set<number>(), new Set<number>(), new Set<number>()]
@@ -159,15 +167,32 @@ export class RunProcesses {
         all.set(pid, info)
         if (!this.isOlder(info) && !info.hasEnded && info.session !== 0) young.push(info)
       }
+      this.ancestors ??= ancestorsOf(this.run.leader, all)
       const classify = async (info: ProcessInfo): Promise<void> => {
         if (info.group !== this.run.leader?.pid && (await isEngineHelper(info))) helpers.add(info.pid)
-        else if (await isMarked(info.pid, this.run)) marked.add(info.pid)
+        else if (!this.isStrangersChild(info, all) && (await isMarked(info.pid, this.run))) marked.add(info.pid)
       }
       for (let at = 0; at < young.length; at += SCAN_BATCH)
         await Promise.all(young.slice(at, at + SCAN_BATCH).map(classify))
     }
     return { all, marked, helpers }
   }
+}
+
+/** Undefined if the process has gone, or one of its ancestors is hidden. */
+function ancestorsOf(
+  child: ProcessIdentity | undefined,
+  all: ReadonlyMap<number, ProcessInfo>,
+): Set<number> | undefined {
+  let info = child && all.get(child.pid)
+  if (info?.startTime !== child?.startTime) return undefined
+  const ancestors = new Set<number>()
+  for (; info !== undefined && !ancestors.has(info.parent); info = all.get(info.parent)) {
+    // A process that has entered a pid namespace has no parent in it, and its orphans go to that namespace's init.
+    if (info.parent === 0) return ancestors.add(1)
+    ancestors.add(info.parent)
+  }
+  return undefined
 }
 
 /** A process that we may not signal, such as one under sudo, does not count: waiting for it could take for ever. */

@@ -1,0 +1,46 @@
+import { execFile } from 'node:child_process'
+import { statSync } from 'node:fs'
+import { promisify } from 'node:util'
+
+/** A directory service that is down can make a lookup hang. */
+const LOOKUP_TIMEOUT_MS = 10_000
+/** How long a change in a directory service can go unnoticed. One in the local files is noticed at once. */
+const ANSWER_TTL_MS = 60_000
+const LOCAL_FILES = ['/etc/passwd', '/etc/group']
+
+export type AccountLookup = (program: 'id' | 'getent', ...args: string[]) => Promise<string | undefined>
+
+/**
+ * `id` and `getent` ask NSS, so they also find users that are not in /etc/passwd. One deploy needs the same answer many
+ * times, and each would fork the daemon, so answers are cached. Failures are not.
+ */
+export function createAccountLookup(files: readonly string[] = LOCAL_FILES, ask = askProgram): AccountLookup {
+  let cache = { stamp: '', expiresAt: 0, answers: new Map<string, string>() }
+  return async (program, ...args) => {
+    const stamp = files.map(stampOf).join()
+    if (stamp !== cache.stamp || performance.now() >= cache.expiresAt)
+      cache = { stamp, expiresAt: performance.now() + ANSWER_TTL_MS, answers: new Map() }
+    const { answers } = cache
+    const question = [program, ...args].join('\0')
+    const answer = answers.get(question) ?? (await ask(program, ...args))
+    if (answer !== undefined) answers.set(question, answer)
+    return answer
+  }
+}
+
+async function askProgram(...[program, ...args]: Parameters<AccountLookup>): Promise<string | undefined> {
+  try {
+    return (await promisify(execFile)(program, args, { timeout: LOOKUP_TIMEOUT_MS })).stdout.trim()
+  } catch {
+    return undefined
+  }
+}
+
+function stampOf(path: string): string {
+  try {
+    const { ino, size, ctimeMs } = statSync(path)
+    return `${ino} ${size} ${ctimeMs}`
+  } catch {
+    return ''
+  }
+}
