@@ -71,7 +71,7 @@ export interface Runtime {
   /** Slow work on a slot that was just unpacked, while the old program still serves. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
   /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */
-  activate(instance: ProgramInstance): Promise<void>
+  activate(instance: ProgramInstance, slot?: { readonly mayHavePrivateFiles: boolean }): Promise<void>
   /** Called before each start of the program, while none of it runs. */
   invocation(instance: ProgramInstance): Promise<Invocation>
   /** `id` is unique, and `directory` is for this command alone. */

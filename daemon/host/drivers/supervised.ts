@@ -442,7 +442,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { slots } = this.context
     const slot = slots.directoryOf(image)!
     const activate = async (): Promise<void> =>
-      this.runtimes.of(pin.workload)?.activate(await this.instanceOf(pin.workload, image, slot))
+      this.runtimes.of(pin.workload)?.activate(await this.instanceOf(pin.workload, image, slot), {
+        mayHavePrivateFiles: slots.mayHavePrivateFiles(image),
+      })
     const isInPlace = slot === slots.current().directory
     // As much as possible happens while the old program still serves.
     if (!isInPlace) await activate()

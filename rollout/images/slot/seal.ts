@@ -19,8 +19,9 @@ async function start(task: Task, signal = new AbortController().signal): Promise
 }
 
 /** Makes a tree read-only and syncs it to disk. Slots are replaced, never edited. Rejects if aborted. */
-export const seal = async (root: string, signal: AbortSignal): Promise<void> =>
-  void (await start({ action: 'seal', root }, signal))
+export async function seal(root: string, signal: AbortSignal): Promise<{ readonly hasPrivateFiles: boolean }> {
+  return { hasPrivateFiles: await start({ action: 'seal', root }, signal) }
+}
 
 /** Makes a sealed tree removable, and keeps other users from changing it, as far as this user may. */
 export const unseal = async (root: string): Promise<void> => void (await start({ action: 'unseal', root }))

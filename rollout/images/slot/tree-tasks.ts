@@ -25,21 +25,26 @@ export async function runTask(task: Task, _daemon: object, signal: AbortSignal):
   const { root } = task
   signal.throwIfAborted()
   if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
+  if (task.action === 'seal') return seal(root)
   if (task.action === 'hand-over') handOver(root, task.uid, task.gid)
-  else await { seal, unseal, unshare, open }[task.action](root)
+  else await { unseal, unshare, open }[task.action](root)
   return undefined
 }
 
-async function seal(root: string): Promise<void> {
+/** Returns whether the tree has anything that `handOver` would take. */
+async function seal(root: string): Promise<boolean> {
   let count = 0
+  let hasPrivateFiles = false
   for (const [{ path, info }] of walk(PathHandle.open(root))) {
     if (info.isSymbolicLink()) continue
     // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
     if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
     count += 1
+    hasPrivateFiles ||= isUnreadable(info)
   }
   await makeDurable(root, count)
+  return hasPrivateFiles
 }
 
 /** Node has no syncfs(2), so `sync -f` calls it. Before Linux 5.8 it reports no write errors. */
@@ -72,6 +77,8 @@ function takeBack({ path, info }: PathHandle): void {
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
   }
 }
+
+const isUnreadable = ({ mode }: fs.Stats): boolean => (mode & 0o004) === 0
 
 const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
 
@@ -132,7 +139,7 @@ async function open(root: string): Promise<void> {
 
 function handOver(root: string, uid: number, gid: number): void {
   for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
-    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) fs.chownSync(path, uid, gid)
+    if (isUnreadable(info) && (info.uid !== uid || info.gid !== gid)) fs.chownSync(path, uid, gid)
 }
 
 function hasEdit(root: string, sinceMs: number): boolean {

@@ -76,9 +76,10 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       return account !== undefined && account.uid !== 0
     },
     load: async () => undefined,
-    async activate(instance) {
+    async activate(instance, slot) {
       const account = await accountOf(instance)
-      if (account !== undefined) await handOverPrivateFiles(instance.slot, account)
+      if (account !== undefined && slot?.mayHavePrivateFiles !== false)
+        await handOverPrivateFiles(instance.slot, account)
     },
     async invocation(instance) {
       const { command, writable, drift } = instance.run

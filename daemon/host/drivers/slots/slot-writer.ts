@@ -27,6 +27,8 @@ export interface SlotWriter {
    * the current slot, and so to every slot that shares it. A slot that has been current counts as changed in `scratch`.
    */
   repair(image: Digest, unpack: Unpack, signal: AbortSignal, scratch?: readonly string[]): Promise<void>
+  /** False only if the image's slot was just filled without any, and has not been current since. */
+  mayHavePrivateFiles(image: Digest): boolean
   /** Gives the current slot its own copy of each file that it shares. */
   unshare(): Promise<void>
   /** Empties every slot but the current one. */
@@ -35,7 +37,7 @@ export interface SlotWriter {
 
 export function createSlotWriter(table: SlotTable): SlotWriter {
   const { root, path } = table
-  const { moveAside, remove, write, writeMoved } = slotDirectories(table)
+  const { moveAside, remove, write, writeMoved, sealedPublic } = slotDirectories(table)
   let filling: string | undefined
 
   /** Returns false if the current slot stopped being fit to share before the new one was complete. */
@@ -130,6 +132,11 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       }
     },
 
+    mayHavePrivateFiles(image) {
+      const slot = table.find(image)
+      return slot === undefined || !sealedPublic.has(slot) || table.state.slots[slot]?.since !== undefined
+    },
+
     async unshare() {
       const slot = table.state.current
       if (slot === null || table.state.slots[slot]?.sharedAt === undefined) return
@@ -141,17 +148,22 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
 
 /** Operations on the directories of slots, which leave the table alone. */
 function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
+  /** The slots that this process has sealed, and found no private file in. */
+  const sealedPublic = new Set<string>()
   const moveAside = async (slot: string): Promise<string> => {
+    sealedPublic.delete(slot)
     const aside = path(`${ASIDE}${randomUUID()}`)
     await rename(path(slot), aside)
     return aside
   }
   /** Deletes a slot. If another user's files prevent that, it is moved aside, and each start tries again. */
-  const remove = (slot: string): Promise<string | undefined> =>
-    erase(path(slot)).then(
+  const remove = (slot: string): Promise<string | undefined> => {
+    sealedPublic.delete(slot)
+    return erase(path(slot)).then(
       () => undefined,
       () => moveAside(slot),
     )
+  }
 
   /** Unpacks and seals, in place of whatever the slot's directory holds. */
   const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
@@ -160,7 +172,8 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     // Override the umask: the program may run as another user.
     for (const each of [root, path(slot)]) await chmod(each, 0o755)
     await unpack(path(slot), donor)
-    await seal(path(slot), signal)
+    const { hasPrivateFiles } = await seal(path(slot), signal)
+    if (!hasPrivateFiles && !slot.startsWith(ASIDE)) sealedPublic.add(slot)
     await syncDirectory(root)
   }
 
@@ -179,5 +192,5 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     }
   }
 
-  return { moveAside, remove, write, writeMoved }
+  return { moveAside, remove, write, writeMoved, sealedPublic }
 }

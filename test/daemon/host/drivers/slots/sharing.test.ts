@@ -85,3 +85,15 @@ test('the current slot can stop sharing', async () => {
   await slots.unshare()
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
+
+test('only a slot that was just filled without private files is known to have none', async () => {
+  const fill = (name: string, mode: number): Promise<void> =>
+    slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
+  await fill('v1', 0o644)
+  expect(slots.mayHavePrivateFiles(image('v1'))).toBe(false)
+  await slots.use(image('v1'))
+  expect(slots.mayHavePrivateFiles(image('v1'))).toBe(true)
+  await fill('v2', 0o644)
+  await fill('v3', 0o600)
+  expect(slots.mayHavePrivateFiles(image('v3'))).toBe(true)
+})
