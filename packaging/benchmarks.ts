@@ -102,7 +102,9 @@ const SECTIONS: readonly Section[] = [
   {
     title: 'Deploys beside rsync',
     command: 'deploy',
-    method: 'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`.',
+    method:
+      'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`. The ' +
+      'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended.',
     files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },

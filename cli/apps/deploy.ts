@@ -24,6 +24,7 @@ import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
 import { warnOfSharedServices } from './shared-services.ts'
+import { makesItsOwnCopy } from './sole-host.ts'
 import { withSource } from './source.ts'
 import { warnIfUnchecked } from './unchecked.ts'
 import { assertVersionFree, namesakesOf } from './versions.ts'
@@ -67,7 +68,7 @@ export async function deploy(context: Context, place: string | undefined, option
     file.placement === undefined ? null : placementOf(file.placement, release),
   )
 
-  const prepared = await withSource(context, file, group, async measured => {
+  const prepared = await withSource(context, file, { group, uploadsEarly: signer !== undefined }, async measured => {
     const built = await candidateOf(context, { name, version, group, release, placement, measured })
     const namesakes = await namesakesOf(context, built)
     const candidate = { ...built, ...(await deployedEarlier(context, file, built.manifest, namesakes)) }
@@ -93,7 +94,8 @@ export async function deploy(context: Context, place: string | undefined, option
   return code === 0 && output !== undefined ? exportRelease(context, prepared, output) : code
 }
 
-async function start(context: Context, { signer, candidate, hosts, pace }: Deployment): Promise<number> {
+async function start(context: Context, deployment: Deployment): Promise<number> {
+  const { signer, candidate, hosts, pace } = deployment
   const { app, group, manifest, release, placement } = candidate
   // A local plan must name the absent devices too, so that it can reach them in a bundle.
   const isLocal = pace.coordination === 'local'
@@ -117,7 +119,7 @@ async function start(context: Context, { signer, candidate, hosts, pace }: Deplo
     supersedes: await rolloutToSupersede(context, app, hosts),
     placement,
     onFailure: 'stop',
-    options: pace,
+    options: (await makesItsOwnCopy(context, deployment)) ? { ...pace, copy: false } : pace,
   })
 }
 

@@ -5,7 +5,14 @@ import type { Context } from '../context.ts'
 import { isContainerSource, openContainer } from '../images/build/container/index.ts'
 import { locateImage } from '../images/build/container/local.ts'
 import { deploySelection } from '../images/build/deploy-selection.ts'
-import { type Content, type Measured, measure, measureStored, openSource } from '../images/build/index.ts'
+import {
+  type Content,
+  type Measured,
+  type MeasureOptions,
+  measure,
+  measureStored,
+  openSource,
+} from '../images/build/index.ts'
 import { fleetKeys } from '../trust/authority.ts'
 import { buildImage } from './build.ts'
 import type { DeployFile } from './file.ts'
@@ -33,7 +40,7 @@ export const isTree = async (file: DeployFile): Promise<boolean> =>
 export async function withSource<T>(
   context: Context,
   file: DeployFile,
-  group: string,
+  { group, ...options }: { readonly group: string } & MeasureOptions,
   use: (measured: Measured) => Promise<T>,
 ): Promise<T> {
   const { source } = file
@@ -53,7 +60,7 @@ export async function withSource<T>(
         await imageTargetOf(context, file, group),
       )
   try {
-    const measured = await measure(context, content)
+    const measured = await measure(context, content, options)
     for (const warning of content.warnings) warn(context, warning)
     return await use(measured)
   } finally {

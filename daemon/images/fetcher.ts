@@ -2,6 +2,7 @@ import { type ChunkRef, type Digest, FleetError, type Millis, type NodeId } from
 import type { ChunkReader, StoredImage } from '../../rollout/index.ts'
 import { allowHeapGrowth } from '../base/heap-headroom.ts'
 import { createPatches } from './patches/index.ts'
+import type { RecentDownloads } from './recent-downloads.ts'
 import type { ImageServer } from './server.ts'
 import { ConcurrentDownloads } from './transfer/concurrent-downloads.ts'
 import { download } from './transfer/download.ts'
@@ -16,9 +17,16 @@ import type { ImageFetcher, ImageFetchProgress, ImageIntake, ImagesInit } from '
 /** A partial fetch fails after this long without progress. */
 const PART_STALL_MS = 30_000
 
+interface FetcherParts {
+  readonly intake: ImageIntake
+  readonly server: ImageServer
+  readonly traffic: Traffic
+  readonly recent: RecentDownloads
+}
+
 export function createImageFetcher(
   init: ImagesInit,
-  { intake, server, traffic }: { intake: ImageIntake; server: ImageServer; traffic: Traffic },
+  { intake, server, traffic, recent }: FetcherParts,
 ): ImageFetcher & { stop(): Promise<void> } {
   const { store, network, log } = init
   const { assertTrusted, admit } = intake
@@ -53,6 +61,7 @@ export function createImageFetcher(
 
   const transfer = async (
     digest: Digest,
+    isFollowed: boolean,
     onProgress: (progress: ImageFetchProgress) => void,
     signal: AbortSignal,
   ): Promise<StoredImage> => {
@@ -71,9 +80,16 @@ export function createImageFetcher(
         peers,
       })
     }
-    reportProgress(reused, 0)
-    await patches.fetch({ image, signal, onStored: () => reportProgress(storedBytes(store, image.index), 1) })
-    await download({ ...swarmOf(image), progressed: ({ done, peers }) => reportProgress(done, peers) }, signal)
+    await recent.during(image, async wakeReaders => {
+      const progressed = ({ done, peers }: { done: number; peers: number }): void => {
+        wakeReaders()
+        reportProgress(done, peers)
+      }
+      reportProgress(reused, 0)
+      const onStored = (): void => progressed({ done: storedBytes(store, image.index), peers: 1 })
+      await patches.fetch({ image, signal, onStored })
+      await download({ ...swarmOf(image), isFollowed, progressed }, signal)
+    })
     reportProgress(image.manifest.size, 0)
     if (reused < image.manifest.size) init.onComplete?.(image, 'fetched')
     return image
@@ -121,10 +137,10 @@ export function createImageFetcher(
   }
 
   return {
-    async fetch(digest, { signal, withAll = false, onProgress }) {
+    async fetch(digest, { signal, withAll = false, isFollowed = false, onProgress }) {
       if (withAll && store.image(digest) === undefined) await untilNeighbourHas(init, digest, signal)
       return share(digest, signal, onProgress, (report, ended) =>
-        init.during(digest, () => transfer(digest, report, ended)),
+        init.during(digest, () => transfer(digest, isFollowed, report, ended)),
       )
     },
     learn: (digest, signal, onPart) => learn(digest, AbortSignal.any([signal, stopping.signal]), onPart),

@@ -1,6 +1,7 @@
 import { type Digest, FleetError, openManifest, sha256, toFleetError } from '../../protocol/index.ts'
 import { buildImage, bytesOnDisk, imageFilesOf, imageNotFound, unpackImage } from '../../rollout/index.ts'
 import { createImageFetcher } from './fetcher.ts'
+import { RecentDownloads } from './recent-downloads.ts'
 import { theImageMeant } from './reference.ts'
 import { type ImageServer, serveImages } from './server.ts'
 import { createTraffic } from './transfer/traffic.ts'
@@ -10,12 +11,13 @@ export function createImages(init: ImagesInit): Images {
   const traffic = createTraffic()
   const server = serveImages(init, traffic)
   const intake = createIntake(init, server)
-  const fetcher = createImageFetcher(init, { intake, server, traffic })
+  const recent = new RecentDownloads(init.store)
+  const fetcher = createImageFetcher(init, { intake, server, traffic, recent })
   return {
     ...intake,
     ...fetcher,
     ...createLookup(init),
-    ...createContent(init, fetcher),
+    ...createContent(init, fetcher, recent),
     peers: digest => traffic.of(digest),
     traffic: traffic.total,
     async stop() {
@@ -111,7 +113,7 @@ function createLookup(init: ImagesInit): ImageLookup {
   }
 }
 
-function createContent(init: ImagesInit, fetcher: ImageFetcher): ImageContent {
+function createContent(init: ImagesInit, fetcher: ImageFetcher, recent: RecentDownloads): ImageContent {
   const { store } = init
   return {
     async verify(digest, { signal, repair, onProgress }) {
@@ -146,9 +148,10 @@ function createContent(init: ImagesInit, fetcher: ImageFetcher): ImageContent {
       init.during(digest, async () => {
         const image = store.image(digest)
         if (image === undefined) throw imageNotFound(digest)
+        const arrivals = recent.of(digest)
         // Check space first: a full disk would also stop the ledger and the database.
-        await init.makeRoomBeside(bytesOnDisk(image))
-        await unpackImage(store, digest, directory, { signal, donor })
+        await init.makeRoomBeside(bytesOnDisk(image) + (arrivals?.missingBytes() ?? 0))
+        await unpackImage(store, digest, directory, { signal, donor, arrivals })
       }),
   }
 }

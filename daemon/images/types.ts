@@ -64,13 +64,19 @@ export interface ImageLookup {
   servable(): readonly Digest[]
 }
 
+export interface ImageFetchOptions {
+  readonly signal: AbortSignal
+  /** The whole group is fetching it now, so stagger the start. */
+  readonly withAll?: boolean
+  /** It will be unpacked while it arrives, so prefer its chunks in order. */
+  readonly isFollowed?: boolean
+  readonly onProgress?: (progress: ImageFetchProgress) => void
+}
+
 /** Downloads images from peers. Concurrent calls for the same content share one transfer. */
 export interface ImageFetcher {
-  /** Downloads and verifies an image. `withAll`: the whole group is fetching it now, so stagger the start. */
-  fetch(
-    image: Digest,
-    options: { signal: AbortSignal; withAll?: boolean; onProgress?: (progress: ImageFetchProgress) => void },
-  ): Promise<StoredImage>
+  /** Downloads and verifies an image. Once it has reported progress, the image can be unpacked while it arrives. */
+  fetch(image: Digest, options: ImageFetchOptions): Promise<StoredImage>
   /** Fetches an image's manifest and index, but none of its chunks. */
   learn: FetchManifest
   /** Fetches chunks `from` (inclusive) to `to` (exclusive). Throws `unavailable` after 30 s without progress. */

@@ -40,7 +40,11 @@ export const UPLOAD_ROUTES = {
   },
   'POST /v1/uploads/open': {
     summary: 'Start uploading an image with the given number of chunks',
-    body: z.strictObject({ chunks: counter }),
+    body: z.strictObject({
+      chunks: counter,
+      /** Refuse the upload unless the store has this much room without removing an image. */
+      spareBytes: counter.optional(),
+    }),
     result: upload,
   },
   'POST /v1/uploads/:id/index': {

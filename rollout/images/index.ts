@@ -1,6 +1,7 @@
 // The content-addressed image store on disk: building, verifying, storing, unpacking and collecting images.
 // Every chunk is checked against its digest in verify-chunk.ts. Nothing here uses the network.
 
+export { Arrivals } from './arrivals.ts'
 export { type BuildRequest, type BuiltImage, buildImage, storeContent } from './build.ts'
 export {
   BUNDLE_MAGIC,

@@ -73,6 +73,7 @@ export function createChunkPicker(init: {
   readonly missing: Missing
   readonly availability: Availability
   readonly random: Random
+  readonly inOrder: boolean
 }): ChunkPicker {
   const { self, chunks, peers, asked, missing, availability, random } = init
   const { holds, complete } = availability
@@ -80,6 +81,9 @@ export function createChunkPicker(init: {
   const awaited = new Float64Array(chunks.length)
   let time = 0
   let isEnding = false
+  /** Downloaders that all go in order have nothing to give each other, so the first sign of another ends it. */
+  let inOrder = init.inOrder
+  let firstMissing = 0
   /** The peers outside this zone that are reached without a relay. */
   let publicPeers: SwarmPeer[] = []
   const segments = segmentsOf(chunks)
@@ -129,6 +133,15 @@ export function createChunkPicker(init: {
     return idle && !hasFreeHolder(index) ? RANK.untimely : RANK.never
   }
 
+  const firstOf = (peer: SwarmPeer, mode: PickMode): { index: number; rank: number } | undefined => {
+    while (firstMissing < chunks.length && !missing.has(firstMissing)) firstMissing += 1
+    for (let index = firstMissing; index < Math.min(chunks.length, firstMissing + SAMPLE_SIZE); index++) {
+      const rank = missing.has(index) ? rankOf(peer, index, mode) : RANK.never
+      if (rank <= RANK.timely) return { index, rank }
+    }
+    return undefined
+  }
+
   const bestOf = (peer: SwarmPeer, mode: PickMode): { index: number; rank: number } | undefined => {
     const whole = complete(peer)
     const candidates = whole ? missing.indexes : peer.offers
@@ -166,6 +179,7 @@ export function createChunkPicker(init: {
       peers.forEach((peer, id) => {
         if (!peer.near && !peer.remote) publicPeers.push(peer)
         if (complete(peer)) return
+        inOrder = false
         if (now - peer.newsAt < IDLE_MS) active.push(id)
         // A peer that gains only chunks that this node already has is evidently not fetching across zones.
         if (peer.near && now - peer.broughtAt < IDLE_MS) bringing.push(id)
@@ -174,7 +188,7 @@ export function createChunkPicker(init: {
       gateways.regroup(bringing)
     },
     next(peer, mode, most) {
-      const best = bestOf(peer, mode)
+      const best = (inOrder ? firstOf(peer, mode) : undefined) ?? bestOf(peer, mode)
       if (best === undefined) return undefined
       let first = best.index
       let last = best.index
@@ -199,6 +213,7 @@ export function createChunkPicker(init: {
     },
     hasCloserSource,
     given(now, index) {
+      inOrder = false
       awaited[index] ||= now + IDLE_MS
     },
     forget(index) {

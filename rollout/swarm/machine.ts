@@ -27,14 +27,14 @@ export interface Swarm {
  * which chunks, and inputs.ts when to drop a peer.
  */
 export function createSwarm(init: SwarmInit): Swarm {
-  const { self, chunks, random, isTaken = () => false } = init
+  const { self, chunks, random, isTaken = () => false, inOrder = false } = init
   const output: { effects: SwarmEffect[] } = { effects: [] }
   const peers = new Map<NodeId, SwarmPeer>()
   const availability = createAvailability(chunks.length)
   const requests = createRequests(chunks, peers, output)
   const { asked } = requests
   const missing = createMissing(chunks, init.have, random)
-  const picker = createChunkPicker({ self, chunks, peers, asked, isTaken, missing, availability, random })
+  const picker = createChunkPicker({ self, chunks, peers, asked, isTaken, missing, availability, random, inOrder })
   const state = { peers, availability, missing, requests, picker }
   const scheduler = createRequestScheduler(init, state)
   const handle = createInputHandler(init, state, scheduler, output)

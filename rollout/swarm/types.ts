@@ -14,6 +14,8 @@ export interface SwarmInit {
   readonly isFast?: () => boolean
   /** Whether the same content is already requested, at another position or by another download of this node. */
   readonly isTaken?: (index: number) => boolean
+  /** Whether to request the chunks in order for as long as no other downloader is known. */
+  readonly inOrder?: boolean | undefined
 }
 
 export type SwarmInput =

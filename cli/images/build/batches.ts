@@ -45,6 +45,11 @@ export class Batches {
     await Promise.all(this.#sending)
   }
 
+  /** Waits for the requests that are under way, whether they succeed or not, and sends no more. */
+  async settled(): Promise<void> {
+    await Promise.allSettled(this.#sending)
+  }
+
   async #flush(): Promise<void> {
     const [memory, chunkBytes, sentAt] = [this.#memory, this.#chunkBytes, performance.now()]
     const sending = this.#send(memory.subarray(0, this.#filledBytes)).then(() => {

@@ -14,6 +14,7 @@ import type { Context } from '../../context.ts'
 import { createMeter } from '../../output/progress.ts'
 import { type BuildCache, openBuildCache } from './cache.ts'
 import type { Content, ContentBlob, ContentFields } from './content.ts'
+import { EarlyUpload, MIN_EARLY_BYTES } from './early-upload.ts'
 import { knownChunks, recordOf } from './known-chunks.ts'
 import { isUnknownRoute } from './legacy/unsupported.ts'
 
@@ -33,8 +34,13 @@ export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest,
 
 const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
+export interface MeasureOptions {
+  /** Whether an upload is expected to follow. A large tree is then sent to the daemon while it is read. */
+  readonly uploadsEarly?: boolean
+}
+
 /** Finds the chunks of the content, reading only what has changed since its last build. Needs no daemon. */
-export async function measure(context: Context, content: Content): Promise<Measured> {
+export async function measure(context: Context, content: Content, options: MeasureOptions = {}): Promise<Measured> {
   const meter = createMeter(context, 'reading')
   const total = content.kind === 'oci' ? content.blobs.reduce((sum, { size }) => sum + size, 0) : content.size
   let done = 0
@@ -44,7 +50,7 @@ export async function measure(context: Context, content: Content): Promise<Measu
   }
   const parts: MeasuredPart[] = []
   try {
-    if (content.kind !== 'oci') parts.push(await measureTree(context, content, onChunk))
+    if (content.kind !== 'oci') parts.push(await measureTree(context, content, options, onChunk))
     else for (const blob of content.blobs) parts.push(await measureBlob(context, blob, onChunk))
   } finally {
     meter.clear()
@@ -53,16 +59,24 @@ export async function measure(context: Context, content: Content): Promise<Measu
 }
 
 async function measureTree(
-  { signal, terminal }: Context,
+  context: Context,
   tree: Extract<Content, Tree>,
+  { uploadsEarly = false }: MeasureOptions,
   onChunk: (ref: ChunkRef) => void,
 ): Promise<MeasuredPart> {
+  const { signal, terminal } = context
   const cache = tree.location === undefined ? undefined : openBuildCache(terminal.env, tree.kind, tree.location)
   const previous = await cache?.load()
   const refs: ChunkRef[] = []
-  for await (const { ref } of cutTree(tree, signal, previous && knownChunks(previous, tree.parts))) {
-    refs.push(ref)
-    onChunk(ref)
+  const early = uploadsEarly && tree.size >= MIN_EARLY_BYTES ? new EarlyUpload(context.client, tree.size) : undefined
+  try {
+    for await (const { ref, bytes } of cutTree(tree, signal, previous && knownChunks(previous, tree.parts))) {
+      refs.push(ref)
+      onChunk(ref)
+      if (bytes !== undefined) await early?.add(ref, bytes)
+    }
+  } finally {
+    await early?.close()
   }
   // A small source is read faster than its record, which would only displace others.
   if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))

@@ -5,9 +5,11 @@ import {
   type Manifest,
   openManifest,
   sha256,
+  UPLOAD_LIMITS,
   type UPLOAD_ROUTES,
 } from '../../../protocol/index.ts'
 import { ImageUploads, mib, parseIndexPart, type StoredImage } from '../../../rollout/index.ts'
+import { allowHeapGrowth } from '../../base/heap-headroom.ts'
 import type { Retention } from '../../images/index.ts'
 import type { ClusterDeps, ImageDeps } from '../deps.ts'
 import { type Handlers, recycleBody } from '../http/index.ts'
@@ -27,8 +29,9 @@ export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES>
     async 'POST /v1/uploads/missing'({ body }) {
       return { missing: parseIndexPart(body).flatMap(({ digest }, position) => (store.has(digest) ? [] : [position])) }
     },
-    'POST /v1/uploads/open'({ body }) {
+    async 'POST /v1/uploads/open'({ body }) {
       trust.demand()
+      if (body.spareBytes !== undefined) await assertSpareRoom(retention, body.spareBytes)
       return { id: uploads.open(body.chunks) }
     },
     'POST /v1/uploads/:id/index': ({ params, body }) =>
@@ -38,6 +41,7 @@ export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES>
         return { missing }
       }),
     async 'POST /v1/uploads/:id/chunks'({ params, body }) {
+      if (body.byteLength > UPLOAD_LIMITS.batchBytes / 2) allowHeapGrowth()
       await uploads.with(params.id, upload => upload.put(body))
       recycleBody(body)
       return {}
@@ -85,6 +89,15 @@ function assertSameContent(manifest: Manifest, source: StoredImage): void {
     JSON.stringify([kind, size, chunks, index, blobs])
   if (contentOf(manifest) !== contentOf(source.manifest))
     throw new FleetError('bad-input', `the manifest does not describe the content of ${source.digest.slice(0, 12)}`)
+}
+
+async function assertSpareRoom(retention: Retention, bytes: number): Promise<void> {
+  const { used, quota, free, minFree } = await retention.space()
+  if (bytes > Math.min(quota - used, free - minFree))
+    throw new FleetError(
+      'no-space',
+      `the daemon has no room for ${mib(bytes)} without removing an image; open the upload without spareBytes`,
+    )
 }
 
 /** Refuses an image that cannot fit before its first chunk is sent. The store checks each write again. */

@@ -14,6 +14,8 @@ export interface DownloadInit
   readonly isRemote?: ((peer: NodeId) => boolean) | undefined
   /** Selects the chunks to download. Default: all. */
   readonly wanted?: (index: number) => boolean
+  /** Whether the image is read from its start while it arrives. */
+  readonly isFollowed?: boolean
   /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
   stored(index: number, holds: (peer: NodeId) => boolean): void
   progressed(progress: { done: number; total: number; peers: number }): void
@@ -35,6 +37,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     random: init.random,
     isNear: init.isNear,
     isRemote: init.isRemote,
+    inOrder: init.isFollowed,
     isFast: () => init.pacer.free,
     // This runs for every candidate of every pick, and usually there is nothing to look up.
     isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
@@ -142,8 +145,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       partCame: () => concurrent.partCame(running),
       signal: either,
       asked: swarm.asked,
-      // A partial download is about to be read, so it should go through the page cache.
-      isCold: () => init.wanted === undefined && downloaders().length === 0,
+      // A partial or followed download is about to be read, so it should go through the page cache.
+      isCold: () => init.wanted === undefined && init.isFollowed !== true && downloaders().length === 0,
       input,
       delivered(peer, first, count) {
         pool.delivered(peer)

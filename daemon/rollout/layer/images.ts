@@ -15,19 +15,21 @@ import type { Ledger } from '../../ledger/index.ts'
 
 /** A fetch without progress looks for a holder this often. */
 const HOLDER_CHECK_MS = 2_000
+/** A smaller download is over before unpacking would have begun. */
+const MIN_OVERLAPPED_BYTES = 8 * 1024 * 1024
+
+export interface LayerFetchOptions {
+  readonly onProgress?: (fraction: number) => void
+  /** Gets the details while the image has no holder, and undefined afterwards. */
+  readonly onMissing?: (missing: MissingImage | undefined) => void
+  /** Asks to unpack the image while it arrives. Called at most once, and only if the download is large. */
+  readonly onUnpackable?: (() => void) | undefined
+}
 
 /** The image operations of one layer. */
 export interface LayerImages {
-  /**
-   * Downloads and verifies the whole image, waiting for a holder if there is none. `onMissing` gets the details while
-   * that is so, and undefined afterwards.
-   */
-  fetch(
-    image: Digest,
-    signal: AbortSignal,
-    onProgress?: (fraction: number) => void,
-    onMissing?: (missing: MissingImage | undefined) => void,
-  ): Promise<void>
+  /** Downloads and verifies the whole image, waiting for a holder if there is none. */
+  fetch(image: Digest, signal: AbortSignal, options?: LayerFetchOptions): Promise<void>
   /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
   unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
@@ -49,14 +51,18 @@ export function createLayerImages(
     return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
   }
   return {
-    async fetch(image, signal, onProgress, onMissing) {
+    async fetch(image, signal, { onProgress, onMissing, onUnpackable } = {}) {
+      let hasBegun = false
       // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
       const stalled = setInterval(() => onMissing?.(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {
           signal,
           withAll: true,
+          isFollowed: onUnpackable !== undefined,
           onProgress({ done, total }) {
+            if (!hasBegun && total - done >= MIN_OVERLAPPED_BYTES) onUnpackable?.()
+            hasBegun = true
             stalled.refresh()
             onMissing?.(undefined)
             onProgress?.(total === 0 ? 1 : done / total)

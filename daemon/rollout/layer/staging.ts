@@ -26,6 +26,8 @@ interface Attempt {
   readonly image: Digest
   readonly abort: AbortController
   missing?: MissingImage | undefined
+  /** Set if a slot is being filled during the fetch. Resolves to whether that has worked. */
+  early?: Promise<boolean>
 }
 
 export function createStaging(
@@ -38,6 +40,35 @@ export function createStaging(
   const isMachine = driver.system?.trial !== undefined
   let progress = 1
   let staging: Attempt | undefined
+
+  const fill = async (image: Digest, signal: AbortSignal): Promise<void> => {
+    await keepMarked(signal)
+    await init.evidence.replicated()
+    await driver.stage({ digest: image }, (...where) => init.images.unpack(image, ...where), signal)
+  }
+  const fetch = (attempt: Attempt, plan: Statement<Plan> | undefined, signal: AbortSignal): Promise<void> => {
+    const fillEarly = async (): Promise<boolean> => {
+      init.images.authorize(attempt.image, plan)
+      await fill(attempt.image, signal)
+      return true
+    }
+    const onUnpackable = (): void => {
+      attempt.early = fillEarly().catch(() => false)
+    }
+    // A slot that holds an image is a way back, so it is overwritten only once the whole new image is here.
+    const isEmpty = driver.system === undefined && driver.holds().length === 0
+    return init.images.fetch(attempt.image, signal, {
+      onUnpackable: isEmpty ? onUnpackable : undefined,
+      onProgress(fraction) {
+        progress = fraction
+        init.host.onChange()
+      },
+      onMissing(missing) {
+        attempt.missing = missing
+      },
+    })
+  }
+
   return {
     async stage(image, plan) {
       if (staging !== undefined) {
@@ -51,28 +82,23 @@ export function createStaging(
       let step = image === INSTALLED_SYSTEM ? 'return to' : 'fetch'
       try {
         progress = 0
-        // Fetch first, so that the spare slot is overwritten only once the whole image is here.
-        const onProgress = (fraction: number): void => {
-          progress = fraction
-          init.host.onChange()
-        }
         if (image !== INSTALLED_SYSTEM) {
-          await init.images.fetch(image, either, onProgress, missing => {
-            mine.missing = missing
-          })
+          await fetch(mine, plan, either)
           step = isMachine ? 'install' : 'unpack'
           init.images.authorize(image, plan)
         }
         parts.progress.unpacking()
-        await keepMarked(either)
-        await init.evidence.replicated()
-        await driver.stage({ digest: image }, (...where) => init.images.unpack(image, ...where), either)
+        // Whatever has stopped an early start either has passed or is reported now.
+        if ((await mine.early) !== true) await fill(image, either)
         audit.staged(image)
         parts.progress.blocked(undefined)
         const conditions = init.images.conditionsOf(image)
         return { type: 'staged', image, ...(conditions === undefined ? {} : { conditions }) }
       } catch (error) {
-        if (either.aborted) return undefined
+        const isCancelled = either.aborted
+        abort.abort()
+        await mine.early
+        if (isCancelled) return undefined
         const { code, message } = toFleetError(error)
         const reason = `cannot ${step} ${init.images.labelOf(image) ?? shortNameOf(image)}: ${message}`
         parts.progress.blocked(reason)

@@ -1,4 +1,5 @@
 import type { Digest } from '../../../protocol/index.ts'
+import type { Arrivals } from '../arrivals.ts'
 import { type ImageDifference, run as runDifference } from './difference.job.ts'
 import type { Donor } from './donor.ts'
 import { run as runDrift } from './drift.job.ts'
@@ -7,6 +8,13 @@ import { hasFewEntries, isSmall } from './small-work.ts'
 import { chunkCalls, type ImageSource, layoutOf } from './source.ts'
 import { run as runUnpack } from './unpack.job.ts'
 import { unpack } from './unpack.ts'
+
+interface UnpackOptions {
+  readonly signal: AbortSignal
+  readonly donor?: Donor | undefined
+  /** The image's download. Unpacking waits for its chunks, and does not hash them a second time. */
+  readonly arrivals?: Arrivals | undefined
+}
 
 /**
  * Unpacks an image into an empty directory: a tree as it is, a file as `image`, and a container image as an OCI image
@@ -17,10 +25,13 @@ export async function unpackImage(
   store: ImageSource,
   digest: Digest,
   directory: string,
-  { signal, donor }: { signal: AbortSignal; donor?: Donor | undefined },
+  { signal, donor, arrivals }: UnpackOptions,
 ): Promise<void> {
+  // The layout of a container image follows from its first blob.
+  await arrivals?.until(store.image(digest)?.index.slice(0, 1) ?? [], signal)
   const image = await layoutOf(store, digest)
-  await (isSmall(image) ? unpack : runUnpack)({ image, directory, donor }, chunkCalls(store), signal)
+  const calls = chunkCalls(store, { arrivals, before: chunks => arrivals?.until(chunks, signal) })
+  await (isSmall(image) ? unpack : runUnpack)({ image, directory, donor }, calls, signal)
 }
 
 export interface DriftOptions {
@@ -42,7 +53,7 @@ export async function driftOf(
   { signal, ignore, pace }: DriftOptions,
 ): Promise<Drift> {
   // Each byte of the image is compared with one of the slot.
-  const calls = chunkCalls(store, bytes => pace(2 * bytes))
+  const calls = chunkCalls(store, { before: chunks => pace(2 * chunks.reduce((sum, { length }) => sum + length, 0)) })
   const image = await layoutOf(store, digest)
   const scan = isSmall(image) && hasFewEntries(directory) ? findDrift : runDrift
   return scan({ image, directory, ignore }, calls, signal)

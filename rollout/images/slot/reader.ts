@@ -12,6 +12,8 @@ export interface LoadedChunk {
   readonly offset: number
   readonly length: number
   readonly at: number | null
+  /** It was hashed when it was downloaded for this job, and has matched its CRC-32 since. */
+  readonly isFresh?: boolean
 }
 
 /** What a job asks of the store. */
@@ -68,13 +70,14 @@ export class ImageReader implements ContentReader {
 
   async #chunkAt(offset: number): Promise<{ offset: number; bytes: Buffer }> {
     this.signal.throwIfAborted()
-    const { digest, at, length, offset: start } = holding(this.#window.chunks, offset) ?? (await this.#move(offset))
+    const chunk = holding(this.#window.chunks, offset) ?? (await this.#move(offset))
+    const { digest, at, length, offset: start, isFresh = false } = chunk
     if (at === null) {
       if (this.#zeros.byteLength !== length) this.#zeros = Buffer.alloc(length)
       return { offset: start, bytes: this.#zeros }
     }
     const bytes = Buffer.from(this.#window.memory, at, length)
-    if (hash('sha256', bytes) !== digest) await this.store.reject(digest)
+    if (!isFresh && hash('sha256', bytes) !== digest) await this.store.reject(digest)
     return { offset: start, bytes }
   }
 

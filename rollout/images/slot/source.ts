@@ -1,4 +1,5 @@
 import { CHUNK, type ChunkRef, type Digest, FleetError, sha256 } from '../../../protocol/index.ts'
+import type { Arrivals } from '../arrivals.ts'
 import { HEADROOM } from '../chunk-store.ts'
 import { aliasOf, layoutFiles, spansOf } from '../oci.ts'
 import { type ChunkReader, type ImageCatalog, imageNotFound, type StoredImage } from '../store.ts'
@@ -59,8 +60,13 @@ function aliasEntries({ manifest }: StoredImage): Entry[] {
   return links.size === 0 ? [] : [{ type: 'directory', path: 'blobs/sha512', mode: 0o755 }, ...links.values()]
 }
 
-/** `pace` is awaited with the size of each read. */
-export function chunkCalls(store: ImageSource, pace?: (bytes: number) => Promise<void>): ChunkCalls {
+export interface ReadOptions {
+  /** Awaited with the chunks of each read. */
+  readonly before?: ((chunks: readonly ChunkRef[]) => Promise<void> | undefined) | undefined
+  readonly arrivals?: Pick<Arrivals, 'isFresh'> | undefined
+}
+
+export function chunkCalls(store: ImageSource, { before, arrivals }: ReadOptions = {}): ChunkCalls {
   /** Each image's chunk that was loaded last. Reads are close to each other, so the search starts there. */
   const cursors = new Map<Digest, { position: number; offset: number }>()
   return {
@@ -75,9 +81,9 @@ export function chunkCalls(store: ImageSource, pace?: (bytes: number) => Promise
       const refs = image.index.slice(cursor.position, cursor.position + MAX_WINDOW_CHUNKS)
       const chunks = placeChunks(refs, cursor.offset, memory.byteLength)
       const stored = chunks.filter(({ at }) => at !== null)
-      await pace?.(stored.reduce((sum, { length }) => sum + length, 0))
+      await before?.(stored)
       await readInto(store, image, stored, Buffer.from(memory))
-      return chunks
+      return chunks.map(chunk => ({ ...chunk, isFresh: arrivals?.isFresh(chunk.digest) === true }))
     },
     async reject(chunk) {
       await store.get(chunk)

@@ -28,7 +28,7 @@ function deployFile(dir: string, content: object) {
 
 async function deployed(dir: string, source: string, run: object) {
   const { context, warnings } = contextOf()
-  return withSource(context, await deployFile(dir, { source, run }), 'web', async measured => {
+  return withSource(context, await deployFile(dir, { source, run }), { group: 'web' }, async measured => {
     const [part] = 'parts' in measured ? measured.parts : []
     if (part === undefined || !('tree' in part)) throw new Error('expected a tree')
     return { slot: await slotOf(part.tree), fields: measured.fields, warnings }

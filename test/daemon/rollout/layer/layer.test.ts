@@ -32,6 +32,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       settings: () => ({ changed: false }),
       ready: async () => ({ answer: 'ok', reason: '' }),
       stage: async () => undefined,
+      holds: () => (runs === undefined ? [] : [runs]),
       output: async () => '',
       // It ends with the layer: whoever got so far stays bound.
       drain: (_: Digest, signal: AbortSignal) =>
@@ -139,7 +140,7 @@ test.each([
   await eventually('it to wait', () => /waiting for the host to return to service/.test(app.explain()))
 })
 
-const stalledFetch: LayerImages['fetch'] = async (digest, signal, _onProgress, onMissing) => {
+const stalledFetch: LayerImages['fetch'] = async (digest, signal, { onMissing } = {}) => {
   onMissing?.({ image: digest, holders: [] })
   await once(signal, 'abort')
 }

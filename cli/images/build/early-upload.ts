@@ -1,0 +1,101 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { CHUNK, type ChunkRef, encodeIndex, POSITION_BYTES } from '../../../protocol/index.ts'
+import type { ApiClient } from '../../connection/client.ts'
+import { Batches } from './batches.ts'
+
+/** With less to read, the extra requests cost more than they save. */
+export const MIN_EARLY_BYTES = 8 * 1024 * 1024
+/** Reading may wait for the daemon as long as it has worked, and this much longer. */
+const PATIENCE_MS = 1_000
+
+const ignore = (): void => undefined
+
+/**
+ * Sends chunks while the rest of their tree is still being read, so that the real upload finds them stored. It only
+ * saves time, and never fails. The deploy may yet be refused or have nothing to do, so it gives up on a slow link, and
+ * makes the daemon remove no image.
+ */
+export class EarlyUpload {
+  readonly #client: ApiClient
+  readonly #treeBytes: number
+  readonly #batches = new Batches(batch => this.#send(batch), ignore)
+  readonly #index: ChunkRef[] = []
+  #opened: Promise<{ id: string }> | undefined
+  /** The index is sent in order. */
+  #lastListed: Promise<unknown> = Promise.resolve()
+  #beganAt: number | undefined
+  #waitedMs = 0
+  #hasStopped = false
+
+  constructor(client: ApiClient, treeBytes: number) {
+    this.#client = client
+    this.#treeBytes = treeBytes
+  }
+
+  /** `bytes` may change once this has resolved. */
+  async add(ref: ChunkRef, bytes: Uint8Array): Promise<void> {
+    if (this.#hasStopped) return
+    const addedAt = performance.now()
+    this.#beganAt ??= addedAt
+    try {
+      await this.#batches.add(this.#index.push(ref) - 1, ref.length, into => into.set(bytes))
+    } catch {
+      this.#hasStopped = true
+    }
+    this.#waitedMs += performance.now() - addedAt
+    const workedMs = performance.now() - this.#beganAt - this.#waitedMs
+    if (this.#waitedMs > workedMs + PATIENCE_MS) this.#hasStopped = true
+    // A socket takes only a little in each turn of the event loop.
+    await nextTurn()
+  }
+
+  /** Waits for what is under way. The chunks stay on the daemon until it next collects garbage. */
+  async close(): Promise<void> {
+    await this.#batches.settled()
+    await this.#opened?.then(params => this.#client.call('POST /v1/uploads/:id/cancel', { params })).catch(ignore)
+  }
+
+  async #send(batch: Uint8Array): Promise<void> {
+    const client = this.#client
+    // The number of chunks is not known yet. This is twice the usual one.
+    const chunks = Math.ceil((2 * this.#treeBytes) / CHUNK.target)
+    this.#opened ??= client.call('POST /v1/uploads/open', { body: { chunks, spareBytes: this.#treeBytes } })
+    const opened = this.#opened
+    const records = recordsOf(batch, this.#index)
+    const index = encodeIndex(records.map(({ ref }) => ref))
+    const listed = Promise.all([opened, this.#lastListed]).then(([params]) =>
+      client.stream('POST /v1/uploads/:id/index', { params, body: index }, ignore),
+    )
+    this.#lastListed = listed
+    const missing = new Set((await listed).missing)
+    let filled = 0
+    for (const [at, { start, end }] of records.entries()) {
+      if (!missing.has(at)) continue
+      if (filled < start) batch.copyWithin(filled, start, end)
+      filled += end - start
+    }
+    if (filled > 0)
+      await client.stream(
+        'POST /v1/uploads/:id/chunks',
+        { params: await opened, body: batch.subarray(0, filled) },
+        ignore,
+      )
+  }
+}
+
+/** A chunk and its position, as a range of a batch. */
+interface BatchRecord {
+  readonly ref: ChunkRef
+  readonly start: number
+  readonly end: number
+}
+
+function recordsOf(batch: Uint8Array, index: readonly ChunkRef[]): BatchRecord[] {
+  const view = new DataView(batch.buffer, batch.byteOffset, batch.byteLength)
+  const records: BatchRecord[] = []
+  for (let start = 0; start < batch.byteLength; start = records.at(-1)!.end) {
+    const ref = index[view.getUint32(start)]!
+    records.push({ ref, start, end: start + POSITION_BYTES + ref.length })
+  }
+  return records
+}

@@ -1,0 +1,79 @@
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import type { ApiClient } from '../../../../cli/connection/client.ts'
+import { EarlyUpload } from '../../../../cli/images/build/early-upload.ts'
+import { uploadHandlers } from '../../../../daemon/api/routes/uploads.ts'
+import { CHUNK } from '../../../../protocol/index.ts'
+import { chunkOf, type ImageStore, openStore, type VerifiedChunk } from '../../../../rollout/index.ts'
+import { memoryMetadata, noise, type Scratch, scratch } from '../../../rollout/images/support.ts'
+
+const CHUNKS: VerifiedChunk[] = Array.from({ length: 150 }, (_, seed) => chunkOf(noise(CHUNK.target, seed)))
+const TREE_BYTES = CHUNKS.length * CHUNK.target
+let disk: Scratch
+let store: ImageStore
+
+beforeEach(async () => {
+  disk = await scratch()
+  store = await openStore(join(disk.dir, 'store'), memoryMetadata())
+  vi.useFakeTimers({ toFake: ['performance'] })
+})
+afterEach(async () => {
+  vi.useRealTimers()
+  await store.close()
+  await disk.close()
+})
+
+interface Link {
+  readonly quota?: number
+  /** Runs before the daemon gets each batch. */
+  readonly onBatch?: () => void
+}
+
+/** Sends all chunks to the daemon's routes. Returns the size of the batches, and the routes that were called. */
+async function send({ quota = 2 ** 30, onBatch }: Link = {}): Promise<{ sentBytes: number; routes: string[] }> {
+  const retention = { space: async () => ({ used: 0, quota, free: 2 ** 40, minFree: 0 }) }
+  const deps = { cluster: { trust: { demand: () => undefined } }, images: { store, retention } }
+  const handlers = uploadHandlers(deps as never) as unknown as Record<string, (input: unknown) => unknown>
+  const result = { sentBytes: 0, routes: [] as string[] }
+  const call = async (route: string, input: { body: Uint8Array }): Promise<unknown> => {
+    result.routes.push(route)
+    if (route.endsWith('/chunks')) {
+      onBatch?.()
+      result.sentBytes += input.body.byteLength
+    }
+    return handlers[route]!(input)
+  }
+  const early = new EarlyUpload({ call, stream: call } as unknown as ApiClient, TREE_BYTES)
+  for (const { digest, bytes } of CHUNKS) await early.add({ digest, length: bytes.byteLength }, bytes)
+  await early.close()
+  return result
+}
+
+test('sends only the chunks that the daemon lacks, and closes its upload', async () => {
+  await store.put(...CHUNKS.filter((_, at) => at % 3 === 0))
+  const before = store.bytes()
+  const { sentBytes, routes } = await send()
+  expect(CHUNKS.slice(0, 75).every(({ digest }) => store.has(digest))).toBe(true)
+  expect(Math.floor(sentBytes / CHUNK.target)).toBe((store.bytes() - before) / CHUNK.target)
+  expect(routes.at(-1)).toBe('POST /v1/uploads/:id/cancel')
+})
+
+test('sends nothing to a daemon that would have to remove an image', async () => {
+  expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
+})
+
+test('gives up without an error when a request fails', async () => {
+  const onBatch = (): never => {
+    throw new Error('connection reset')
+  }
+  expect((await send({ onBatch })).routes.length).toBeLessThan(10)
+})
+
+test('gives up when the link holds up reading', async () => {
+  const put = store.put
+  store.put = async (...chunks) => {
+    await put(...chunks)
+    vi.advanceTimersByTime(5_000)
+  }
+  expect((await send()).sentBytes).toBeLessThan(TREE_BYTES / 4)
+})

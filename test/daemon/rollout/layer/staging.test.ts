@@ -1,0 +1,70 @@
+import { expect, test, vi } from 'vitest'
+import type { LayerFetchOptions } from '../../../../daemon/rollout/layer/images.ts'
+import type { LayerInit } from '../../../../daemon/rollout/layer/init.ts'
+import { createStaging } from '../../../../daemon/rollout/layer/staging.ts'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { image } from '../../../rollout/ledger/fixtures.ts'
+
+const nothing = (): void => undefined
+
+/** Stages v2 up to the middle of a large download. */
+async function halfFetched(holds: Digest[], change: { authorize?: () => void; stage?: () => Promise<void> } = {}) {
+  let end: (error?: Error) => void = nothing
+  const stage = vi.fn<(image: unknown, unpack: unknown, signal: AbortSignal) => Promise<void>>(async () => undefined)
+  if (change.stage !== undefined) stage.mockImplementationOnce(change.stage)
+  const fetch = (_image: Digest, _signal: AbortSignal, { onUnpackable }: LayerFetchOptions): Promise<void> =>
+    new Promise((resolve, reject) => {
+      end = error => (error === undefined ? resolve() : reject(error))
+      onUnpackable?.()
+    })
+  const init = {
+    driver: { stage, holds: () => holds },
+    images: { fetch, authorize: change.authorize ?? nothing, labelOf: () => 'shop:v2', conditionsOf: nothing },
+    evidence: { replicated: nothing },
+    host: { onChange: nothing },
+  } as unknown as LayerInit
+  const parts = { audit: { staged: nothing }, progress: { unpacking: nothing, blocked: nothing }, keepMarked: nothing }
+  const staging = createStaging(init, parts as never, new AbortController().signal)
+  const result = staging.stage(image('v2'), undefined)
+  await new Promise(setImmediate)
+  return { stage, result, end }
+}
+
+test('an empty layer fills its slot while the image arrives', async () => {
+  const { stage, result, end } = await halfFetched([])
+  expect(stage).toHaveBeenCalledOnce()
+  end()
+  expect(await result).toMatchObject({ type: 'staged' })
+  expect(stage).toHaveBeenCalledOnce()
+})
+
+test('a layer that holds an image touches no slot until the new one is complete', async () => {
+  const { stage, result, end } = await halfFetched([image('v1')])
+  expect(stage).not.toHaveBeenCalled()
+  end()
+  expect(await result).toMatchObject({ type: 'staged' })
+})
+
+test('an image that may not run is not unpacked early either', async () => {
+  const authorize = (): never => {
+    throw new FleetError('unauthorized', 'not signed')
+  }
+  const { stage, result, end } = await halfFetched([], { authorize })
+  end()
+  expect(await result).toMatchObject({ type: 'stage-failed', reason: 'cannot unpack shop:v2: not signed' })
+  expect(stage).not.toHaveBeenCalled()
+})
+
+test('fills the slot again after the download if the early start has failed', async () => {
+  const { stage, result, end } = await halfFetched([], { stage: () => Promise.reject(new Error('too early')) })
+  end()
+  expect(await result).toMatchObject({ type: 'staged' })
+  expect(stage).toHaveBeenCalledTimes(2)
+})
+
+test('a download that fails cancels the early start, and is reported as the cause', async () => {
+  const { stage, result, end } = await halfFetched([])
+  end(new FleetError('no-space', 'the store is full'))
+  expect(await result).toMatchObject({ type: 'stage-failed', reason: 'cannot fetch shop:v2: the store is full' })
+  expect(stage.mock.calls[0]![2].aborted).toBe(true)
+})
