@@ -2,6 +2,8 @@
 export const SAMPLE_BYTES = 1024 * 1024
 /** How long a measurement of the uncompressed rate stays valid. */
 const RATE_TTL_MS = 30_000
+/** On a link that was fast until recently, the uncompressed rate is measured again after this many samples. */
+const SAMPLES_UNTIL_RETRY = 2
 
 /**
  * Decides whether to compress the chunks of one channel, by comparing its throughput with and without compression.
@@ -22,6 +24,8 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
   let plain: { readonly rate: number; readonly at: number } | undefined
   /** Compression speed in bytes per millisecond, including the wait for a thread. */
   let compressionRate = 0
+  let fastAt = Number.NEGATIVE_INFINITY
+  let compressedSamples = 0
 
   const ended = (now: number): void => {
     const time = Math.max(0.001, now - slice.start)
@@ -30,10 +34,15 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
       if (slice.packing > 0) compressionRate = slice.packed / slice.packing
       const held = plain !== undefined && now - plain.at < RATE_TTL_MS ? plain.rate : Number.POSITIVE_INFINITY
       // If compression takes half of the time, it may be the bottleneck: try without it.
-      shouldCompress = slice.packing < time / 2 || rate > held
+      const pays = slice.packing < time / 2 || rate > held
+      // A receiver that has only waited for its disk looks like a slow link, and decompressing keeps it slow.
+      const mayHaveRecovered = ++compressedSamples >= SAMPLES_UNTIL_RETRY && now - fastAt < RATE_TTL_MS
+      shouldCompress = pays && !mayHaveRecovered
     } else {
       plain = { rate, at: now }
       shouldCompress = rate < compressionRate * 0.75
+      compressedSamples = 0
+      if (!shouldCompress) fastAt = now
     }
     slice = { start: now, bytes: 0, packed: 0, packing: 0 }
   }

@@ -120,6 +120,20 @@ describe('whether packing pays', () => {
     )
   })
 
+  test('returns to plain chunks after a stall, although a busy receiver takes packed ones slowly', () => {
+    const pays = createCompressionPolicy(0)
+    let now = 0
+    for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
+    let packed = 0
+    for (let at = 0; at < 1000; at++) {
+      const packing = Number(pays.shouldCompress)
+      packed += packing
+      now += at === 100 ? 500 : pays.shouldCompress ? 3 : 0.5
+      pays.sent(now, { bytes: CHUNK_SIZE, packing })
+    }
+    expect(packed).toBeLessThan(100)
+  })
+
   test('a peer that wants little is sent packed chunks again', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
