@@ -1,5 +1,6 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { isFenced } from './exclusions.ts'
+import { rosterIndex } from './roster.ts'
 import { activePhase, isForward } from './stages.ts'
 import { coversHost } from './state.ts'
 import type { App, AppState, Budget, Permit, Refusal, Register, UnavailableMember } from './value.ts'
@@ -88,5 +89,5 @@ export function overAppBudget(
 
 /** A node's zone according to the plan, if it records one. */
 export function zoneIn(plan: Plan | undefined, node: NodeId): string | undefined {
-  return plan?.zones?.names[plan.zones.of[plan.roster.indexOf(node)] ?? -1]
+  return plan?.zones?.names[plan.zones.of[rosterIndex(plan, node)] ?? -1]
 }

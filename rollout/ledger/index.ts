@@ -9,7 +9,7 @@ export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
 export { settled } from './apps/target.ts'
 export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
 export { countBits, hasBit } from './bits.ts'
-export { budgetOutsideRollout, disrupts, overAppBudget, overBudget } from './budget.ts'
+export { budgetOutsideRollout, disrupts, overAppBudget, overBudget, zoneIn } from './budget.ts'
 export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.ts'
 export { type Claim, credibleClaim, isTrustedNotice, MAX_VERSION_JUMP } from './claims.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
@@ -51,6 +51,7 @@ export { causeOf, describePhase, describeReason } from './reasons.ts'
 export { type Absences, dueForReclaim, trackAbsences } from './reclaim.ts'
 export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
+export { rosterIndex } from './roster.ts'
 export {
   activePhase,
   countSettled,

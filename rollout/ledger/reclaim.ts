@@ -34,7 +34,9 @@ export function dueForReclaim(
   { permits }: Pick<Register, 'permits'>,
   goneBefore: number,
 ): { node: NodeId; tokens: number[] }[] {
+  const tokens = new Map<NodeId, number[]>()
+  for (const { node, token } of permits) tokens.set(node, [...(tokens.get(node) ?? []), token])
   return [...absences]
     .filter(([, since]) => since <= goneBefore)
-    .map(([node]) => ({ node, tokens: permits.filter(permit => permit.node === node).map(({ token }) => token) }))
+    .map(([node]) => ({ node, tokens: tokens.get(node) ?? [] }))
 }

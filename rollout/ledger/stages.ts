@@ -1,5 +1,6 @@
 import type { Plan, RolloutPhase } from '../../protocol/index.ts'
 import { countBits, hasBit } from './bits.ts'
+import { rosterIndex } from './roster.ts'
 import type { Progress, RolloutState } from './value.ts'
 
 // The reducer in legacy/ calls these too, so what they return for a value of 0.1 or 0.2 must not change.
@@ -64,8 +65,8 @@ export const cannotRollBack = ({ reversible, version }: Plan): string =>
   reversible ? 'there is no previous image to roll back to' : `${version} is marked irreversible`
 
 /** Roster indexes of drained nodes. A drain can last weeks, so they are updated later instead (`isBehind`). */
-function drained({ permits }: RolloutState, { roster }: Plan): ReadonlySet<number> {
-  return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? roster.indexOf(node) : [])))
+function drained({ permits }: RolloutState, plan: Plan): ReadonlySet<number> {
+  return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? rosterIndex(plan, node) : [])))
 }
 
 /** Whether any permit is held other than for a drain or another layer's new system. */

@@ -32,10 +32,11 @@ export function awaited(value: RolloutState, plan: Plan): readonly NodeId[] {
   const back = activePhase(value) === 'reversing'
   const holders = value.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
   const drained = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
+  const end = stageEnd(value, plan)
   const pending = plan.roster.filter((node, index) => {
     if (hasBit(value.writtenOff, index) || drained.has(node)) return false
     const ok = hasBit(value.ok, index)
-    return back ? ok : index < stageEnd(value, plan) && !ok && !hasBit(value.failed, index)
+    return back ? ok : index < end && !ok && !hasBit(value.failed, index)
   })
   return [...new Set([...holders, ...pending])]
 }

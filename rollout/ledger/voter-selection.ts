@@ -38,8 +38,18 @@ const VACANT_FACTOR = 5
 
 export const majorityOf = (count: number): number => (count >> 1) + 1
 
-const reachable = ({ candidates }: Electorate): Set<NodeId> =>
-  new Set(candidates.filter(({ here }) => here).map(({ node }) => node))
+const listedVoters = ({ candidates, voters }: Electorate): VoterCandidate[] =>
+  candidates.filter(({ node }) => voters.includes(node))
+
+const reachableVoters = (electorate: Electorate): Set<NodeId> =>
+  new Set(listedVoters(electorate).flatMap(({ node, here }) => (here ? [node] : [])))
+
+/** Stops counting at `limit`. */
+function countUpTo<T>(limit: number, items: readonly T[], passes: (item: T) => boolean): number {
+  let count = 0
+  items.some(item => passes(item) && ++count === limit)
+  return count
+}
 
 /**
  * The voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members appear, and
@@ -49,7 +59,7 @@ const reachable = ({ candidates }: Electorate): Set<NodeId> =>
  */
 export function nextVoters(electorate: Electorate): readonly NodeId[] | undefined {
   const { voters, isGone, absentMs, replaceAfterMs } = electorate
-  const here = reachable(electorate)
+  const here = reachableVoters(electorate)
   if (voters.filter(voter => here.has(voter)).length < majorityOf(voters.length)) return undefined
   const next = bestVoters(electorate)
   if (next.length === 0 || (next.length === voters.length && next.every(node => voters.includes(node))))
@@ -75,10 +85,10 @@ function withoutFlapping(electorate: Electorate): Electorate {
 
 export type ChooseVoters = (electorate: Electorate) => readonly NodeId[] | undefined
 
-export const withGone = (electorate: Electorate, nodes: readonly NodeId[]): Electorate => ({
-  ...electorate,
-  isGone: node => nodes.includes(node) || electorate.isGone(node),
-})
+export function withGone(electorate: Electorate, nodes: readonly NodeId[]): Electorate {
+  const gone = new Set(nodes)
+  return { ...electorate, isGone: node => gone.has(node) || electorate.isGone(node) }
+}
 
 /**
  * Chooses voters without the live members that did not answer in time. Those may only be slow, or the asker may be, so
@@ -114,18 +124,20 @@ export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readon
  */
 function bestVoters(electorate: Electorate): readonly NodeId[] {
   const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate
-  const here = reachable(electorate)
-  const own = candidates.filter(each => each.group === group && each.intermittent !== true && !isGone(each.node))
-  const available = own.filter(({ node, steady }) => steady || (here.has(node) && voters.includes(node)))
-  const isExcluded = (node: NodeId): boolean =>
-    isGone(node) ||
-    (available.length >= MIN_OWN_VOTERS && candidates.some(each => each.node === node && each.group !== group))
+  const here = reachableVoters(electorate)
+  const isOwn = (each: VoterCandidate): boolean =>
+    each.group === group && each.intermittent !== true && !isGone(each.node)
+  const own = countUpTo(MIN_OWN_VOTERS, candidates, isOwn)
+  const available = countUpTo(MIN_OWN_VOTERS, candidates, each => (each.steady || here.has(each.node)) && isOwn(each))
+  const hasOwnVoters = available >= MIN_OWN_VOTERS
+  const foreign = hasOwnVoters ? listedVoters(electorate).filter(each => each.group !== group) : []
   // While one of three is away, a single borrowed voter leaves the other two their majority.
   const borrowsOne =
-    voters.length === MIN_OWN_VOTERS && available.length === majorityOf(MIN_OWN_VOTERS) && own.length >= MIN_OWN_VOTERS
-  const remaining = voters.filter(voter => !isExcluded(voter))
+    voters.length === MIN_OWN_VOTERS && available === majorityOf(MIN_OWN_VOTERS) && own >= MIN_OWN_VOTERS
+  const remaining = voters.filter(voter => !isGone(voter) && !foreign.some(({ node }) => node === voter))
   const staying = remaining.filter(voter => here.has(voter))
-  const chosen = withCandidates(group, staying, candidates, isExcluded, borrowsOne ? MIN_OWN_VOTERS : TARGET_VOTERS)
+  const eligible = hasOwnVoters ? candidates.filter(each => each.group === group) : candidates
+  const chosen = withCandidates(group, staying, eligible, isGone, borrowsOne ? MIN_OWN_VOTERS : TARGET_VOTERS)
   const mayReturn = (voter: NodeId): boolean =>
     absentMs(voter) < replaceAfterMs * VACANT_FACTOR ||
     candidates.some(({ node, intermittent }) => node === voter && intermittent === true)
@@ -155,17 +167,23 @@ function withCandidates(
   seats: number,
 ): readonly NodeId[] {
   const chosen = [...staying]
-  const rest = candidates.filter(({ node, steady }) => steady && !isGone(node) && !staying.includes(node))
-  while (chosen.length < seats && rest.length > 0) {
-    const zones = candidates.filter(({ node }) => chosen.includes(node)).map(({ zone }) => zone)
-    const votersIn = (zone: string): number => zones.filter(each => each === zone).length
-    rest.sort(
-      (a, b) =>
-        Number(b.group === group) - Number(a.group === group) ||
-        votersIn(a.zone) - votersIn(b.zone) ||
-        (a.node < b.node ? -1 : 1),
-    )
-    chosen.push(rest.shift()!.node)
+  if (chosen.length >= seats) return chosen
+  const perZone = new Map<string, number>()
+  const votersIn = (zone: string): number => perZone.get(zone) ?? 0
+  for (const { node, zone } of candidates) if (staying.includes(node)) perZone.set(zone, votersIn(zone) + 1)
+  const compare = (a: VoterCandidate, b: VoterCandidate): number =>
+    Number(b.group === group) - Number(a.group === group) ||
+    votersIn(a.zone) - votersIn(b.zone) ||
+    (a.node < b.node ? -1 : 1)
+  while (chosen.length < seats) {
+    let best: VoterCandidate | undefined
+    for (const each of candidates) {
+      const isBetter = each.steady && (best === undefined || compare(each, best) < 0)
+      if (isBetter && !chosen.includes(each.node) && !isGone(each.node)) best = each
+    }
+    if (best === undefined) break
+    chosen.push(best.node)
+    perZone.set(best.zone, votersIn(best.zone) + 1)
   }
   return chosen
 }

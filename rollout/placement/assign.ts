@@ -19,7 +19,19 @@ export interface ReplicaHost {
   readonly lacksMemory?: boolean
 }
 
+interface Wanted {
+  readonly replicas: number
+  readonly pinned: boolean
+}
+
 const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
+
+const mayStay = ({ matches, state, lacksMemory }: ReplicaHost, pinned: boolean): boolean =>
+  matches && (pinned || (!lacksMemory && (state === 'up' || state === 'down')))
+
+/** Whether the assigned hosts can keep all replicas, so that `assignReplicas` would choose no other. */
+export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly ReplicaHost[]): boolean =>
+  assigned.filter(host => mayStay(host, pinned)).length >= replicas
 
 /**
  * The hosts that should run an app, given those that are assigned now. It moves nothing without need, spreads replicas
@@ -28,43 +40,58 @@ const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
  * that lacks memory gets no replica, and one that it has is to move.
  */
 export function assignReplicas(
-  { replicas, pinned }: { readonly replicas: number; readonly pinned: boolean },
+  { replicas, pinned }: Wanted,
   current: readonly NodeId[],
   hosts: readonly ReplicaHost[],
 ): { assignment: NodeId[]; outgoing: NodeId[] } {
-  const assigned = hosts.filter(({ node }) => current.includes(node))
+  const isCurrent = new Set(current)
+  const assigned = hosts.filter(({ node }) => isCurrent.has(node))
   const chosen: ReplicaHost[] = []
+  const isChosen = new Set<ReplicaHost>()
+  const perZone = new Map<string, number>()
+  const compare = comparing(perZone)
   const fillFrom = (pool: readonly ReplicaHost[]): void => {
-    let left = pool.filter(host => host.matches && !chosen.includes(host))
-    while (chosen.length < replicas && left.length > 0) {
-      const best = bestOf(left, chosen)
+    if (chosen.length >= replicas) return
+    // Choosing a host does not change the order within its zone, so only the first of each zone can be next.
+    const zones = byZone(pool.filter(host => host.matches && !isChosen.has(host)).sort((a, b) => compare(b, a)))
+    while (chosen.length < replicas && zones.size > 0) {
+      const best = [...zones.values()].map(left => left.at(-1)!).reduce((a, b) => (compare(a, b) <= 0 ? a : b))
+      const left = zones.get(best.zone)!
+      left.pop()
+      if (left.length === 0) zones.delete(best.zone)
       chosen.push(best)
-      left = left.filter(host => host !== best)
+      isChosen.add(best)
+      perZone.set(best.zone, (perZone.get(best.zone) ?? 0) + 1)
     }
   }
-  fillFrom(
-    assigned.filter(({ state, lacksMemory }) => pinned || (!lacksMemory && (state === 'up' || state === 'down'))),
-  )
+  fillFrom(assigned.filter(host => mayStay(host, pinned)))
   fillFrom(hosts.filter(({ state, lacksMemory }) => state === 'up' && !lacksMemory))
   fillFrom(assigned)
   const starting = pinned
     ? []
     : chosen.filter(({ state, replica }) => (state === 'up' || state === 'down') && replica !== 'serving')
   const outgoing = assigned
-    .filter(host => !chosen.includes(host) && host.replica === 'serving' && host.state !== 'lost')
+    .filter(host => !isChosen.has(host) && host.replica === 'serving' && host.state !== 'lost')
     .slice(0, starting.length)
   const ids = (some: readonly ReplicaHost[]): NodeId[] => some.map(({ node }) => node).sort()
   return { assignment: ids(chosen), outgoing: ids(outgoing) }
 }
 
-function bestOf(hosts: readonly ReplicaHost[], chosen: readonly ReplicaHost[]): ReplicaHost {
-  const perZone = new Map<string, number>()
-  for (const { zone } of chosen) perZone.set(zone, (perZone.get(zone) ?? 0) + 1)
-  const compare = (a: ReplicaHost, b: ReplicaHost): number =>
+function byZone(hosts: readonly ReplicaHost[]): Map<string, ReplicaHost[]> {
+  const zones = new Map<string, ReplicaHost[]>()
+  for (const host of hosts) {
+    if (!zones.has(host.zone)) zones.set(host.zone, [])
+    zones.get(host.zone)!.push(host)
+  }
+  return zones
+}
+
+/** Orders hosts best first, given how many replicas each zone has. */
+const comparing =
+  (perZone: ReadonlyMap<string, number>) =>
+  (a: ReplicaHost, b: ReplicaHost): number =>
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
     Number(a.lacksMemory === true) - Number(b.lacksMemory === true) ||
     (perZone.get(a.zone) ?? 0) - (perZone.get(b.zone) ?? 0) ||
     a.load - b.load ||
     (a.node < b.node ? -1 : 1)
-  return hosts.reduce((a, b) => (compare(a, b) <= 0 ? a : b))
-}

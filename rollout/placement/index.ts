@@ -1,3 +1,3 @@
 // Decides which hosts run an app. Pure: voters commit what `assignReplicas` returns, and each host applies `isPlaced`.
-export { assignReplicas, type ReplicaHost } from './assign.ts'
+export { assignReplicas, isSettled, type ReplicaHost } from './assign.ts'
 export { type HostLabels, isPlaced, matchesPlacement, selectorsOf } from './match.ts'

@@ -12,6 +12,7 @@ import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
 import { settled } from '../ledger/apps/target.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { isDenied } from '../ledger/exclusions.ts'
+import { rosterIndex } from '../ledger/roster.ts'
 import { activePhase, hasFailed, isForward, isOver } from '../ledger/stages.ts'
 import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
 import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
@@ -88,7 +89,7 @@ function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan
  * moved only for its step.
  */
 function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
-  const index = plan.roster.indexOf(node)
+  const index = rosterIndex(plan, node)
   if (index < 0 || !isForward(activePhase(value))) return false
   if (plan.placement !== undefined || isUndeployment(plan.version)) return true
   return value.phase !== 'paused' && ![value.ok, value.failed, value.writtenOff].some(bits => hasBit(bits, index))

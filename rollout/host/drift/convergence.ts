@@ -12,7 +12,17 @@ import {
   type Standing,
 } from '../../../protocol/index.ts'
 import { hasBit } from '../../ledger/bits.ts'
-import { type AppState, isBehind, isDenied, isFenced, isOver, type PlanLookup, settled } from '../../ledger/index.ts'
+import {
+  type AppState,
+  isBehind,
+  isDenied,
+  isFenced,
+  isOver,
+  type Permit,
+  type PlanLookup,
+  rosterIndex,
+  settled,
+} from '../../ledger/index.ts'
 import type { HostLabels } from '../../placement/index.ts'
 import { type Desired, desiredImage } from '../../replacement/desired.ts'
 
@@ -52,7 +62,7 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
     return isWrittenOff
       ? { state: 'held', reason: 'it was written off' }
       : { state: 'down', reason: `it is ${member.status}` }
-  const permit = value.permits.find(({ node, kind }) => node === member.id && kind === 'drain')
+  const permit = drainsOf(value).get(member.id)
   if (isWrittenOff || permit !== undefined) {
     const { problem, command } = diagnoseHost({ ...member, permit, isWrittenOff }, [])
     return { state: 'held', reason: `it ${problem}`, remedy: command }
@@ -62,6 +72,15 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
   return whyHeld(input, target) ?? progressOf(input, status)
 }
+
+/** Each member of a group is looked up in the same permits. */
+function drainsOf({ permits }: AppState): ReadonlyMap<NodeId, Permit> {
+  const known =
+    drains.get(permits) ?? new Map(permits.filter(({ kind }) => kind === 'drain').map(each => [each.node, each]))
+  drains.set(permits, known)
+  return known
+}
+const drains = new WeakMap<readonly Permit[], ReadonlyMap<NodeId, Permit>>()
 
 const desiredOf = ({ now, value, plans, host, member, status }: ConvergenceInput): Desired =>
   desiredImage({
@@ -75,14 +94,16 @@ const desiredOf = ({ now, value, plans, host, member, status }: ConvergenceInput
   })
 
 /** The member's position in the roster of the app's rollout, or -1. */
-const rosterIndex = ({ value, plans, member }: ConvergenceInput): number =>
-  (value.plan === null ? undefined : plans(value.plan))?.body.roster.indexOf(member.id) ?? -1
+function positionOf({ value, plans, member }: ConvergenceInput): number {
+  const plan = value.plan === null ? undefined : plans(value.plan)
+  return plan === undefined ? -1 : rosterIndex(plan.body, member.id)
+}
 
 /** During a rollout that leaves the member out, the target decides. */
 function isUnselected(input: ConvergenceInput): boolean {
   const { value, host } = input
   const isRunning = !isOver(value.phase)
-  if (isRunning && (rosterIndex(input) >= 0 || (value.terms?.select != null && host.matches(value.terms.select))))
+  if (isRunning && (positionOf(input) >= 0 || (value.terms?.select != null && host.matches(value.terms.select))))
     return false
   const desired = desiredOf(isRunning ? { ...input, value: { ...value, phase: 'done' } } : input)
   return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(input)
@@ -91,7 +112,7 @@ function isUnselected(input: ConvergenceInput): boolean {
 /** Whether the finished plan still has a step for the member, as for one that was drained meanwhile. */
 function catchesUp(input: ConvergenceInput): boolean {
   const { value, plans } = input
-  const index = rosterIndex(input)
+  const index = positionOf(input)
   return index >= 0 && isBehind(value, plans(value.plan!)!.body, index)
 }
 
@@ -104,7 +125,7 @@ function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined 
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })
   const desired = desiredOf(input)
   if (desired.type === 'stay') return held(desired.reason)
-  const index = rosterIndex(input)
+  const index = positionOf(input)
   if (value.phase === 'done' && index >= 0 && hasBit(value.failed, index))
     return held(`it failed in generation ${value.generation}; repair it and roll the target out again`)
   return member.features.includes('converge')

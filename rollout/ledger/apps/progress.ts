@@ -3,6 +3,7 @@ import { clearBit, hasBit, setBit } from '../bits.ts'
 import { skippable } from '../departures.ts'
 import { deny, isFenced } from '../exclusions.ts'
 import { refuse } from '../refusal.ts'
+import { rosterIndex } from '../roster.ts'
 import { seatOf } from '../seat.ts'
 import {
   activePhase,
@@ -197,7 +198,7 @@ export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf
 
 export function skip(app: AppState, plan: Plan, nodes: readonly NodeId[]): AppState | Refusal {
   const named = new Set(nodes)
-  const indexes = skippable(app, plan).flatMap(node => (named.has(node) ? plan.roster.indexOf(node) : []))
+  const indexes = skippable(app, plan).flatMap(node => (named.has(node) ? rosterIndex(plan, node) : []))
   if (indexes.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
   return advance({ ...app, writtenOff: indexes.reduce((bits, index) => setBit(bits, index), app.writtenOff) }, plan)
 }

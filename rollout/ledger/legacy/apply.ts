@@ -4,6 +4,7 @@ import { skippable } from '../departures.ts'
 import { deny, fence, isDenied, isFenced } from '../exclusions.ts'
 import { isRefusal, refuse } from '../refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
+import { rosterIndex } from '../roster.ts'
 import { seatOf } from '../seat.ts'
 import {
   activePhase,
@@ -366,6 +367,6 @@ function skip(
   const named = new Set(nodes)
   const skipped = skippable(value, plan).filter(node => named.has(node))
   if (skipped.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
-  const writtenOff = skipped.reduce((bits, node) => setBit(bits, plan.roster.indexOf(node)), value.writtenOff)
+  const writtenOff = skipped.reduce((bits, node) => setBit(bits, rosterIndex(plan, node)), value.writtenOff)
   return advance({ ...value, writtenOff, progressAt: now }, plan)
 }
