@@ -59,11 +59,9 @@ const keyObjects = new Map<PublicKey, KeyObject>()
 function keyObject(key: PublicKey): KeyObject {
   let object = keyObjects.get(key)
   if (object === undefined) {
-    object = createPublicKey({
-      key: Buffer.concat([SPKI_PREFIX, Buffer.from(key, 'hex')]),
-      format: 'der',
-      type: 'spki',
-    })
+    // OpenSSL 3 takes as long to parse a key in DER as to verify a signature.
+    const x = Buffer.from(key, 'hex').toString('base64url')
+    object = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' })
     if (keyObjects.size > 20_000) keyObjects.clear() // bounded: untrusted peers can send any number of keys
     keyObjects.set(key, object)
   }

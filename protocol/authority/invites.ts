@@ -2,11 +2,12 @@ import { FleetError } from '../errors.ts'
 import { open, type Statement } from '../statement.ts'
 import { CERTIFICATE, type Certificate, INVITE, INVITE_REVOCATION, type Invite } from '../statements/admission.ts'
 import { assertOperator, isSignedByOperator, wasEverOperator } from './checks.ts'
+import { openOrReuse } from './last-opened.ts'
 import type { Authority } from './types.ts'
 
 /** Verifies that a current or former operator signed the invite. */
 export function openInvite(authority: Authority, bytes: Uint8Array): Statement<Invite> {
-  const invite = open(INVITE, authority.fleet, bytes)
+  const invite = openOrReuse(INVITE, authority.fleet, bytes)
   if (!wasEverOperator(authority, invite))
     throw new FleetError('unauthorized', 'the invite is not signed by an operator of this fleet')
   return invite

@@ -8,6 +8,7 @@ import { isNodeVerb, ORDER, type Order, PLAN, type Plan } from '../statements/ro
 import { approvalsMissing, mayOrderCopies } from './authority.ts'
 import { assertNotFromTheFuture, assertOperator, isSignedByOperator, wasEverOperator } from './checks.ts'
 import { covers, grantsOf } from './grants.ts'
+import { openOrReuse } from './last-opened.ts'
 import type { Authority } from './types.ts'
 
 /** Verifies a statement that a current operator must have signed. */
@@ -22,7 +23,7 @@ function openOperatorStatement<T>(kind: StatementKind<T>, authority: Authority, 
  * `unauthorized` with the number missing. Expiry is checked later, before each step.
  */
 export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
-  const plan = open(PLAN, authority.fleet, bytes)
+  const plan = openOrReuse(PLAN, authority.fleet, bytes)
   const lacking = approvalsMissing(authority, plan)
   if (lacking > 0) {
     if (!isSignedByOperator(authority, plan) && grantsOf(authority.policy, plan.signers).length > 0)
@@ -42,7 +43,7 @@ export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Pla
  * running ledger. Use `openPlan` for a plan that is about to start.
  */
 export function openStoredPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
-  const plan = open(PLAN, authority.fleet, bytes)
+  const plan = openOrReuse(PLAN, authority.fleet, bytes)
   if (!authority.chain.some(({ body }) => approvalsMissing({ policy: body }, plan) === 0))
     throw new FleetError(
       'unauthorized',

@@ -1,0 +1,16 @@
+import type { FleetId } from '../ids.ts'
+import { open, type Statement, type StatementKind } from '../statement.ts'
+
+const last = new Map<StatementKind<unknown>, { readonly bytes: Buffer; readonly statement: Statement<unknown> }>()
+
+/**
+ * `open` that remembers the last statement of each kind. Thousands of records carry the same invite, and a plan for
+ * thousands of hosts is opened several times on its way to the ledger. Who may sign it is still checked each time.
+ */
+export function openOrReuse<T>(kind: StatementKind<T>, fleet: FleetId, bytes: Uint8Array): Statement<T> {
+  const known = last.get(kind as StatementKind<unknown>)
+  if (known?.statement.fleet === fleet && known.bytes.equals(bytes)) return known.statement as Statement<T>
+  const statement = open(kind, fleet, bytes)
+  last.set(kind as StatementKind<unknown>, { bytes: Buffer.from(bytes), statement })
+  return statement
+}
