@@ -10,6 +10,7 @@ import type { DetectorActions, DetectorTraffic } from './detector/types.ts'
 import { createOutput, type Output } from './output.ts'
 import { createNeighbourhood, type Neighbourhood } from './overlay/neighbourhood.ts'
 import { createOverlay, type Overlay } from './overlay/overlay.ts'
+import { createStrays, type Strays } from './overlay/strays.ts'
 import { createNodeIndex } from './state/node-index.ts'
 import { createTable, type MembershipTable } from './state/table.ts'
 import type { MembershipInit } from './state/types.ts'
@@ -26,6 +27,7 @@ export interface Components {
   readonly table: MembershipTable
   readonly overlay: Overlay
   readonly neighbourhood: Neighbourhood
+  readonly strays: Strays
   readonly localNode: LocalNode
   readonly author: Author
   readonly merger: Merger
@@ -49,7 +51,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
   const nodeIndex = init.nodeIndex ?? createNodeIndex()
   const table = createTable(nodeIndex)
   if (like !== undefined) table.copy(like.table)
-  const strays = init.peers.filter(([node]) => node !== self && table.entries.get(node) === undefined)
+  const unlisted = init.peers.filter(([node]) => node !== self && table.entries.get(node) === undefined)
   const overlay = createOverlay(self, nodeIndex, like?.overlay)
   const awareness = createAwareness()
   const { leadMs = () => 0 } = init
@@ -58,7 +60,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
   const localNode = createLocalNode(init, () => table.entries.size)
   const output = createOutput(init.now)
   const { emit, send, publish } = output
-  const neighbourhood = createNeighbourhood(init, { nodeIndex, table, overlay, localNode, output, strays })
+  const neighbourhood = createNeighbourhood(init, { nodeIndex, table, overlay, localNode, output, strays: unlisted })
   const { book, redial, topology, addressesOf } = neighbourhood
   const directAt = new Map<NodeId, Millis>()
   const relays = createIndirectProbes(profile)
@@ -165,13 +167,22 @@ export function createComponents(init: MembershipInit, like: Components | undefi
   const author = createAuthor(init, { table, overlay, localNode, tracker, timers, merger, output })
 
   if (like !== undefined) tracker.copy(like.tracker)
-  for (const [node] of strays) overlay.put(node, 'lost')
+  const strays = createStrays(
+    unlisted.map(([node]) => node),
+    random,
+    node => {
+      // Its record may have arrived meanwhile, or it may have left or been revoked.
+      if (book.has(node) && table.entries.get(node) === undefined) overlay.put(node, 'lost')
+    },
+  )
+  strays.placeBatch()
   return {
     self,
     output,
     table,
     overlay,
     neighbourhood,
+    strays,
     localNode,
     author,
     merger,

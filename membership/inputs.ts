@@ -11,6 +11,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
 
   const wake = (now: Millis): void => {
     if (!attached() || !cutOff()) absence.informed(now)
+    components.strays.placeBatch()
     detector.wake(now)
     redial.wake(now)
     for (const { asker, serial } of relays.expired(now)) output.send(asker, { type: 'relayed', serial, alive: false })

@@ -45,7 +45,14 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     millis(
       Math.max(
         now + 5,
-        Math.min(watchedAt(input), redial.nextAt(), tracker.nextAt(), localNode.nextAt(), book.nextAt()),
+        Math.min(
+          watchedAt(input),
+          redial.nextAt(),
+          tracker.nextAt(),
+          localNode.nextAt(),
+          book.nextAt(),
+          components.strays.nextAt(),
+        ),
       ),
     )
 
@@ -77,6 +84,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       const member = tracker.members.get(node)
       return member === undefined || member.reaped ? undefined : viewOf(member)
     },
+    changes: () => table.changes.take() ?? [...tracker.members.values()].map(({ id }) => id),
     status(node) {
       const member = tracker.members.get(node)
       return member?.reaped === false ? member.status : undefined
@@ -89,12 +97,9 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     hasRoomFor: document => table.documents.has(documentId(document)) || table.hasRoomFor(document),
     knows: node => tracker.members.has(node) || book.of(node).length > 0,
     stats() {
-      const count = { alive: 0, failed: 0, left: 0 }
-      for (const { status, reaped } of tracker.members.values()) {
-        if (reaped) continue
-        if (status === 'alive' || status === 'suspect') count.alive += 1
-        else if (status === 'failed' || status === 'left') count[status] += 1
-      }
+      const { countListed } = tracker.members
+      const alive = countListed('alive') + countListed('suspect')
+      const count = { alive, failed: countListed('failed'), left: countListed('left') }
       const { documents, documentBytes } = table.stats()
       return { healthScore: awareness.score, ...count, documents, documentBytes, coordinateResets: coordinates.resets }
     },

@@ -22,6 +22,8 @@ export interface CurrentMembers {
  */
 export interface AddressBook {
   of(node: NodeId): readonly Address[]
+  /** Whether the book holds the addresses of a node that is not in the table. */
+  has(node: NodeId): boolean
   nodes(): readonly NodeId[]
   /** Notes that the node's record is now in the table. True if its addresses differ from `known`. */
   learn(now: Millis, node: NodeId, addresses: readonly Address[], known: readonly Address[]): boolean
@@ -53,6 +55,7 @@ export function createAddressBook(peers: Peers, written: boolean, present: Curre
   }
   return {
     of: node => strays.get(node) ?? [],
+    has: node => strays.has(node),
     nodes: () => all().map(([node]) => node),
     learn(now, node, addresses, known) {
       if (addresses.length === 0) return false

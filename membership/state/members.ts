@@ -82,6 +82,8 @@ export interface MemberStore {
   values(): IterableIterator<Member>
   having(...statuses: readonly Status[]): IterableIterator<Member>
   count(status: Status): number
+  /** Like `count`, without the reaped members. */
+  countListed(status: Status): number
   /** Copies the members of another store that shares the node index. */
   copy(other: MemberStore): void
   readonly columns: Pick<Columns, 'marks' | 'since' | 'heardAt'>
@@ -95,9 +97,16 @@ interface Columns {
   heardAt: Float64Array
   readonly rare: Map<number, Rare>
   readonly counts: number[]
+  /** The part of `counts` that is reaped. */
+  readonly reaped: number[]
 }
 
 const statusAt = ({ marks }: Columns, row: number): number => (marks[row]! & ~FLAGS) - 1
+function tally(columns: Columns, row: number, change: 1 | -1): void {
+  const status = statusAt(columns, row)
+  columns.counts[status]! += change
+  if ((columns.marks[row]! & REAPED) !== 0) columns.reaped[status]! += change
+}
 function rarely({ rare }: Columns, row: number): Rare {
   let known = rare.get(row)
   if (known === undefined) {
@@ -123,30 +132,27 @@ class Handle implements Member {
     return STATUSES[statusAt(this.#of, this.row)]!
   }
   set status(status) {
-    const { marks, counts } = this.#of
-    const index = STATUSES.indexOf(status)
-    counts[statusAt(this.#of, this.row)]! -= 1
-    counts[index]! += 1
-    marks[this.row] = (marks[this.row]! & FLAGS) | (index + 1)
+    this.#mark((this.#of.marks[this.row]! & FLAGS) | (STATUSES.indexOf(status) + 1))
   }
   get since(): Millis {
     return this.#of.since[this.row] as Millis
   }
   set since(at) {
     this.#of.since[this.row] = at
+    this.#changed()
   }
   get heardAt(): Millis {
     return this.#of.heardAt[this.row] as Millis
   }
   set heardAt(at) {
     this.#of.heardAt[this.row] = at
+    if (this.entry.record.body.class === 'intermittent') this.#changed()
   }
   get reaped(): boolean {
     return (this.#of.marks[this.row]! & REAPED) !== 0
   }
   set reaped(reaped) {
-    if (reaped) this.#of.marks[this.row]! |= REAPED
-    else this.#of.marks[this.row]! &= ~REAPED
+    this.#mark((this.#of.marks[this.row]! & ~REAPED) | (reaped ? REAPED : 0))
   }
   get missing(): boolean {
     return (this.#of.marks[this.row]! & MISSING) !== 0
@@ -161,18 +167,29 @@ class Handle implements Member {
   }
   set coordinate(coordinate) {
     if (coordinate !== undefined || this.#of.rare.has(this.row)) rarely(this.#of, this.row).coordinate = coordinate
+    this.#changed()
   }
   get rtt(): number | undefined {
     return this.#of.rare.get(this.row)?.rtt
   }
   set rtt(rtt) {
     rarely(this.#of, this.row).rtt = rtt
+    this.#changed()
   }
   get notifiedAt(): number {
     return this.#of.rare.get(this.row)?.notifiedAt ?? 0
   }
   set notifiedAt(at) {
     rarely(this.#of, this.row).notifiedAt = at
+  }
+  #mark(mark: number): void {
+    tally(this.#of, this.row, -1)
+    this.#of.marks[this.row] = mark
+    tally(this.#of, this.row, 1)
+    this.#changed()
+  }
+  #changed(): void {
+    this.#of.table.changes.note(this.id)
   }
 }
 
@@ -184,8 +201,9 @@ export function createMemberStore(nodeIndex: NodeIndex, table: MemberTable): Mem
     heardAt: new Float64Array(0),
     rare: new Map(),
     counts: STATUSES.map(() => 0),
+    reaped: STATUSES.map(() => 0),
   }
-  const { counts } = all
+  const { counts, reaped } = all
 
   const handle = (row: number): Member => new Handle(all, nodeIndex.nodes[row]!)
   const present = (indexed: IndexedNode | undefined): indexed is IndexedNode =>
@@ -207,12 +225,14 @@ export function createMemberStore(nodeIndex: NodeIndex, table: MemberTable): Mem
       all.marks[indexed.row] = 1
       all.since[indexed.row] = now
       all.heardAt[indexed.row] = now
-      counts[0]! += 1
+      tally(all, indexed.row, 1)
+      table.changes.note(node)
       members.size += 1
       return new Handle(all, indexed)
     },
     delete({ id, row }) {
-      counts[statusAt(all, row)]! -= 1
+      tally(all, row, -1)
+      table.changes.note(id)
       all.marks[row] = 0
       all.rare.delete(row)
       members.size -= 1
@@ -227,13 +247,17 @@ export function createMemberStore(nodeIndex: NodeIndex, table: MemberTable): Mem
       for (let row = 0; row < all.marks.length; row++) if (wanted.includes(all.marks[row]! & ~FLAGS)) yield handle(row)
     },
     count: status => counts[STATUSES.indexOf(status)]!,
+    countListed: status => members.count(status) - reaped[STATUSES.indexOf(status)]!,
     copy(other) {
       const { length } = nodeIndex.nodes
       all.marks = other.columns.marks.slice(0, length)
       all.since = other.columns.since.slice(0, length)
       all.heardAt = other.columns.heardAt.slice(0, length)
       members.size = other.size
-      for (const [index, status] of STATUSES.entries()) counts[index] = other.count(status)
+      for (const [index, status] of STATUSES.entries()) {
+        counts[index] = other.count(status)
+        reaped[index] = other.count(status) - other.countListed(status)
+      }
     },
   }
   return members

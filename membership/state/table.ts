@@ -1,4 +1,5 @@
 import type { Digest, Dismissal, NodeId, NodeRecord, Statement, Suspicion, Vitals } from '../../protocol/index.ts'
+import { createMemberChanges, type MemberChanges } from './changes.ts'
 import { BUCKETS, createBucketIndex, leafOf, PARTS_BYTES } from './digest-tree.ts'
 import { voids, withDismissal } from './dismissals.ts'
 import { createDocumentQuota } from './document-quota.ts'
@@ -48,6 +49,7 @@ export interface Entries {
 /** The statements about members. Each merge returns true if it changed an entry. */
 export interface MemberTable {
   readonly entries: Entries
+  readonly changes: MemberChanges
   mergeRecord(statement: Statement<NodeRecord>): boolean
   mergeVitals(statement: Statement<Vitals>): boolean
   mergeSuspicion(statement: Statement<Suspicion>, observer: NodeId): boolean
@@ -238,6 +240,7 @@ function createMemberTable(
   /** By row of the node index. */
   let held: (MemberEntry | undefined)[] = []
   const orphans = new Map<NodeId, OtherStatements>()
+  const changes = createMemberChanges()
 
   const at = (node: NodeId): MemberEntry | undefined => {
     const indexed = nodeIndex.lookup(node)
@@ -257,6 +260,7 @@ function createMemberTable(
     sums.toggle(bucket, entry)
     while (held.length < row) held.push(undefined)
     held[row] = entry
+    changes.note(entry.node)
   }
   /** Holds a statement about a node whose record has not arrived yet. */
   const orphan = (node: NodeId, change: (known: OtherStatements) => Partial<OtherStatements>): void => {
@@ -267,6 +271,7 @@ function createMemberTable(
 
   return {
     entries,
+    changes,
 
     mergeRecord(statement) {
       const { node } = statement.body

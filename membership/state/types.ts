@@ -142,6 +142,8 @@ export interface Membership {
   step(now: Millis, input: MembershipInput): MembershipEffect[]
   members(): readonly MemberSnapshot[]
   member(node: NodeId): MemberSnapshot | undefined
+  /** The nodes whose `member` may have changed since the last call. The first call returns all. For one caller only. */
+  changes(): readonly NodeId[]
   /** Cheaper than `member`, for callers that look up many nodes. */
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined

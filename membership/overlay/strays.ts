@@ -1,0 +1,20 @@
+import type { NodeId, Random } from '../../protocol/index.ts'
+
+/** Placing a peer on the rings takes two hashes and an insertion into each ring. */
+const BATCH = 256
+
+/** The peers of an earlier run, which are put on the rings a batch at a time so that no step takes long. */
+export interface Strays {
+  placeBatch(): void
+  /** 0 while some are left, and then Infinity. */
+  nextAt(): number
+}
+
+export function createStrays(nodes: readonly NodeId[], random: Random, place: (node: NodeId) => void): Strays {
+  // Otherwise all hosts of a fleet that restarts would first dial the same few.
+  const left = nodes.length > BATCH ? random.shuffle(nodes) : [...nodes]
+  return {
+    placeBatch: () => left.splice(0, BATCH).forEach(place),
+    nextAt: () => (left.length > 0 ? 0 : Number.POSITIVE_INFINITY),
+  }
+}
