@@ -23,3 +23,9 @@ export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
     applyFlag()
   }
 }
+
+/** Restores V8's default until the process ends. */
+export function keepCompilingPromptly(): void {
+  jobs += 1
+  applyFlag()
+}

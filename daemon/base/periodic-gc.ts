@@ -1,5 +1,6 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { isTunedForLargeFleet } from './large-fleet.ts'
 
 /** V8 collects only when it allocates, which an idle daemon rarely does, so collections are forced at this interval. */
 const INTERVAL_MS = 300_000
@@ -26,8 +27,12 @@ export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
     collections += 1
     heapAfter = process.memoryUsage().heapUsed
   }
-  const interval = setInterval(collect, INTERVAL_MS).unref()
-  const first = setTimeout(collect, FIRST_DELAY_MS).unref()
+  // In a large fleet gossip keeps V8 collecting, and a forced collection would stop the daemon for a second.
+  const collectIfSmall = (): void => {
+    if (!isTunedForLargeFleet()) collect()
+  }
+  const interval = setInterval(collectIfSmall, INTERVAL_MS).unref()
+  const first = setTimeout(collectIfSmall, FIRST_DELAY_MS).unref()
   process.on('SIGUSR2', collect)
   return {
     collections: () => collections,
