@@ -90,8 +90,9 @@ async function followName(init: JoinNamesInit, name: Address, signal: AbortSigna
 /** The records that do not lead to a live member, as far as this node knows. Also drops expired answers. */
 function unknownRecords(init: JoinNamesInit, records: readonly Address[], answers: Answers): readonly Address[] {
   const alive = init.members().filter(({ status }) => status === 'alive')
+  const ids = new Set(alive.map(({ id }) => id))
   for (const [record, { peer, at }] of answers)
-    if (init.now() - at > ANSWER_VALID_MS || !alive.some(({ id }) => id === peer)) answers.delete(record)
+    if (init.now() - at > ANSWER_VALID_MS || !ids.has(peer)) answers.delete(record)
   const advertised = new Set(alive.flatMap(({ addresses }) => addresses))
   return records.filter(record => !advertised.has(record) && !answers.has(record))
 }

@@ -19,12 +19,15 @@ import {
   type Plan,
   type Statement,
 } from '../../protocol/index.ts'
+import { tuneForFleetOf } from '../base/large-fleet.ts'
 import { auditRefusals } from './audit/index.ts'
 import type { EventBus } from './event-bus.ts'
 import { createEvents, type Events } from './events/index.ts'
 import { createJoinNames, type JoinNames } from './join-names.ts'
 import { withRealAddressFirst } from './legacy/member-addresses.ts'
+import { createFrameQueue } from './members/frame-queue.ts'
 import { createMembers, type Members } from './members/index.ts'
+import { followMembers, type MemberIndex } from './members/member-index.ts'
 import { createSerfEventMapper } from './members/serf-events.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeLabels } from './trust/index.ts'
@@ -173,12 +176,14 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
           { event: `member-${event}`, node: member.id, name: member.name },
           `${member.name}: ${event}`,
         )
+        if (event === 'join') tuneForFleetOf(directory.members()?.stats().alive ?? 0)
         publishMemberEvent(event, withRealAddressFirst(member))
       },
       onDocument: documents.apply,
       onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
-    directory.attach(withOwnUpdates(withAddressHandling(members, names)))
+    const index = indexOf(members)
+    directory.attach(withOwnUpdates(withIndexAndNames(members, index, names)), index)
     try {
       await startServices(members, labels.group)
     } catch (error) {
@@ -232,15 +237,22 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
   }
 }
 
-/** Membership as the rest of the daemon sees it: real addresses come first, and names to join are followed. */
-function withAddressHandling(members: Members, names: JoinNames): Members {
-  return {
-    ...members,
-    members: () => members.members().map(withRealAddressFirst),
+/** The members as the rest of the daemon sees them, with real addresses first. */
+const indexOf = (members: Members): (() => MemberIndex) =>
+  followMembers({
+    changes: members.changes,
     find(node) {
       const member = members.find(node)
-      return member === undefined ? undefined : withRealAddressFirst(member)
+      return member && withRealAddressFirst(member)
     },
+  })
+
+/** Membership whose members are read from the index, and which follows the names that it is told to join. */
+function withIndexAndNames(members: Members, index: () => MemberIndex, names: JoinNames): Members {
+  return {
+    ...members,
+    members: () => index().all(),
+    find: node => index().find(node),
     join(addresses, peer) {
       members.join(addresses, peer)
       names.follow(addresses)
@@ -249,8 +261,14 @@ function withAddressHandling(members: Members, names: JoinNames): Members {
 }
 
 /** Passes network events to membership and user events. Until the node has joined, they are dropped. */
-function subscribe({ subscriptions, documents, directory }: NodeContext, events: () => Events | undefined): void {
+function subscribe({ subscriptions, documents, directory, log }: NodeContext, events: () => Events | undefined): void {
   const { members } = directory
+  const frames = createFrameQueue({
+    deliver: (peer, frame) => members()?.events.frame(peer, frame),
+    isFirstSync: () => members()?.firstSync() !== 'done',
+    fleetSize: () => directory.all().length,
+    onError: error => log.error({ err: error }, 'failed to handle a membership frame'),
+  })
   subscriptions.links(
     {
       linkUp(peer) {
@@ -258,11 +276,11 @@ function subscribe({ subscriptions, documents, directory }: NodeContext, events:
         events()?.network.linkUp(peer)
       },
       linkDown(peer, cause) {
+        frames.drop(peer)
         members()?.events.linkDown(peer, cause)
         events()?.network.linkDown(peer)
       },
-      frame: (peer, frame) =>
-        isEventFrame(frame) ? events()?.network.frame(peer, frame) : members()?.events.frame(peer, frame),
+      frame: (peer, frame) => (isEventFrame(frame) ? events()?.network.frame(peer, frame) : frames.frame(peer, frame)),
       heard: peer => members()?.events.heard(peer),
       discovered: (peer, addresses) => members()?.events.discovered(peer, addresses),
       moved: addresses => members()?.changeRecord({ addresses: [...addresses] }),

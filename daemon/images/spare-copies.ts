@@ -116,16 +116,19 @@ function candidates(init: SpareCopiesInit, holder: NodeId, prefer: readonly Node
     const count = Number(needsRelay(addresses)) + Number(needsRelay(member.addresses))
     return count === 2 && holder === network.self && network.routeTo(member.id) === 'direct' ? 0 : count
   }
+  const places = new Map(prefer.map((node, place) => [node, place] as const).reverse())
   const rank = (member: MemberSnapshot): number => {
-    const place = prefer.indexOf(member.id)
+    const place = places.get(member.id) ?? -1
     const tier = 4 * Number(member.status !== 'alive') + 2 * Number(place < 0) + Number(member.zone !== zone)
     return (3 * tier + uplinks(member)) * (prefer.length + 1) + Math.max(0, place)
   }
   return members
     .filter(member => member.id !== holder && isReachable(member) && member.class !== 'intermittent' && !member.full)
     .filter(({ features }) => features.includes('releases'))
-    .sort((a, b) => rank(a) - rank(b))
+    .map(member => ({ member, rank: rank(member) }))
+    .sort((a, b) => a.rank - b.rank)
     .slice(0, MAX_CANDIDATES)
+    .map(({ member }) => member)
 }
 
 interface Copy {

@@ -29,7 +29,8 @@ export function electorateOf(
   successor?: NodeId,
 ): Electorate {
   const all = directory.all().filter(member => value.format === undefined || readsAppLedger(member))
-  const replaced = new Set(all.flatMap(member => (directory.isSpare(member) ? [member.replaces!.node] : [])))
+  const replaced = new Set(all.filter(directory.isSpare).map(member => member.replaces!.node))
+  const steadySince = now() - MIN_ALIVE_MS
   const candidates = all.map(
     (member): VoterCandidate => ({
       node: member.id,
@@ -41,7 +42,7 @@ export function electorateOf(
         member.class !== 'intermittent' &&
         member.status === 'alive' &&
         !replaced.has(member.id) &&
-        (member.id === successor || (!directory.isSpare(member) && now() - member.since >= MIN_ALIVE_MS)),
+        (member.id === successor || (!directory.isSpare(member) && member.since <= steadySince)),
     }),
   )
   return {
@@ -54,5 +55,5 @@ export function electorateOf(
 /** The groups that have a ledger, or will need one: those of the members, and those that a policy names. */
 export function groupsOf({ directory, trust }: Pick<NodeContext, 'directory' | 'trust'>): Set<string> {
   const named = trust.authority()?.chain.flatMap(({ body }) => Object.keys(body.groups)) ?? []
-  return new Set([...directory.all().map(({ group }) => group), ...named.filter(group => group !== '*')])
+  return new Set([...directory.groups(), ...named.filter(group => group !== '*')])
 }

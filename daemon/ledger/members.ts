@@ -38,21 +38,15 @@ export const ledgerMembersOf = (
     plans.of(group).length > 0 ||
     handovers.excepts(group) ||
     trust.demand().chain.some(({ body }) => body.groups[group] !== undefined) ||
-    directory.all().some(member => member.group === group),
+    directory.hasGroup(group),
   neighbours: () => directory.members()?.links() ?? [],
   alive: wanted =>
-    directory
-      .all()
-      .filter(({ id, status, group }) => status === 'alive' && id !== network.self && group === (wanted ?? group))
+    (wanted === undefined ? directory.all() : directory.inGroup(wanted))
+      .filter(({ id, status }) => status === 'alive' && id !== network.self)
       .map(({ id }) => id),
 })
 
 export const groupRulesOf = ({ directory, trust }: NodeContext): GroupRules => ({
-  cap: group =>
-    budgetOf(
-      trust.demand().policy,
-      group,
-      directory.all().filter(each => each.group === group && each.status !== 'left').length,
-    ),
+  cap: group => budgetOf(trust.demand().policy, group, directory.sizeOf(group)),
   mayConvert: (value, layer) => mayConvert(value, layer, directory.all()),
 })

@@ -1,6 +1,7 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { mapInTurns } from '../base/turns.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { type AcceptedOffer, type AcceptedOffers, createAcceptedOffers } from './accepted-offers.ts'
 import { electorateOf, groupsOf } from './electorate.ts'
@@ -52,6 +53,7 @@ interface Upkeep extends HandOffInit {
   /** Since when this node has been unable to vote for a group, as after a failed disk write. */
   readonly unableSince: Map<string, number>
   readonly registers: Registers
+  readonly stopped: AbortSignal
 }
 
 export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
@@ -65,6 +67,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   const electorate = (value: LedgerValue, successor?: NodeId): Electorate =>
     electorateOf({ directory, isRevoked, startedAt, replaceAfterMs, now }, value, successor)
   const nameOf = (id: NodeId): string => directory.find(id)?.name ?? id
+  const stopping = new AbortController()
   const upkeep: Upkeep = {
     self: network.self,
     groups,
@@ -77,6 +80,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     log,
     dueAt: new Map(),
     unableSince: new Map(),
+    stopped: stopping.signal,
   }
   let timer: NodeJS.Timeout | undefined
   let left: Promise<readonly KeptVote[]> | undefined
@@ -113,10 +117,15 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
       timer = setInterval(() => {
         void succession.spread()
         forgetSettledOffers(upkeep, accepted)
-        if (!offers.isLeaving()) for (const group of registers.votedGroups(groupsOf(node))) reconcile(upkeep, group)
+        mapInTurns(registers.votedGroups(groupsOf(node)), group => {
+          if (!offers.isLeaving() && !stopping.signal.aborted) reconcile(upkeep, group)
+        }).catch(error => log.error({ err: error }, 'failed to review the voters'))
       }, RECONCILE_INTERVAL_MS)
     },
-    stop: () => clearInterval(timer),
+    stop() {
+      clearInterval(timer)
+      stopping.abort()
+    },
     async handOff(successor, signal) {
       const [failure] = await handOffAll(successor, signal)
       if (failure === undefined) return
@@ -196,7 +205,9 @@ async function change(
   const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
-  const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), signal)
+  // Once the network has stopped, every member would decline at once, and the search would go through them all.
+  const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
+  const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)
   if (voters === undefined) return
   if (voters.length < value.voters.length && (await hasAbsentVoterAnswered(upkeep, electorate))) return
   // The offers take seconds, in which an absent voter may have returned.

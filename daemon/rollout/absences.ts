@@ -8,9 +8,9 @@ const SYNC_MS = 10_000
 /** How long a rollout waits for a failed host, at most. It may only be restarting. */
 const MAX_FAILED_MS = 60_000
 
-/** Tells which of a plan's roster members are gone, as this node sees it. */
+/** Tells which of a plan's roster members are gone, as this node sees it. Use each result at once. */
 export function createPresence(
-  members: Pick<MemberDirectory, 'all' | 'find'>,
+  members: Pick<MemberDirectory, 'successors' | 'find'>,
   now: () => Millis,
   monotonicMs: () => number = () => performance.now(),
 ): (plan: Plan) => Presence {
@@ -26,15 +26,18 @@ export function createPresence(
     return catchesUp && (member.status !== 'failed' || now() - member.since > Math.min(deadline, MAX_FAILED_MS))
   }
 
-  const hasSuccessor = (node: NodeId): boolean =>
-    members
-      .all()
-      .some(each => each.replaces !== null && isReachable(each) && [...predecessors(each.id, members)].includes(node))
+  const replacedHosts = (): Set<NodeId> =>
+    new Set(members.successors().flatMap(each => (isReachable(each) ? [...predecessors(each.id, members)] : [])))
 
   return plan => {
     listedSince ??= monotonicMs()
+    let replaced: ReadonlySet<NodeId> | undefined
     return {
-      isGone: node => isAbsent(node, plan) && !hasSuccessor(node),
+      isGone(node) {
+        if (!isAbsent(node, plan)) return false
+        replaced ??= replacedHosts()
+        return !replaced.has(node)
+      },
       canStandIn(node) {
         const member = members.find(node)
         return isReachable(member) && member?.drained === null && member.features.includes('converge')

@@ -9,7 +9,8 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { type AppState, hasBit, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
-import { failingLayers, type MemberDirectory } from '../cluster/members/directory.ts'
+import type { MemberDirectory } from '../cluster/members/directory.ts'
+import { failingLayers } from '../cluster/members/member-index.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
@@ -97,8 +98,8 @@ export function createRolloutTimers(init: {
   const mayStillFail = ({ layer, ok, failed, permits }: AppState, { roster }: Plan): boolean =>
     roster.some((node, index) => {
       const member = hasBit(ok, index) && !hasBit(failed, index) ? members.find(node) : undefined
-      if (member === undefined || permits.some(permit => permit.node === node)) return false
-      return isReachable(member) && failingLayers(member).includes(layer)
+      if (member === undefined || !isReachable(member) || !failingLayers(member).includes(layer)) return false
+      return !permits.some(permit => permit.node === node)
     })
 
   /** Ends the soak when it is due, and retries until the ledger changes, since there may be no quorum. */

@@ -6,7 +6,6 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
 import { watchForLostRuns } from './jobs/lost-runs.ts'
-import { blockerLookup } from './operator/blockers.ts'
 import { createFailover } from './placement/failover.ts'
 import type { MemoryLimits } from './placement/memory-limits.ts'
 import { createReclaimer } from './reclaimer.ts'
@@ -31,8 +30,7 @@ export function createVoterDuties(
   presence: (plan: Plan) => Presence,
   memory?: MemoryLimits,
 ): VoterDuties {
-  const { network, random, log } = node
-  const members = blockerLookup(node)
+  const { network, directory: members, random, log } = node
   const failover = createFailover(node, ledger, memory)
   const reclaimer = createReclaimer(node, ledger)
   const lostRuns = watchForLostRuns(node, ledger)
@@ -50,11 +48,7 @@ export function createVoterDuties(
 
   /** A new system, and every app under the policy's cap, may wait for other rollouts. It is not stalled while they move. */
   function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
-    const isSystem = members
-      .all()
-      .some(
-        each => each.group === group && each.layers.some(({ layer, wholeHost }) => layer === app.layer && wholeHost),
-      )
+    const isSystem = members.isSystem(group, app.layer)
     const isCapped = budgetOf(node.trust.demand().policy, group, 1) !== undefined
     return isSystem || isCapped ? { ...app, progressAt } : app
   }

@@ -1,5 +1,6 @@
+import { createMemberDirectory, type MemberDirectory } from '../../daemon/cluster/members/directory.ts'
 import type { MemberSnapshot } from '../../membership/index.ts'
-import { type Address, millis, type NodeId } from '../../protocol/index.ts'
+import { type Address, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 
 /** A member that is there and of which nothing more is known than what is given. */
 export const memberView = (name: string, known: Partial<MemberSnapshot> = {}): MemberSnapshot => ({
@@ -31,3 +32,11 @@ export const memberView = (name: string, known: Partial<MemberSnapshot> = {}): M
   since: millis(0),
   ...known,
 })
+
+/** The real directory over a list that the test may change. */
+export function directoryOf(members: readonly object[]): MemberDirectory {
+  const list = () => members.map(member => ({ ...memberView(''), ...member }))
+  const directory = createMemberDirectory(seededRandom(1))
+  directory.attach({ members: list, find: (node: NodeId) => list().find(({ id }) => id === node) } as never)
+  return directory
+}

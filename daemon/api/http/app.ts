@@ -26,6 +26,7 @@ import { scopeOf } from './deployer-scope.ts'
 import { sendDownload } from './download.ts'
 import { filtered, type ResponseFilter } from './filter.ts'
 import type { ApiHandlers, Handler } from './handlers.ts'
+import { hasLongList, jsonInTurns } from './json.ts'
 import { openapi } from './openapi.ts'
 import { serveStream } from './stream.ts'
 
@@ -136,8 +137,12 @@ function assertDeployerRoute({ method, routeOptions: { url } }: FastifyRequest):
 function serveAnswer(app: FastifyInstance, name: string, route: Route, answer: HandlerFor<PlainName>): void {
   app.route({
     ...routeOptionsOf(name, route),
-    handler: async (request, reply) =>
-      answer(request)(receive(route, request) as never, deadlineSignal(request, reply)),
+    async handler(request, reply) {
+      const result = await answer(request)(receive(route, request) as never, deadlineSignal(request, reply))
+      if (!hasLongList(result)) return result
+      const json = await jsonInTurns(result)
+      return reply.type('application/json; charset=utf-8').send(json)
+    },
   })
 }
 

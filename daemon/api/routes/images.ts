@@ -177,6 +177,7 @@ export function replicaHandlers(deps: Deps) {
         .members()
         .filter(member => member.id !== network.self && member.images.includes(digest))
         .map(member => member.id)
+      const offers = new Set(offering)
       return {
         copies: copiesOf(deps, digest),
         peers: [...new Set([...traffic.keys(), ...offering])].map(node => {
@@ -186,7 +187,7 @@ export function replicaHandlers(deps: Deps) {
             name: nameOf(node),
             bytes: seen?.received ?? 0,
             sent: seen?.sent ?? 0,
-            offers: offering.includes(node),
+            offers: offers.has(node),
             banned: seen?.banned !== undefined,
           }
         }),

@@ -28,17 +28,20 @@ interface Change {
  * change with every probe.
  */
 export function createMemberChanges(): (members: readonly MemberView[]) => Change {
-  let before = new Map<NodeId, string>()
+  let before = new Map<NodeId, MemberView>()
   return members => {
-    const now = new Map(members.map(member => [member.id, textOf(member)]))
+    const now = new Map(members.map(member => [member.id, member]))
     const change = {
-      members: members.filter(({ id }) => before.get(id) !== now.get(id)),
+      members: members.filter(member => hasChanged(before.get(member.id), member)),
       gone: [...before.keys()].filter(id => !now.has(id)),
     }
     before = now
     return change
   }
 }
+
+const hasChanged = (before: MemberView | undefined, now: MemberView): boolean =>
+  before !== now && (before === undefined || textOf(before) !== textOf(now))
 
 const textOf = ({ rttMs, estimatedRttMs, ...rest }: MemberView): string => JSON.stringify(rest)
 

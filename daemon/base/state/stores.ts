@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import * as z from 'zod'
 import { type Address, type Digest, decode, encode, LIMITS, type NodeId, parseNodeId } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../serial-queue.ts'
+import { mapInTurns } from '../turns.ts'
 import { damagedFileError, type Files } from './files.ts'
 
 /** What proves this node's membership of its fleet. */
@@ -70,16 +71,17 @@ const envelope = (max: number) =>
 const fleetSchema = z.tuple([z.array(envelope(LIMITS.policy)).min(1), envelope(LIMITS.certificate)])
 const revocationsSchema = z.array(envelope(LIMITS.revocation))
 const addressesSchema = z.array(z.string().transform(text => text as Address))
-const peersSchema = z.array(z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema]))
+const peerSchema = z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema])
+const parsePeers = (raw: unknown) => mapInTurns(z.array(z.unknown()).parse(raw), peer => peerSchema.parse(peer))
 
 /** `root` is only for messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
   /** Reads and validates a file. Throws `corrupt`. */
-  const load = async <T>(name: string, schema: z.ZodType<T>): Promise<T | undefined> => {
+  const load = async <T>(name: string, schema: { parse(raw: unknown): T | Promise<T> }): Promise<T | undefined> => {
     const bytes = await files.readFile(name)
     if (bytes === undefined) return undefined
     try {
-      return schema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
+      return await schema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
     } catch {
       throw damagedFileError(name, join(root, name))
     }
@@ -106,7 +108,7 @@ export function createStores(files: Omit<Files, 'check' | 'close'>, root: string
         }),
     },
     peers: {
-      load: async () => (await load('peers', peersSchema)) ?? [],
+      load: async () => (await load('peers', { parse: parsePeers })) ?? [],
       save: peers => files.writeDurably('peers', encode(peers)),
     },
     bootstrap: {

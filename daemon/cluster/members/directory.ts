@@ -9,14 +9,19 @@ import {
   type Random,
 } from '../../../protocol/index.ts'
 import type { UnavailableMember } from '../../../rollout/index.ts'
+import { failingLayers, MemberIndex } from './member-index.ts'
 import type { Members } from './members.ts'
 
 /** The fleet's members as this node knows them. Empty until the daemon has joined a fleet. */
-export interface MemberDirectory {
+export interface MemberDirectory
+  extends Pick<MemberIndex, 'named' | 'successors' | 'groups' | 'hasGroup' | 'inGroup' | 'sizeOf' | 'isSystem'> {
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
-  /** Attaches the running membership on joining a fleet; undefined detaches it after a failed join. */
-  attach(members: Members | undefined): void
+  /**
+   * Attaches the running membership on joining a fleet; undefined detaches it after a failed join. Without `index`, as
+   * in the simulator, each lookup indexes the list anew.
+   */
+  attach(members: Members | undefined, index?: () => MemberIndex): void
   all(): readonly MemberSnapshot[]
   find(node: NodeId): MemberSnapshot | undefined
   knows(node: NodeId): boolean
@@ -38,39 +43,48 @@ export interface MemberDirectory {
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
-/** fleetd 0.1 reports only the health of the whole host. */
-export const failingLayers = ({ layers, health }: Pick<MemberSnapshot, 'layers' | 'health'>): string[] =>
-  layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
-
 const unavailable = (members: readonly MemberSnapshot[]): UnavailableMember[] =>
   members.slice(0, LIMITS.roster).map(({ id, zone }) => ({ node: id, zone }))
 
 export function createMemberDirectory(random: Random): MemberDirectory {
   let members: Members | undefined
-  const membersOf = (group: string): MemberSnapshot[] =>
-    roster.all().filter(member => member.group === group && !roster.isSpare(member))
-  /** A host that was rebuilt under its old name has taken the place of the failed one. */
-  const isDown = ({ status, name, group }: MemberSnapshot): boolean =>
-    status === 'failed' &&
-    !roster.all().some(other => other.name === name && other.group === group && isReachable(other))
+  const indexAnew = (): MemberIndex => new MemberIndex(members?.members())
+  let index = indexAnew
+  /** The group's failed members, and those of its drained or failing ones that pass `isOut`. */
+  const downOr = (group: string, isOut: (member: MemberSnapshot) => boolean): UnavailableMember[] => {
+    const current = index()
+    // A host that was rebuilt under its old name has taken the place of the failed one.
+    const isDown = ({ status, name }: MemberSnapshot): boolean =>
+      status === 'failed' && !current.named(name).some(other => other.group === group && isReachable(other))
+    const counts = (member: MemberSnapshot): boolean => isDown(member) || (isReachable(member) && isOut(member))
+    return unavailable(current.impaired(group).filter(member => counts(member) && !roster.isSpare(member)))
+  }
   const roster: MemberDirectory = {
     members: () => members,
-    attach(running) {
+    attach(running, current = indexAnew) {
       members = running
+      index = current
     },
     all: () => members?.members() ?? [],
     find: node => members?.find(node),
+    named: name => index().named(name),
+    successors: () => index().successors(),
+    groups: () => index().groups(),
+    hasGroup: group => index().hasGroup(group),
+    inGroup: group => index().inGroup(group),
+    sizeOf: group => index().sizeOf(group),
+    isSystem: (group, layer) => index().isSystem(group, layer),
     knows: node => members?.knows(node) ?? false,
     alivePeers: () => random.shuffle((members?.links() ?? []).filter(node => roster.find(node)?.status === 'alive')),
     isSpare: ({ replaces }) => replaces !== null && isReachable(roster.find(replaces.node)),
-    down: group => unavailable(membersOf(group).filter(isDown)),
+    down: group => downOr(group, () => false),
     notServing(group, asker, app) {
       const self = roster.find(asker)
       const exempt = self === undefined ? [] : failingLayers(self)
       const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
       const isOut = (member: MemberSnapshot): boolean =>
         (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
-      return unavailable(membersOf(group).filter(member => isDown(member) || (isReachable(member) && isOut(member))))
+      return downOr(group, isOut)
     },
     notServingByApp(group, asker) {
       const self = roster.find(asker)

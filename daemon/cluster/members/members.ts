@@ -45,6 +45,7 @@ export interface DuplicateIdentity {
 export interface MemberReader {
   members(): readonly MemberSnapshot[]
   find(node: NodeId): MemberSnapshot | undefined
+  changes: Membership['changes']
   certificateOf(node: NodeId): Uint8Array | undefined
   links(): readonly NodeId[]
   /** Whether the list has been filled from a peer since the daemon started. `alone`: it has not, and no peer is in sight. */
@@ -179,6 +180,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   return {
     members: () => machine.members(),
     find: node => machine.member(node),
+    changes: () => machine.changes(),
     certificateOf: node => machine.record(node)?.body.certificate,
     links: () => machine.links(),
     firstSync() {

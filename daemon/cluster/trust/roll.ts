@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { check, decode, encode, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import type { Files } from '../../base/state/files.ts'
+import { mapInTurns } from '../../base/turns.ts'
 
 const FILE = 'roll'
 export const BUCKETS = 256
@@ -40,7 +41,7 @@ export async function openRoll(store: Pick<Files, 'readFile' | 'writeDurably'>, 
     toggle(node)
     return true
   }
-  for (const node of await load(store, log)) insert(node)
+  await mapInTurns(await load(store, log), insert)
   const changed = createSaver(store, nodes, log)
 
   return {

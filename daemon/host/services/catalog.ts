@@ -20,6 +20,9 @@ export function hostsOf(addresses: readonly Address[]): {
 
 /** The IP address in a multiaddr. Undefined for DNS names and relayed addresses. */
 function hostOf(address: Address): string | undefined {
+  // Parsing thousands of addresses in full would block the event loop.
+  const [, plain, port] = /^\/ip4\/([\d.]+)\/tcp\/([1-9]\d*)$/.exec(address) ?? []
+  if (plain !== undefined && isIPv4(plain) && Number(port) <= 65_535) return plain
   if (!/^\/ip[46]\//.test(address)) return undefined
   try {
     return endpointOf(address).host
@@ -51,18 +54,41 @@ const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>
 function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
   return withoutSuperseded(members)
     .filter(({ status }) => status !== 'left')
-    .flatMap(member => {
-      if (member.services.length === 0) return []
-      const { v4, v6 } = hostsOf(member.addresses)
-      return member.services.map(({ name, port, protocol, health, weight }) => {
-        const { id, name: nodeName, status, zone, group, tags, taint } = member
-        const instance = { node: id, nodeName, status, zone, group, tags: { ...tags }, taint, health, weight }
-        const addresses = [v4, v6].filter(host => host !== undefined)
-        return { service: name, port, protocol, addresses, ...instance, available: isAvailable(instance) }
-      })
-    })
+    .flatMap(instancesOn)
     .sort((a, b) => order(a.service, b.service) || order(a.nodeName, b.nodeName) || order(a.node, b.node))
 }
+
+/** Cached, since a new list differs from the last in a few members. */
+function instancesOn(member: MemberSnapshot): readonly ServiceInstance[] {
+  if (member.services.length === 0) return []
+  const known = byMember.get(member)
+  if (known !== undefined) return known
+  const { id: node, name: nodeName, status, zone, group, tags, taint } = member
+  const { v4, v6 } = hostsOf(member.addresses)
+  const addresses = [v4, v6].filter(host => host !== undefined)
+  const instances = member.services.map(({ name: service, port, protocol, health, weight }): ServiceInstance => {
+    const available = isAvailable({ status, health, weight })
+    return {
+      service,
+      port,
+      protocol,
+      addresses,
+      node,
+      nodeName,
+      status,
+      zone,
+      group,
+      tags,
+      taint,
+      health,
+      weight,
+      available,
+    }
+  })
+  byMember.set(member, instances)
+  return instances
+}
+const byMember = new WeakMap<MemberSnapshot, readonly ServiceInstance[]>()
 
 const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 

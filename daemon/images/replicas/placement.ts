@@ -86,13 +86,19 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
   const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
     kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
-  const assignment = (isFull: boolean): Survey['holdersOf'] =>
-    createAssignment(
-      init
-        .members()
-        .filter(stays)
-        .map(member => candidateOf(member, isFull)),
-    )
+  /** Reads the members on first use, since most fleets want no replicas. */
+  const assignment = (isFull: boolean): Survey['holdersOf'] => {
+    let assign: Survey['holdersOf'] | undefined
+    return (wanted, more) => {
+      assign ??= createAssignment(
+        init
+          .members()
+          .filter(stays)
+          .map(member => candidateOf(member, isFull)),
+      )
+      return assign(wanted, more)
+    }
+  }
 
   /** Computes the wanted replicas and their current assignment. */
   const survey = (): Survey => {
@@ -103,7 +109,7 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       else others.push(wanted)
     }
     const holdersOf = assignment(local.isFull())
-    const members = new Map(init.members().map(each => [each.id, each]))
+    const members = new Map(byImage.size === 0 ? [] : init.members().map(each => [each.id, each]))
     const assigned = new Map<NodeId, Digest[]>()
     for (const [image, wanted] of byImage)
       for (const node of new Set(wanted.flatMap(each => holdersOf(each)))) {

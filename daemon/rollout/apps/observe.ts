@@ -23,6 +23,7 @@ import {
   placementAfter,
   selectorsOf,
 } from '../../../rollout/index.ts'
+import { mapInTurns } from '../../base/turns.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
 import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import { selectorOf, type TagMatcher } from './selector.ts'
@@ -72,47 +73,48 @@ export async function observeLayer(
   const belongs = (member: MemberSnapshot): boolean => isPlaced(placed, member.id, labelsOf(member))
   const isWanted = (member: MemberSnapshot): boolean => selects(member.tags) && belongs(member)
 
-  const gossiped = members
+  const observe = (member: MemberSnapshot): Observed | undefined => {
     // The last report of a host that is down may list a replica that has moved since.
-    .filter(member => isReachable(member) || belongs(member))
-    .map((member): Observed => ({ member, layer: member.layers.find(({ layer }) => layer === name) }))
-    .filter(({ member, layer }) => layer !== undefined || isWanted(member))
+    if (!isReachable(member) && !belongs(member)) return undefined
+    const layer = member.layers.find(each => each.layer === name)
+    return layer !== undefined || isWanted(member) ? { member, layer } : undefined
+  }
+  const gossiped = (await mapInTurns(members, observe)).filter(seen => seen !== undefined)
   const seemsFine = ({ member, layer }: Observed): boolean =>
     layer?.digest === (target ?? layer?.digest) &&
     (asks === 'off-target' || (layer?.health ?? member.health) === 'passing')
   const chosen = [...gossiped.filter(seen => !seemsFine(seen)), ...(asks === 'all' ? gossiped.filter(seemsFine) : [])]
+  const { compare } = new Intl.Collator('en', { numeric: true })
   const involved = (await ask(gossiped, chosen, name, peers, signal))
     .filter(({ member, layer }) =>
       isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
     )
-    .sort((a, b) => a.member.name.localeCompare(b.member.name, 'en', { numeric: true }))
-  return { value, manifest, involved: withConvergence(involved, value, group) }
+    .sort((a, b) => compare(a.member.name, b.member.name))
+  return { value, manifest, involved: await withConvergence(involved, value, group) }
 }
 
 /** Asks the first of `chosen` directly, because gossip lags by a second or more and has no per-layer reason. */
-function ask(
+async function ask(
   all: readonly Observed[],
   chosen: readonly Observed[],
   layer: string,
   peers: AppPeers,
   signal: AbortSignal,
 ): Promise<Observed[]> {
-  const asked = new Set(chosen.filter(({ member }) => canBeAsked(member)).slice(0, MAX_ASKED))
+  const asked = chosen.filter(({ member }) => canBeAsked(member)).slice(0, MAX_ASKED)
   const limit = pLimit(CONCURRENCY)
-  return Promise.all(
-    all.map(async seen => {
-      const report = asked.has(seen)
-        ? await limit(() => peers.report(seen.member.id, layer, signal)).catch(() => undefined)
-        : null
-      if (report === undefined) return { ...seen, isSilent: true }
-      return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
-    }),
-  )
+  const askOne = async (seen: Observed): Promise<Observed> => {
+    const report = await limit(() => peers.report(seen.member.id, layer, signal)).catch(() => undefined)
+    if (report === undefined) return { ...seen, isSilent: true }
+    return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
+  }
+  const answers = new Map(await Promise.all(asked.map(async seen => [seen, await askOne(seen)] as const)))
+  return all.map(seen => answers.get(seen) ?? seen)
 }
 
-function withConvergence(hosts: readonly Observed[], value: AppState, group: ObservedGroup): Observed[] {
+function withConvergence(hosts: readonly Observed[], value: AppState, group: ObservedGroup): Promise<Observed[]> {
   const now = Date.now() as Millis
-  return hosts.map(seen => {
+  return mapInTurns(hosts, seen => {
     const { member, layer: status, report } = seen
     const waits = report !== undefined && status?.state === 'waiting' && isOver(value.phase)
     const blocked = waits ? group.blockersOf(member.id, value.layer) : undefined

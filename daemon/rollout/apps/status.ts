@@ -18,6 +18,7 @@ import { span } from '../../../protocol/input/duration.ts'
 import type { HistoryEntry } from '../../../rollout/index.ts'
 import { type AppState, appState, appsOf, isDenied, isFenced, isOver, settled } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
+import { mapInTurns } from '../../base/turns.ts'
 import { readsAppLedger } from '../../ledger/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
@@ -61,7 +62,7 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
   const rollout = value.plan === null || value.phase === 'done' ? undefined : value.history.at(-1)
   const target = value.target?.image
   const { reason, blocked, remedy } = group.statusOf(app)
-  const hosts = involved.map((seen): AppHost => {
+  const hosts = await mapInTurns(involved, (seen): AppHost => {
     const { member, layer, standing, report } = seen
     return {
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },

@@ -1,7 +1,7 @@
 import { isReachable, type RunSettings } from '../../../protocol/index.ts'
 import { type AppState, appState, isPlaced, type JobHost } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import { failingLayers } from '../../cluster/members/directory.ts'
+import { failingLayers } from '../../cluster/members/member-index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Tasks } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -45,12 +45,11 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
 
   /** The hosts that serve an app take turns in an order that differs by job, so that its jobs spread over them. */
   function delaysOf({ group, layer }: AppState, jobs: readonly string[]): JobHost['delayOf'] {
-    const serving = (jobs.length === 0 ? [] : directory.all())
-      .filter(each => each.group === group && isReachable(each) && each.drained === null)
+    const serving = (jobs.length === 0 ? [] : directory.inGroup(group))
+      .filter(each => isReachable(each) && each.drained === null)
       .filter(each => each.layers.some(status => status.layer === layer) && !failingLayers(each).includes(layer))
       .map(({ id }) => id)
-      .sort()
-    const at = serving.indexOf(network.self)
+    const at = serving.includes(network.self) ? serving.filter(id => id < network.self).length : -1
     return job =>
       Math.min(MAX_DELAY_MS, TURN_MS * (at < 0 ? serving.length : (at + jobs.indexOf(job)) % serving.length))
   }

@@ -26,7 +26,7 @@ export function createSuccession(
   const { layer, position, images } = init
   const own = init.launched?.launch.body
   const find: Succession['find'] = host =>
-    directory.all().find(({ replaces }) => replaces?.node === network.self && replaces.host === host)
+    directory.successors().find(({ replaces }) => replaces?.node === network.self && replaces.host === host)
   return {
     name: own?.host ?? init.hostName,
     launched: own?.layer === layer ? own : undefined,

@@ -20,9 +20,12 @@ import {
   isOver,
   overAppBudget,
   type Permit,
+  rosterIndex,
   type UnavailableMember,
+  zoneIn,
 } from '../../../rollout/index.ts'
-import { failingLayers, type MemberDirectory } from '../../cluster/members/directory.ts'
+import type { MemberDirectory } from '../../cluster/members/directory.ts'
+import { failingLayers } from '../../cluster/members/member-index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /** How many hosts a message names, and how many the API lists. */
@@ -30,7 +33,7 @@ const MAX_NAMED = 3
 const MAX_LISTED = 64
 
 export interface BlockerLookup
-  extends Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing' | 'notServingByApp'> {
+  extends Pick<MemberDirectory, 'named' | 'find' | 'down' | 'notServing' | 'notServingByApp'> {
   reclaimAfterMs?(group: string): number | undefined
 }
 
@@ -56,22 +59,23 @@ const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
 const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
   (permit.app !== undefined || !isHostPermit(permit)) && isReachable(members.find(permit.node))
 
+const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({ node }) => node))
+
 /** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   const { value, plan, members } = scope
   if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
-  const live = waiting.filter(
-    node => isReachable(members.find(node)) && !value.permits.some(permit => permit.node === node),
-  )
+  const holders = holdersOf(value)
+  const live = waiting.filter(node => isReachable(members.find(node)) && !holders.has(node))
   if (live.length > 0)
     return (
       budgetBlockers(scope, live, plan.maxUnavailable) ??
       (plan.strategy === 'at-once' ? undefined : systemBlockers(scope, live))
     )
   // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
-  const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
+  const drained = value.permits.filter(({ node }) => rosterIndex(plan, node) >= 0).map(({ node }) => node)
   return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
 }
 
@@ -100,25 +104,35 @@ function budgetBlockers(
         ? members.notServingByApp(value.group, node)
         : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
     ).filter(other => !isFenced(value, other.node) && disrupts(value, other))
+  const holders = holdersOf(value)
+  const isCandidate = new Set(candidates)
+  const roomByZone = new Map<string, boolean>()
+  /** Whether the permits alone leave room for a host that has none. */
+  const hasRoom = (node: NodeId): boolean => {
+    const zone = zoneIn(plan, node) ?? zoneOf(node)
+    if (!roomByZone.has(zone)) roomByZone.set(zone, refusalOf(node, []) === undefined)
+    return roomByZone.get(zone)!
+  }
   const goesFirst = (node: NodeId): boolean => {
     const member = members.find(node)
     if (member === undefined || !isReachable(member)) return false
     const isEmpty = !member.layers.some(each => each.layer === layer && (each.digest !== null || each.wholeHost))
     if (!(isEmpty && value.hasOwnBudget) && !failingLayers(member).includes(layer)) return false
-    if (value.permits.some(permit => permit.node === node) || refusalOf(node, []) !== undefined) return false
-    return (
-      candidates.includes(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
-    )
+    if (holders.has(node) || !hasRoom(node)) return false
+    return isCandidate.has(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
   }
-  if (candidates.some(goesFirst)) return undefined
   // The hosts of a zone get the same answer.
-  const askers = [...new Map(candidates.map(node => [zoneOf(node), node])).values()]
-  const refusals = askers.map(node => refusalOf(node, unavailableFor(node)))
-  if (refusals.includes(undefined)) return undefined
-  const unavailable = unavailableFor(askers[0]!).map(({ node }) => node)
-  if (unavailable.some(goesFirst)) return undefined
+  const byZone = new Map<string, NodeId>()
+  for (const node of candidates) byZone.set(zoneOf(node), node)
+  const askers = [...byZone.values()]
+  if (askers.some(node => refusalOf(node, unavailableFor(node)) === undefined)) return undefined
+  const counted = unavailableFor(askers[0]!)
+  const unavailable = counted.map(({ node }) => node)
+  if (candidates.some(goesFirst) || unavailable.some(goesFirst)) return undefined
   const limit =
-    refusals[0]?.refused === 'zone' ? `the limit of ${value.budget.perZone} per zone` : `the budget of ${budget}`
+    refusalOf(askers[0]!, counted)?.refused === 'zone'
+      ? `the limit of ${value.budget.perZone} per zone`
+      : `the budget of ${budget}`
   const blockers = new Set([
     ...value.permits.filter(permit => disrupts(value, permit)).map(({ node }) => node),
     ...unavailable,
@@ -172,6 +186,6 @@ export function blockerOf(id: NodeId, value: AppState, members: BlockerLookup): 
   const isWrittenOff = isFenced(value, id)
   return diagnoseHost(
     { id, name, status: member?.status, layers: member?.layers, permit, isWrittenOff, reclaimAfterMs },
-    members.all(),
+    members.named(name),
   )
 }

@@ -20,8 +20,8 @@ import {
   rolloutBefore,
   settled,
 } from '../../../rollout/index.ts'
-import { failingLayers } from '../../cluster/members/directory.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import { failingLayers } from '../../cluster/members/member-index.ts'
 import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
 
@@ -93,7 +93,9 @@ export function draftOf(
   const isSystem = (member: Member): boolean =>
     member.group === group && member.layers.some(each => each.layer === layer && each.wholeHost)
   const { group } = value
-  const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
+  const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
+  const isDrained = (id: NodeId): boolean => drains.has(id)
+  const byId = new Map(members.map(member => [member.id, member]))
   // A device that is away runs a local plan when it gets it. If all are away, the first to return tries a release.
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
@@ -124,7 +126,7 @@ export function draftOf(
           : isFenced(value, member.id)
             ? `it was written off${isReachable(member) ? `; ${diagnoseHost({ ...member, isWrittenOff: true }, members).remedy}` : ''}`
             : drained || isEligible(member)
-              ? surgeExclusion(member, members)
+              ? surgeExclusion(member, byId)
               : `it is ${member.status}`
     const isBack = isFenced(value, member.id) && isReachable(member)
     if (reason !== undefined)
@@ -176,10 +178,10 @@ export function draftOf(
 }
 
 /** Why a host is excluded during a surge. A plan names the old host until it hands over, and its successor after. */
-function surgeExclusion(member: Member, members: readonly Member[]): string | undefined {
+function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
   if (isLeaving(member)) return 'a successor host is replacing it'
-  const replaced = members.find(({ id }) => id === member.replaces?.node)
+  const replaced = member.replaces == null ? undefined : byId.get(member.replaces.node)
   return replaced !== undefined && isReachable(replaced) && !isLeaving(replaced)
     ? `it was launched to replace ${replaced.name}, which is still in service`
     : undefined

@@ -74,7 +74,7 @@ export function createRolloutReports(
   const members = blockerLookup(node)
   const plans = ledger.plans.get
   const nameOf = (id: NodeId): string => members.find(id)?.name ?? id
-  const groups = (): string[] => [...new Set(members.all().map(member => member.group))]
+  const { groups } = node.directory
   const cached = (): LedgerValue[] => groups().flatMap(group => ledger.known(group) ?? [])
   const countsAllLayers = (layer: string): boolean => layers.drivers.get(layer)?.settings().fromRelease === false
   const activeIn = (value: LedgerValue): AppState[] => rolloutsIn(value, plans).filter(({ phase }) => !isOver(phase))

@@ -30,6 +30,7 @@ import {
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { nextTurn } from '../../base/turns.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../../ledger/audit-entries.ts'
@@ -220,13 +221,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         scope,
         signal,
       )
-      return draftOf(
-        { value, plans: plans.get },
-        scope,
-        all,
-        selected,
-        await place(value, scope.layer, scope.placement, scope.release),
-      )
+      const placed = await place(value, scope.layer, scope.placement, scope.release)
+      await nextTurn()
+      return draftOf({ value, plans: plans.get }, scope, all, selected, placed)
     },
 
     async submit(bytes, signal) {

@@ -7,7 +7,9 @@ import {
   assignReplicas,
   coversHost,
   isFenced,
+  isSettled,
   matchesPlacement,
+  type Permit,
   type ReplicaHost,
 } from '../../../rollout/index.ts'
 import { GOING_DOWN } from '../../host/services/index.ts'
@@ -30,27 +32,36 @@ export function replicaHosts(
 ): ReplicaHost[] {
   const { layer, assignment } = app
   const { value, members } = view
-  const others = appsOf(value).filter(other => other.layer !== layer)
+  const assigned = new Set(assignment)
+  const otherApps = new Map<NodeId, string[]>()
+  for (const other of appsOf(value))
+    for (const node of other.assignment ?? []) otherApps.set(node, [...(otherApps.get(node) ?? []), other.layer])
+  const hostPermits = new Map(
+    value.permits
+      .filter(coversHost)
+      .reverse()
+      .map(permit => [permit.node, permit]),
+  )
   const listed = members
-    .filter(({ id, group }) => group === value.group || assignment?.includes(id))
+    .filter(({ id, group }) => group === value.group || assigned.has(id))
     .map((member): ReplicaHost => {
       const { id: node, zone, group, features, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
       const isServing = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
-      const assigned = others.filter(other => other.assignment?.includes(node))
+      const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
       // A downgraded daemon keeps its program running, so a replica with data must not start a second time elsewhere.
-      const mayRun =
-        features.includes(RUNS_RELEASES) || (placement.failover === null && assignment?.includes(node) === true)
+      const mayRun = features.includes(RUNS_RELEASES) || (placement.failover === null && assigned.has(node))
       return {
-        ...{ node, zone, state: stateOf(view, member, placement) },
+        ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
-        load: new Set([...layers, ...assigned].map(each => each.layer).filter(name => name !== layer)).size,
+        load: new Set(apps.filter(name => name !== layer)).size,
         lacksMemory: lacksMemory(member),
       }
     })
   const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
-  const unlisted = (assignment ?? []).filter(node => !listed.some(host => host.node === node))
+  const known = new Set(listed.map(({ node }) => node))
+  const unlisted = [...assigned].filter(node => !known.has(node))
   // Their names and tags are forgotten, so they are known to match only what they were assigned under.
   const before = (app.undeployedFrom ?? app).placement
   const matches = isDeepStrictEqual([before?.tags, before?.hosts], [placement.tags, placement.hosts])
@@ -63,17 +74,23 @@ export function replicaHosts(
 const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failover }: Placement): boolean =>
   failover !== null && now - Math.max(since, watchingSince) >= failover
 
+/** `whole` is the member's permit for the whole host, if it has one. */
 function stateOf(
   view: PlacementView,
   { id, status, since, drained, layers }: MemberSnapshot,
   placement: Placement,
+  whole: Permit | undefined,
 ): ReplicaHost['state'] {
   if (status === 'left' || isFenced(view.value, id)) return 'lost'
   if (status !== 'alive' && status !== 'suspect') return isOverdue(view, since, placement) ? 'lost' : 'down'
-  const whole = view.value.permits.find(permit => permit.node === id && coversHost(permit))
   const handsOver = layers.some(({ surges, state }) => surges === true && state === 'draining')
   if (drained !== null || handsOver || whole?.kind === 'drain') return 'vacating'
   return status === 'alive' && whole === undefined ? 'up' : 'down'
+}
+
+function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): MemberSnapshot[] {
+  const wanted = new Set(nodes)
+  return members.filter(({ id }) => wanted.has(id))
 }
 
 /** The assignment that the voters should commit for an app, if it differs from the one that it has. */
@@ -81,7 +98,13 @@ export function reassignment(view: PlacementView, app: App): NodeId[] | undefine
   const { placement, assignment: current } = app
   if (placement?.replicas == null || current === null) return undefined
   const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
-  const { assignment, outgoing } = assignReplicas(wanted, current, replicaHosts(view, app, placement))
+  // This runs twice a second, and the other members matter only while a replica needs a host.
+  const own = replicaHosts({ ...view, members: membersIn(view, current) }, app, placement)
+  const { assignment, outgoing } = assignReplicas(
+    wanted,
+    current,
+    isSettled(wanted, own) ? own : replicaHosts(view, app, placement),
+  )
   const next = [...assignment, ...outgoing].sort()
   return next.join() === current.toSorted().join() ? undefined : next
 }

@@ -1,7 +1,15 @@
 // How much of a host's memory its apps have declared, in bytes. It follows from the ledger, which stores no sizes.
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
-import { type App, appsOf, type HostLabels, isOver, isPlaced, type LedgerValue } from '../../../rollout/index.ts'
+import {
+  type App,
+  appsOf,
+  type HostLabels,
+  isOver,
+  isPlaced,
+  type LedgerValue,
+  rosterIndex,
+} from '../../../rollout/index.ts'
 
 export interface MemoryLookup {
   /** `run.resources.memory` of a release. 0 if it has none, or if its manifest is not known. */
@@ -16,14 +24,11 @@ export interface MemoryView {
   readonly memory?: MemoryLookup | undefined
 }
 
-const rosters = new WeakMap<Plan, ReadonlySet<NodeId>>()
-
 /** Whether an app's rollout in progress brings its image to a host. */
 function isComing({ plans }: MemoryLookup, { plan: id, incoming, assignment }: App, node: NodeId): boolean {
   const plan = id === null ? undefined : plans(id)?.body
   if (incoming?.includes(node) || (plan?.placement === undefined && assignment?.includes(node))) return true
-  if (plan !== undefined && !rosters.has(plan)) rosters.set(plan, new Set(plan.roster))
-  return plan !== undefined && rosters.get(plan)!.has(node)
+  return plan !== undefined && rosterIndex(plan, node) >= 0
 }
 
 /** The images that a host runs of an app between its rollouts. One that is no longer placed there is about to stop. */

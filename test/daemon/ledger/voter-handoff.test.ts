@@ -4,6 +4,7 @@ import type { Network } from '../../../daemon/network/index.ts'
 import { encode, FEATURES, type NodeId } from '../../../protocol/index.ts'
 import { apply, genesis, isRefusal, type LedgerAction, successor } from '../../../rollout/index.ts'
 import { NODES } from '../../rollout/ledger/fixtures.ts'
+import { directoryOf } from '../../support/members.ts'
 import { quiet } from '../network/support.ts'
 
 const [A, B, C] = NODES as unknown as [NodeId, NodeId, NodeId]
@@ -18,7 +19,7 @@ afterEach(() => void vi.useRealTimers())
 async function delayedChange(features: readonly string[] = FEATURES) {
   const world = { value: genesis('web', [A]), isCutOff: false, isDiskFull: false }
   const members = [A, B, C].map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features }))
-  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const directory = directoryOf(members)
   const handlers = new Map<string, Parameters<Network['serve']>[1]>()
   const files = new Map<string, Uint8Array>()
   let resume = (): void => {}

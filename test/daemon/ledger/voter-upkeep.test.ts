@@ -2,6 +2,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { createVoterUpkeep } from '../../../daemon/ledger/voters.ts'
 import { FleetError } from '../../../protocol/index.ts'
 import { genesis } from '../../../rollout/index.ts'
+import { directoryOf } from '../../support/members.ts'
 import { quiet } from '../network/support.ts'
 import { ids, now } from './peers.ts'
 
@@ -13,7 +14,7 @@ test('a voter that cannot vote tries to restore its state every few seconds, unt
   const voters = ids.slice(0, 3)
   const value = genesis('web', voters)
   const members = voters.map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features: [] }))
-  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const directory = directoryOf(members)
   const node = {
     network: { self: ids[0], serve() {} },
     trust: { authority() {} },
@@ -52,7 +53,7 @@ test.each([
   const value = genesis('web', ids.slice(0, 3))
   const members = value.voters.map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features: [] }))
   const absent = Object.assign(members[2]!, { status: 'failed' })
-  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const directory = directoryOf(members)
   const network = { self: ids[0], serve() {} }
   const node = { network, trust: { authority() {} }, dataDir: { readFile() {} }, directory, now, log: quiet }
   const registers = {

@@ -16,13 +16,12 @@ test.each([
   ["an app under the policy's cap waits", {}, { maxUnavailable: 1 }, false],
 ])('while other rollouts move, %s', async (_, layer, policy, stalls) => {
   const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
-  const none = () => []
   // The first host of the roster is gone.
   const member = { name: 'n1', group: 'web', status: 'alive', layers: [{ layer: 'app', ...layer }] }
   const find = (id: string) => (id === NODES[0] ? undefined : member)
   const node = {
     network: { self: NODES[0] },
-    directory: { find, all: () => [member], notServingByApp: none },
+    directory: { find, isSystem: () => 'wholeHost' in layer },
     documents: { onPolicyChange: () => {} },
     trust: { authority: () => undefined, demand: () => ({ policy: { groups: { web: policy } } }) },
     random: seededRandom(1),

@@ -1,0 +1,37 @@
+// Work that grows with the fleet is done in turns, between which the event loop serves the network and the timers.
+
+import { setImmediate } from 'node:timers'
+
+const TURN_MS = 8
+/** Work that took this long is followed by a pause, so that what the caller does next is not added to it. */
+const NEGLIGIBLE_MS = 2
+
+const waiting: (() => void)[] = []
+
+function giveTurn(): void {
+  waiting.shift()!()
+  if (waiting.length > 0) setImmediate(giveTurn)
+}
+
+/** Resolves in a later round of the event loop. Each round resumes one caller, so their turns do not add up. */
+export function nextTurn(): Promise<void> {
+  return new Promise(resolve => {
+    if (waiting.push(resolve) === 1) setImmediate(giveTurn)
+  })
+}
+
+/** `Array.map` in turns. A short list is mapped at once. */
+export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U): Promise<U[]> {
+  const mapped: U[] = []
+  let turnEnd = performance.now() + NEGLIGIBLE_MS
+  let hasPaused = false
+  for (const item of items) {
+    mapped.push(map(item))
+    if (performance.now() < turnEnd) continue
+    await nextTurn()
+    hasPaused = true
+    turnEnd = performance.now() + TURN_MS
+  }
+  if (hasPaused) await nextTurn()
+  return mapped
+}

@@ -1,0 +1,22 @@
+import { afterEach, expect, test, vi } from 'vitest'
+import { mapInTurns } from '../../../daemon/base/turns.ts'
+
+afterEach(() => vi.restoreAllMocks())
+
+test('tasks that run at the same time share one turn in each round of the event loop', async () => {
+  let mapped = 0
+  // Each item takes a millisecond.
+  vi.spyOn(performance, 'now').mockImplementation(() => mapped)
+  const items = Array.from({ length: 100 }, (_, at) => at)
+  const double = (item: number): number => {
+    mapped += 1
+    return 2 * item
+  }
+  const results = Promise.all([1, 2, 3].map(() => mapInTurns(items, double)))
+  while (mapped < 300) {
+    const before = mapped
+    await new Promise(setImmediate)
+    expect(mapped - before).toBeLessThanOrEqual(8)
+  }
+  expect(await results).toEqual([1, 2, 3].map(() => items.map(item => 2 * item)))
+})

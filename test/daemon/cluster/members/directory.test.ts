@@ -1,0 +1,44 @@
+import { expect, test } from 'vitest'
+import { createMemberDirectory } from '../../../../daemon/cluster/members/directory.ts'
+import { createPresence } from '../../../../daemon/rollout/absences.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
+import { millis, type NodeId, type Plan, seededRandom } from '../../../../protocol/index.ts'
+import { counting } from '../../../support/counting.ts'
+import { memberView } from '../../../support/members.ts'
+
+const SIZE = 200
+
+function directoryOf(members: readonly MemberSnapshot[]) {
+  const list = counting(members)
+  const directory = createMemberDirectory(seededRandom(1))
+  const find = (node: NodeId) => members.find(({ id }) => id === node)
+  directory.attach({ members: () => list.items, find } as never)
+  return { directory, reads: list.reads }
+}
+
+const fleetWith = (status: MemberSnapshot['status']): MemberSnapshot[] =>
+  Array.from({ length: SIZE }, (_, index) => memberView(`n${index}`, index % 10 === 0 ? { status } : {}))
+
+test('finding the failed members reads the list once', () => {
+  const { directory, reads } = directoryOf(fleetWith('failed'))
+  expect(directory.down('default')).toHaveLength(SIZE / 10)
+  expect(reads()).toBeLessThanOrEqual(SIZE)
+})
+
+test('finding the hosts that are gone from a roster reads the list once', () => {
+  const fleet = fleetWith('left')
+  const { directory, reads } = directoryOf(fleet)
+  const { isGone } = createPresence(directory, () => millis(0))({} as Plan)
+  expect(fleet.filter(({ id }) => isGone(id))).toHaveLength(SIZE / 10)
+  expect(reads()).toBeLessThanOrEqual(SIZE)
+})
+
+test('a failed member is not down once a host of its group has its name', () => {
+  const { directory } = directoryOf([
+    memberView('a', { status: 'failed' }),
+    memberView('a', { id: 'new-a' as NodeId }),
+    memberView('b', { status: 'failed' }),
+    memberView('b', { id: 'other-b' as NodeId, group: 'other' }),
+  ])
+  expect(directory.down('default').map(({ node }) => node)).toEqual(['id-of-b'])
+})
