@@ -1,7 +1,7 @@
 import type { NodeId, Random } from '../../protocol/index.ts'
 
 /** Placing a peer on the rings takes two hashes and an insertion into each ring. */
-const BATCH = 256
+const BATCH = 64
 
 /** The peers of an earlier run, which are put on the rings a batch at a time so that no step takes long. */
 export interface Strays {

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../protocol/index.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { promisesOf } from '../../host/promises/index.ts'
-import { instancesOf, scrapeTargets } from '../../host/services/index.ts'
+import { instancesInTurns, scrapeTargets } from '../../host/services/index.ts'
 import type { HostDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from './member-actions.ts'
@@ -19,8 +19,8 @@ export function memberHandlers(deps: Deps) {
   const { network } = deps.cluster
   const { members, find } = memberFinder(deps.cluster)
   const source = { self: network.self, members: () => members().members(), now: deps.node.now }
-  const instances = (only: { service?: string | undefined; group?: string | undefined }) =>
-    instancesOf(members().members()).filter(
+  const instances = async (only: { service?: string | undefined; group?: string | undefined }) =>
+    (await instancesInTurns(members().members())).filter(
       ({ service, group }) => service === (only.service ?? service) && group === (only.group ?? group),
     )
 
@@ -30,9 +30,9 @@ export function memberHandlers(deps: Deps) {
       for await (const change of watchMembers(watchedViews(source), signal)) await update(change)
       return undefined
     },
-    'GET /v1/services': ({ query }) => ({ services: instances(query) }),
+    'GET /v1/services': async ({ query }) => ({ services: await instances(query) }),
     'GET /v1/sd/prometheus': async ({ query }) =>
-      (await mapInTurns(instances(query), instance => scrapeTargets([instance]))).flat(),
+      (await mapInTurns(await instances(query), instance => scrapeTargets([instance]))).flat(),
     'GET /v1/promises'({ query }) {
       const node = query.node === undefined ? undefined : find(query.node).id
       return { promises: promisesOf(members().members()).filter(each => node === undefined || each.node === node) }

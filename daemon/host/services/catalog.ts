@@ -7,6 +7,7 @@ import {
   type ServiceInstance,
   withoutSuperseded,
 } from '../../../protocol/index.ts'
+import { mapInTurns } from '../../base/turns.ts'
 import { endpointOf } from '../../network/index.ts'
 
 /** The first IPv4 and the first IPv6 address that a member advertises. */
@@ -50,6 +51,12 @@ export function instancesOf(members: readonly MemberSnapshot[]): readonly Servic
   return known
 }
 const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>()
+
+/** `instancesOf` for callers that can wait. */
+export async function instancesInTurns(members: readonly MemberSnapshot[]): Promise<readonly ServiceInstance[]> {
+  if (!found.has(members)) await mapInTurns(members, instancesOn)
+  return instancesOf(members)
+}
 
 function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
   return withoutSuperseded(members)
