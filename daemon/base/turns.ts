@@ -20,6 +20,31 @@ export function nextTurn(): Promise<void> {
   })
 }
 
+let shared: { readonly endsAt: number } | undefined
+const queued: (() => void)[] = []
+
+/** Begins a turn that pieces of work share, and that lasts until the event loop has gone round. */
+function share(): void {
+  shared = { endsAt: performance.now() + TURN_MS }
+  setImmediate(() => {
+    shared = undefined
+    if (queued.length === 0) return
+    // A piece resumes its caller, whose work is not counted. So a backlog gets one piece in each round.
+    share()
+    queued.shift()!()
+  })
+}
+
+/** How many pieces of work wait for `inTurn`. */
+export const backlog = (): number => queued.length
+
+/** Does a small piece of work at once, unless others have used up this round of the event loop. Keeps their order. */
+export function inTurn<T>(work: () => T): T | Promise<T> {
+  if (shared === undefined) share()
+  if (queued.length === 0 && performance.now() < shared!.endsAt) return work()
+  return new Promise<void>(resolve => queued.push(resolve)).then(work)
+}
+
 /** `Array.map` in turns. A short list is mapped at once. */
 export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U): Promise<U[]> {
   const mapped: U[] = []

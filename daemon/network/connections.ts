@@ -8,7 +8,7 @@ import { DialError } from './network.ts'
 import type { Libp2pNode } from './node.ts'
 import type { FindEndpoints } from './peer-endpoints.ts'
 import { HOP_PROTOCOL, type RelayedAddress, type Relaying } from './relay/index.ts'
-import { RPC_PROTOCOL } from './rpc.ts'
+import { hasRequests } from './rpc.ts'
 import type { Session, Sessions } from './sessions.ts'
 
 /** A connection with no link or stream is closed after one to two of these intervals. */
@@ -159,11 +159,9 @@ export function createConnections(init: ConnectionsInit): Connections {
 }
 
 /** Whether a request, a channel or a relayed connection is open on a connection, in either direction. */
-function carriesCall({ connection }: Session): boolean {
-  return connection.streams.some(
-    ({ protocol }) => protocol === RPC_PROTOCOL || protocol === CHANNEL_PROTOCOL || protocol === HOP_PROTOCOL,
-  )
-}
+const carriesCall = (session: Session): boolean =>
+  hasRequests(session) ||
+  session.connection.streams.some(({ protocol }) => protocol === CHANNEL_PROTOCOL || protocol === HOP_PROTOCOL)
 
 const idle = new WeakSet<Session>()
 

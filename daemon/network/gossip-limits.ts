@@ -4,8 +4,8 @@ import { RPC } from '@chainsafe/libp2p-gossipsub/message'
 export const DECODE_LIMITS = {
   maxSubscriptions: 16,
   maxMessages: 1024,
-  /** gossipsub announces up to 5,000 ids for each of our three topics in one frame. */
-  maxIhaveMessageIDs: 15_000,
+  /** gossipsub announces up to 5,000 ids for each of our four topics in one frame. */
+  maxIhaveMessageIDs: 20_000,
   maxIwantMessageIDs: 5000,
   maxIdontwantMessageIDs: 512,
   /** IHAVE, IWANT, IDONTWANT, GRAFT and PRUNE together. */

@@ -5,6 +5,7 @@ import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
+import { backlog, inTurn } from '../base/turns.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
 import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
 import type { GossipVerdict, Topic } from './network.ts'
@@ -12,7 +13,7 @@ import type { Libp2pNode, NodeComponents } from './node.ts'
 import type { Session, SessionHandler, Sessions } from './sessions.ts'
 import { silentLogger } from './silent-logger.ts'
 
-export const TOPICS: readonly Topic[] = ['members', 'events', 'rollouts']
+export const TOPICS: readonly Topic[] = ['members', 'events', 'rollouts', 'deltas']
 
 /** One fleet's gossip. Its peers are those passed to `join`, each over the connection that carries its link. */
 export interface Gossip {
@@ -31,6 +32,8 @@ export function topicName(fleet: string, topic: Topic): string {
 
 /** A gossipsub frame holds several messages when a peer asks for those it missed. */
 const MAX_RPC_BYTES = 4 * 1024 * 1024
+/** Messages that may wait to be verified. Anti-entropy repairs the loss of more. */
+const MAX_UNVALIDATED = 4_096
 /** How long a gossip stream waits for its peer's link to come up. */
 const JOIN_TIMEOUT_MS = 5_000
 /** Grace period for a connection to close after its gossip stream has ended. */
@@ -119,7 +122,8 @@ export async function createGossip(
   for (const [name, topic] of names) {
     pubsub.topicValidators.set(name, (from, { data }) => {
       if (data.byteLength === 0 || data.byteLength > LIMITS.gossip) return TopicValidatorResult.Reject
-      return resultOf(deliver(topic, data, from.toString() as NodeId))
+      if (backlog() > MAX_UNVALIDATED) return TopicValidatorResult.Ignore
+      return inTurn(() => resultOf(deliver(topic, data, from.toString() as NodeId)))
     })
     pubsub.subscribe(name)
   }

@@ -24,6 +24,7 @@ import { ask, type SessionRequestHandler, serveRequests } from './rpc.ts'
 import { createSessions, type Session, type Sessions } from './sessions.ts'
 import { followSockets } from './sockets.ts'
 import { tcpProbe } from './tcp-probe.ts'
+import { TrafficMeter } from './traffic.ts'
 
 export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly key: KeyPair
@@ -71,6 +72,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   const requestHandlers = new Map<string, SessionRequestHandler>()
   const channelHandlers = new Map<string, (channel: Channel) => void>()
   const linked = new Map<NodeId, Session>()
+  const meter = new TrafficMeter()
   let state: 'new' | 'running' | 'stopped' = 'new'
   let running: Running | undefined
   const endpointsOf: FindEndpoints = at => findEndpoints(at, running?.own.bound() ?? [], lanOnly)
@@ -82,9 +84,13 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     if (state !== 'new') throw new FleetError('internal', 'the network was already started')
     assertInterfacesExist(options.interfaces ?? [])
     state = 'running'
-    const events = guardEvents(given, log, () => running !== undefined)
+    const gossip: NetworkEvents['gossip'] = (topic, message, from) => {
+      meter.heard(topic)
+      return given.gossip(topic, message, from)
+    }
+    const events = guardEvents({ ...given, gossip }, log, () => running !== undefined)
     const sockets = followSockets(log)
-    const node = await createNode(options, socket =>
+    const node = await createNode({ key, lanOnly, onConnection: each => meter.connected(each) }, socket =>
       running === undefined ? socket.destroy() : running.bulk.take(socket),
     )
     const unwatch = watchHostNetwork(sockets, move)
@@ -221,8 +227,11 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     send: (node, frame) => running?.links.send(node, frame) ?? false,
     heartbeat: node => linked.get(node)?.beat(),
     publish: (topic, message) => running?.presence.gossip()?.publish(topic, message),
-    request: async (node, service, body, given) =>
-      use().connections.call(node, given, session => ask(session, service, body, given.signal)),
+    traffic: () => meter.read(),
+    async request(node, service, body, given) {
+      meter.requested(service)
+      return use().connections.call(node, given, session => ask(session, service, body, given.signal))
+    },
     serve,
     openChannel: async (node, service, given) =>
       use().connections.call(

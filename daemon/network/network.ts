@@ -1,7 +1,7 @@
 import type { Address, NodeId } from '../../protocol/index.ts'
 
-/** Gossip topics of a fleet. Image bytes never travel by gossip. */
-export type Topic = 'members' | 'events' | 'rollouts'
+/** Gossip topics of a fleet. Image bytes never travel by gossip. fleetd 0.1 and 0.2 do not subscribe to `deltas`. */
+export type Topic = 'members' | 'events' | 'rollouts' | 'deltas'
 
 /**
  * A gossip validation result: forward the message, drop it (stale or duplicate), or drop it and penalize the sender.
@@ -130,6 +130,19 @@ export interface RpcTransport {
   acceptChannels(service: string, handler: (channel: Channel) => void): void
 }
 
+/** Totals since the start. */
+export interface NetworkTraffic {
+  /** Without bulk channels that have a connection of their own. */
+  readonly sentBytes: number
+  readonly receivedBytes: number
+  /** Connections in either direction, whether or not their peer was admitted. */
+  readonly connections: number
+  /** Gossiped messages, without their duplicates. */
+  readonly heard: ReadonlyMap<Topic, number>
+  /** Requests that this node sent, by service. */
+  readonly requests: ReadonlyMap<string, number>
+}
+
 /**
  * The daemon's view of the network. Only admitted peers appear here; nothing is exchanged with any other.
  * libp2p.ts implements it, and the tests have an in-memory version. Both pass the same conformance suite.
@@ -154,6 +167,7 @@ export interface Network extends LinkTransport, RpcTransport {
    * error. Throws `too-large` unless it has 1 to LIMITS.gossip bytes.
    */
   publish(topic: Topic, message: Uint8Array): void
+  traffic(): NetworkTraffic
 }
 
 /** A failed dial. The failure detector uses `failure` to tell a dead process from an unreachable host. */

@@ -18,6 +18,8 @@ import { limitedEncrypter, limitedProtector } from './unadmitted.ts'
 export interface NodeOptions {
   readonly key: KeyPair
   readonly lanOnly: boolean
+  /** Called with each new connection, before any byte of it is read. */
+  readonly onConnection?: (connection: MultiaddrConnection) => void
 }
 
 /** The components that libp2p passes to its transports and services. */
@@ -32,7 +34,12 @@ export interface Libp2pNode {
  * Starts a passive libp2p node (no identify, pings, automatic dials or peer store) that is not yet listening.
  * Connections that start with a TLS handshake go to `onTls`.
  */
-export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: Socket) => void): Promise<Libp2pNode> {
+export async function createNode(options: NodeOptions, onTls: (socket: Socket) => void): Promise<Libp2pNode> {
+  const { key, lanOnly, onConnection } = options
+  const protect = (connection: MultiaddrConnection): Promise<MultiaddrConnection> => {
+    onConnection?.(connection)
+    return rawSocketProtector().protect(connection)
+  }
   const denied = (address: Multiaddr) => lanOnly && !isLocalHost(address.nodeAddress().address)
   let components: NodeComponents | undefined
   const libp2p = await createLibp2p({
@@ -45,7 +52,7 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
         return sharedPort(withConnectTimeout(tcp()(given)), onTls)
       },
     ],
-    connectionProtector: () => limitedProtector(rawSocketProtector()),
+    connectionProtector: () => limitedProtector({ protect }),
     connectionEncrypters: [given => limitedEncrypter(directNoise()(given))],
     streamMuxers: [guardedYamux()],
     connectionMonitor: { enabled: false },

@@ -11,9 +11,9 @@ export interface RpcRequest {
 }
 
 export const encodeRequest = ({ service, body }: RpcRequest): Uint8Array => encode([service, body])
-export const encodeResponse = (body: Uint8Array): Uint8Array => encode([true, body])
+export const encodeResponse = (body: Uint8Array): Uint8Array => encode([true, body, true])
 export const encodeFailure = ({ code, message, detail }: FleetError): Uint8Array =>
-  encode([false, [code, message.slice(0, MAX_ERROR_LENGTH), plainDetail(detail)]])
+  encode([false, [code, message.slice(0, MAX_ERROR_LENGTH), plainDetail(detail)], true])
 
 /** Decodes a request. Throws `corrupt` or `too-large`. */
 export function decodeRequest(frame: Uint8Array): RpcRequest {
@@ -25,11 +25,13 @@ export function decodeRequest(frame: Uint8Array): RpcRequest {
 
 /**
  * Returns the body of a response, or throws the peer's error with a known code and a bounded message. Throws `corrupt`
- * or `too-large` on a malformed response.
+ * or `too-large` on a malformed response. `onReusable` is called first if the server reads another request from the
+ * stream, which a third field says. fleetd 0.1 and 0.2 neither send nor read that.
  */
-export function decodeResponse(frame: Uint8Array): Uint8Array {
+export function decodeResponse(frame: Uint8Array, onReusable?: () => void): Uint8Array {
   const value = decode(frame, RPC_FRAME)
-  const [ok, result] = Array.isArray(value) ? (value as unknown[]) : []
+  const [ok, result, isReusable] = Array.isArray(value) ? (value as unknown[]) : []
+  if (isReusable === true) onReusable?.()
   if (ok === true && result instanceof Uint8Array) return result
   const [code, message, detail] = ok === false && Array.isArray(result) ? (result as unknown[]) : []
   if (typeof code !== 'string' || typeof message !== 'string') throw new FleetError('corrupt', 'malformed response')

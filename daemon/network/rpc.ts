@@ -1,7 +1,5 @@
-import type { Stream } from '@libp2p/interface'
 import { FleetError, LIMITS, type NodeId, toFleetError } from '../../protocol/index.ts'
-import { timeLimit } from '../base/time-limit.ts'
-import { type Frames, frames, nextFrame } from './frames.ts'
+import { type Frames, frames } from './frames.ts'
 import type { RequestHandler } from './network.ts'
 import {
   decodeRequest,
@@ -11,15 +9,16 @@ import {
   encodeResponse,
   RPC_FRAME,
 } from './rpc-messages.ts'
+import { KEEP_ALIVE_MS, RPC_PROTOCOL, type RpcStream, returnStream, takeStream } from './rpc-streams.ts'
 import type { Session, Sessions } from './sessions.ts'
-
-export const RPC_PROTOCOL = '/fleetd/rpc/1'
 
 /** Concurrent requests per peer. The outbound limit is half, because a closing stream still counts. */
 const MAX_INBOUND = 128
 const MAX_OUTBOUND = 64
 /** Time allowed for a peer to send its request. */
 const REQUEST_TIMEOUT_MS = 10_000
+/** Time allowed for its next one. The client ends an idle stream long before, so that no request is lost. */
+const IDLE_TIMEOUT_MS = 4 * KEEP_ALIVE_MS
 /** Time allowed for a peer to read its response, which can hold a mebibyte of memory. */
 const RESPONSE_TIMEOUT_MS = 30_000
 
@@ -28,45 +27,63 @@ export type SessionRequestHandler = (
   ...asked: [...Parameters<RequestHandler>, session: Session]
 ) => ReturnType<RequestHandler>
 
+/** How many requests of a session's peer are being served. */
+const serving = new WeakMap<Session, number>()
+
+/** Whether a request is running on a connection, in either direction. */
+export const hasRequests = (session: Session): boolean =>
+  (serving.get(session) ?? 0) + (turns.get(session)?.running ?? 0) > 0
+
 /** Serves the requests of admitted peers. */
 export function serveRequests(
   sessions: Pick<Sessions, 'handle'>,
   handlers: ReadonlyMap<string, SessionRequestHandler>,
   responseTimeout = RESPONSE_TIMEOUT_MS,
 ): Promise<void> {
-  return sessions.handle(
-    RPC_PROTOCOL,
-    async (session, stream) => {
-      const over = frames(stream, RPC_FRAME)
-      const response = await answer(session, over, handlers)
-      const timer = setTimeout(() => over.abort(new Error('the response was not read in time')), responseTimeout)
+  async function serveStream(session: Session, over: Frames): Promise<void> {
+    let gone: AbortController | undefined
+    // If our side ends before we have responded, the caller has gone, so cancel the handler.
+    void over.over.then(() => gone?.abort())
+    for (let waitMs = REQUEST_TIMEOUT_MS; ; waitMs = IDLE_TIMEOUT_MS) {
+      const { value: request } = await within(waitMs, over, 'no request came in time', over.incoming.next())
+      if (request === undefined) return over.end()
+      gone = new AbortController()
+      serving.set(session, (serving.get(session) ?? 0) + 1)
       try {
-        await over.send(response)
-        await over.end()
+        const response = await answer(session, request, handlers, gone.signal)
+        await within(responseTimeout, over, 'the response was not read in time', over.send(response))
       } finally {
-        clearTimeout(timer)
+        serving.set(session, serving.get(session)! - 1)
+        gone.abort(ANSWERED)
       }
-    },
-    { maxInboundStreams: MAX_INBOUND, maxOutboundStreams: MAX_INBOUND },
-  )
+    }
+  }
+  return sessions.handle(RPC_PROTOCOL, (session, stream) => serveStream(session, frames(stream, RPC_FRAME)), {
+    maxInboundStreams: MAX_INBOUND,
+    maxOutboundStreams: MAX_INBOUND,
+  })
+}
+
+/** Made once, because the default reason of an abort captures a stack trace. */
+const ANSWERED = new Error('the request has been answered')
+
+/** Resets the stream unless `work` settles in time. */
+function within<T>(timeoutMs: number, over: Frames, reason: string, work: Promise<T>): Promise<T> {
+  const timer = setTimeout(() => over.abort(new Error(reason)), timeoutMs).unref()
+  return work.finally(() => clearTimeout(timer))
 }
 
 async function answer(
   session: Session,
-  over: Frames,
+  request: Uint8Array,
   handlers: ReadonlyMap<string, SessionRequestHandler>,
+  gone: AbortSignal,
 ): Promise<Uint8Array> {
-  const request = await nextFrame(over, timeLimit(REQUEST_TIMEOUT_MS))
-  if (request === undefined) throw new FleetError('corrupt', 'a request stream ended without a request')
   const { service, body } = decodeRequest(request)
-  const gone = new AbortController()
-  // If our side ends before we have responded, the caller has gone, so cancel the handler.
-  void over.over.then(() => gone.abort())
-  over.incoming.next().catch(() => {}) // read the end of the caller's side to free the stream
   try {
     const handler = handlers.get(service)
     if (handler === undefined) throw new FleetError('not-found', `this daemon has no service ${service.slice(0, 64)}`)
-    const response = await handler(session.peer, body, gone.signal, session)
+    const response = await handler(session.peer, body, gone, session)
     if (response.byteLength > LIMITS.rpcMessage)
       throw new FleetError('too-large', `the response of ${service} has ${response.byteLength} bytes`)
     return encodeResponse(response)
@@ -85,22 +102,31 @@ export async function ask(
   if (body.byteLength > LIMITS.rpcMessage)
     throw new FleetError('too-large', `a request has at most ${LIMITS.rpcMessage} bytes, not ${body.byteLength}`)
   const release = await acquire(session, signal)
-  let stream: Stream | undefined
+  let stream: RpcStream | undefined
+  const reset = (): void => stream?.over.abort(new Error('request failed'))
+  signal.addEventListener('abort', reset, { once: true })
   try {
-    stream = await session.connection.newStream(RPC_PROTOCOL, { signal, runOnLimitedConnection: true })
-    const over = frames(stream, RPC_FRAME)
-    over.send(encodeRequest({ service, body })).catch(() => {}) // a failure shows as a missing response
-    void over.end()
-    const frame = await nextFrame(over, signal)
+    stream = await takeStream(session, signal)
+    signal.throwIfAborted()
+    stream.over.send(encodeRequest({ service, body })).catch(() => {}) // a failure shows as a missing response
+    const frame = await stream.next
     if (frame === undefined)
       throw new FleetError('unavailable', `${session.peer} closed the connection before it answered`)
-    const response = decodeResponse(frame)
-    void over.incoming.next().catch(() => {}) // reads the end, which frees the stream
-    return response
+    const answered = stream
+    let isReusable = false
+    try {
+      return decodeResponse(frame, () => {
+        isReusable = true
+      })
+    } finally {
+      returnStream(session, answered, isReusable)
+      stream = undefined
+    }
   } catch (error) {
-    stream?.abort(new Error('request failed'))
+    reset()
     throw unanswered(session.peer, service, signal, error)
   } finally {
+    signal.removeEventListener('abort', reset)
     release()
   }
 }

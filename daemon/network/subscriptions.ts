@@ -1,4 +1,5 @@
 import type { NodeId } from '../../protocol/index.ts'
+import { type DeltaKind, dispatchDelta } from './deltas-topic.ts'
 import { dispatchEvents, type EventsKind } from './events-topic.ts'
 import type { GossipVerdict, NetworkEvents, Topic } from './network.ts'
 
@@ -12,9 +13,11 @@ export interface Subscriptions {
   /** With `first`, the listener is called before those that subscribed earlier. */
   links(listener: LinkListener, options?: { readonly first: boolean }): void
   /** Sets the one handler of a topic. Messages of a topic without a handler are ignored. */
-  topic(topic: Exclude<Topic, 'events'>, handler: GossipHandler): void
+  topic(topic: Exclude<Topic, 'events' | 'deltas'>, handler: GossipHandler): void
   /** Sets the one handler of a kind of message on the shared `events` topic. */
   eventsTopic(kind: EventsKind, handler: GossipHandler): void
+  /** Likewise for the shared `deltas` topic. */
+  deltasTopic(kind: DeltaKind, handler: GossipHandler): void
   /** The argument for `Network.start`. */
   readonly dispatcher: NetworkEvents
 }
@@ -23,6 +26,7 @@ export function createSubscriptions(): Subscriptions {
   const listeners: LinkListener[] = []
   const topics = new Map<Topic, GossipHandler>()
   const kinds = new Map<EventsKind, GossipHandler>()
+  const deltaKinds = new Map<DeltaKind, GossipHandler>()
   const each = (call: (listener: LinkListener) => void): void => listeners.forEach(call)
 
   topics.set('events', (message, from) => {
@@ -30,10 +34,15 @@ export function createSubscriptions(): Subscriptions {
     return dispatchEvents(message, Object.fromEntries(handlers))
   })
 
+  topics.set('deltas', (message, from) =>
+    dispatchDelta(message, (kind, body) => deltaKinds.get(kind)?.(body, from) ?? 'ignore'),
+  )
+
   return {
     links: (listener, options) => void (options?.first ? listeners.unshift(listener) : listeners.push(listener)),
     topic: (topic, handler) => void topics.set(topic, handler),
     eventsTopic: (kind, handler) => void kinds.set(kind, handler),
+    deltasTopic: (kind, handler) => void deltaKinds.set(kind, handler),
     dispatcher: {
       linkUp: peer => each(listener => listener.linkUp?.(peer)),
       linkDown: (peer, cause) => each(listener => listener.linkDown?.(peer, cause)),

@@ -281,6 +281,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
         if (other?.linked.has(self) === true) other.events()?.heard(self)
       })
     },
+    traffic: () => ({ sentBytes: 0, receivedBytes: 0, connections: 0, heard: new Map(), requests: new Map() }),
     publish(topic, message) {
       if (message.byteLength === 0 || message.byteLength > LIMITS.gossip)
         throw new FleetError(

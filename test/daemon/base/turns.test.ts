@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { mapInTurns } from '../../../daemon/base/turns.ts'
+import { inTurn, mapInTurns } from '../../../daemon/base/turns.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -19,4 +19,16 @@ test('tasks that run at the same time share one turn in each round of the event 
     expect(mapped - before).toBeLessThanOrEqual(8)
   }
   expect(await results).toEqual([1, 2, 3].map(() => items.map(item => 2 * item)))
+})
+
+test('work that arrives in a burst waits for later rounds, in order', async () => {
+  const done: (number | string)[] = []
+  const busy = (at: number) => () => {
+    for (const until = performance.now() + 9; performance.now() < until; );
+    return done.push(at)
+  }
+  const results = [0, 1, 2].map(at => inTurn(busy(at)))
+  done.push('returned')
+  await Promise.all(results)
+  expect(done).toEqual([0, 'returned', 1, 2])
 })

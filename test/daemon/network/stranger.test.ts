@@ -15,7 +15,7 @@ import { topicName } from '../../../daemon/network/gossip.ts'
 import { ADMISSION_FRAME, ADMISSION_PROTOCOL, introduceAsDialer } from '../../../daemon/network/handshake.ts'
 import { LINK_PROTOCOL } from '../../../daemon/network/links.ts'
 import { serviceTag } from '../../../daemon/network/mdns.ts'
-import { RPC_PROTOCOL } from '../../../daemon/network/rpc.ts'
+import { RPC_PROTOCOL } from '../../../daemon/network/rpc-streams.ts'
 import {
   type Address,
   encode,

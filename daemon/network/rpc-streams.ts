@@ -1,0 +1,56 @@
+import { type Frames, frames } from './frames.ts'
+import { RPC_FRAME } from './rpc-messages.ts'
+import type { Session } from './sessions.ts'
+
+// Opening a stream costs more than a small request, so a client keeps it for the next one, as HTTP/1.1 does. A stream
+// carries one request at a time: a large response delays no other, and a reset cancels just one.
+
+export const RPC_PROTOCOL = '/fleetd/rpc/1'
+
+/** How long a client keeps a stream that it does not use. */
+export const KEEP_ALIVE_MS = 15_000
+/** Unused streams that are kept on one connection. */
+const MAX_IDLE = 4
+
+/** A client's stream. It always has a read pending, so that it notices when the server ends it. */
+export interface RpcStream {
+  readonly over: Frames
+  /** The next frame, or undefined once the server has ended the stream. */
+  readonly next: Promise<Uint8Array | undefined>
+}
+
+const idleStreams = new WeakMap<Session, Map<RpcStream, NodeJS.Timeout>>()
+
+function readAhead(over: Frames): RpcStream {
+  const next = over.incoming.next().then(({ value }) => value ?? undefined)
+  next.catch(() => {}) // nobody waits for it while the stream is idle
+  return { over, next }
+}
+
+/** The stream that was used last, so that spare ones expire, or else a new one. */
+export async function takeStream(session: Session, signal: AbortSignal): Promise<RpcStream> {
+  const idle = idleStreams.get(session)
+  const kept = [...(idle?.keys() ?? [])].at(-1)
+  if (kept === undefined) {
+    const stream = await session.connection.newStream(RPC_PROTOCOL, { signal, runOnLimitedConnection: true })
+    return readAhead(frames(stream, RPC_FRAME))
+  }
+  clearTimeout(idle!.get(kept))
+  idle!.delete(kept)
+  return kept
+}
+
+/** Keeps a stream whose request has been answered, if the server reads another from it. Otherwise ends it. */
+export function returnStream(session: Session, { over }: RpcStream, isReusable: boolean): void {
+  const idle = idleStreams.get(session) ?? new Map<RpcStream, NodeJS.Timeout>()
+  idleStreams.set(session, idle)
+  const stream = readAhead(over)
+  if (!isReusable || idle.size >= MAX_IDLE) return void over.end()
+  const forget = (): boolean => {
+    clearTimeout(idle.get(stream))
+    return idle.delete(stream)
+  }
+  idle.set(stream, setTimeout(() => forget() && over.end(), KEEP_ALIVE_MS).unref())
+  const discard = (): void => void (forget() && over.abort(new Error('the server ended an idle stream')))
+  stream.next.then(discard, discard)
+}

@@ -1,0 +1,79 @@
+import { encode as frame, decode as frames } from 'it-length-prefixed'
+import { pushable } from 'it-pushable'
+import { expect, test } from 'vitest'
+import { ask, hasRequests } from '../../../daemon/network/rpc.ts'
+import { encodeFailure, encodeResponse } from '../../../daemon/network/rpc-messages.ts'
+import { encode, FleetError } from '../../../protocol/index.ts'
+import { eventually } from '../../support/wait.ts'
+import { soon } from './support.ts'
+
+const EMPTY = new Uint8Array()
+
+/** A connection to a server that answers every request with `response`, or never. */
+function connectionTo(response: Uint8Array | undefined) {
+  const streams: { isEnded: boolean; wasReset: boolean; end(): void }[] = []
+  async function newStream() {
+    const source = pushable()
+    const state = { isEnded: false, wasReset: false, end: () => void source.end() }
+    streams.push(state)
+    return {
+      source,
+      timeline: {},
+      async sink(requests: never) {
+        for await (const _ of frames(requests as AsyncIterable<Uint8Array>))
+          if (response) source.push(frame.single(response).subarray())
+        state.isEnded = true
+      },
+      abort(reason: Error) {
+        state.wasReset = true
+        source.end(reason)
+      },
+    }
+  }
+  const session = { peer: 'peer', connection: { newStream } } as never
+  return { session, streams, call: (signal = soon()) => ask(session, 'echo', EMPTY, signal) }
+}
+
+test('requests that follow each other share a stream, which does not keep the connection in use', async () => {
+  const { session, streams, call } = connectionTo(encodeResponse(EMPTY))
+  for (let count = 0; count < 5; count++) await call()
+  expect(streams).toHaveLength(1)
+  expect(hasRequests(session)).toBe(false)
+})
+
+test("a handler's error does not cost the stream", async () => {
+  const { streams, call } = connectionTo(encodeFailure(new FleetError('refused', 'no')))
+  for (let count = 0; count < 2; count++) await expect(call()).rejects.toMatchObject({ code: 'refused' })
+  expect(streams).toHaveLength(1)
+})
+
+test('a server of 0.2 gets a stream for each request', async () => {
+  const { streams, call } = connectionTo(encode([true, EMPTY]))
+  for (let count = 0; count < 3; count++) await call()
+  await eventually('all three streams to be ended', () => streams.filter(({ isEnded }) => isEnded).length === 3)
+})
+
+test('only a few of the streams of a burst are kept', async () => {
+  const { streams, call } = connectionTo(encodeResponse(EMPTY))
+  await Promise.all(Array.from({ length: 20 }, () => call()))
+  await eventually('all but four streams to be ended', () => streams.filter(({ isEnded }) => !isEnded).length === 4)
+})
+
+test('a stream that the server has ended is not used again', async () => {
+  const { streams, call } = connectionTo(encodeResponse(EMPTY))
+  await call()
+  streams[0]!.end()
+  await eventually('the client to notice', () => streams[0]!.wasReset)
+  expect(await call()).toHaveLength(0)
+})
+
+test('a cancelled request resets its stream, so that no later one gets its response', async () => {
+  const { session, streams, call } = connectionTo(undefined)
+  const cancel = new AbortController()
+  const pending = call(cancel.signal)
+  await eventually('the request to be sent', () => streams.length === 1)
+  expect(hasRequests(session)).toBe(true)
+  cancel.abort()
+  await expect(pending).rejects.toMatchObject({ code: 'timeout' })
+  expect(streams[0]!.wasReset).toBe(true)
+})
