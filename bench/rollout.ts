@@ -1,5 +1,5 @@
 // Fifty daemons brought from one image to the next, five at a time, beside the least time that this can take, and beside the same hosts rolled by an
-// Ansible playbook with `serial`; a client goes round all of them meanwhile. And a thousand nodes in virtual time:
+// Ansible playbook with `serial`; a client goes round all of them meanwhile. And 1,000 and 4,096 nodes in virtual time:
 // `npm run bench:rollout [-- --count 50 --budget 5 --min-healthy 30 --only fleetd]`.
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -22,7 +22,7 @@ const { values } = parseArgs({
     budget: { type: 'string', default: '5' },
     /** Seconds; as long as `fleetctl rollout start` asks for by itself. */
     'min-healthy': { type: 'string', default: '30' },
-    /** fleetd, ansible or simulated, for one of them. */
+    /** fleetd, ansible, simulated or largest, for one of them. */
     only: { type: 'string' },
   },
 })
@@ -53,5 +53,6 @@ if (wanted('ansible')) {
     }
   }
 }
-// K is 5 % of a thousand.
+// K is 5 % of a thousand, and a quarter of the largest roster.
 if (wanted('simulated')) report('rollout-simulated', simulate({ ...setting, count: 1_000, budget: 50 }, TARGET))
+if (wanted('largest')) report('rollout-largest', simulate({ ...setting, count: 4_096, budget: 1_024 }, TARGET))

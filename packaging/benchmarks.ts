@@ -47,6 +47,13 @@ const SECTIONS: readonly Section[] = [
     files: { 'rollout-fleetd': 'fleetd', 'rollout-ansible': 'Ansible', 'rollout-simulated': 'simulated' },
   },
   {
+    title: 'The largest rollout, simulated',
+    command: 'rollout --only largest',
+    method:
+      'The real replacement machines, proposers and voters run in virtual time. Ledger messages are counted in their real encoding, and gossip as four copies of each message. Images, heartbeats and transport headers are left out.',
+    files: { 'rollout-largest': 'simulated' },
+  },
+  {
     title: 'One fleet, one deploy',
     command: 'fleet',
     method:

@@ -60,6 +60,7 @@ export const FEATURES = [
   'close-epoch',
   'app-ledger',
   'jobs',
+  'deltas',
 ] as const
 export type Feature = (typeof FEATURES)[number]
 

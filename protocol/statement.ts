@@ -203,6 +203,19 @@ export function idOf(bytes: Uint8Array): Digest {
   return sha256(envelope.data[0])
 }
 
+/** Parses a statement that this node has stored, without checking its signatures. Throws `corrupt` or `too-large`. */
+export function readUnverified<T>(
+  kind: StatementKind<T>,
+  bytes: Uint8Array,
+): Pick<Statement<T>, 'body' | 'clock' | 'bytes'> {
+  const envelope = check(envelopeSchema, decode(bytes, kind.maxBytes, MAX_ENVELOPE))
+  const head = envelope.success ? check(headSchema, decode(envelope.data[0], kind.maxBytes, MAX_VALUES)) : undefined
+  const body = head?.success === true ? check(kind.schema, head.data[3]) : undefined
+  if (head?.success !== true || body?.success !== true)
+    throw new FleetError('corrupt', `${kind.domain}: malformed statement`)
+  return { body: body.data, clock: head.data[2] as Millis, bytes }
+}
+
 /** The node that signed this statement. Throws `unauthorized` unless there is exactly one signature. */
 export function nodeSigner(statement: Statement<unknown>): NodeId {
   if (statement.signers.length !== 1)

@@ -1,10 +1,12 @@
 import { millis, type NodeId, seededRandom } from '../../protocol/index.ts'
-import { apply, appsOf, isRefusal } from '../../rollout/index.ts'
+import { apply, appsOf, isRefusal, type LedgerValue, noticeDelayMs } from '../../rollout/index.ts'
 import { EPOCH_START, nodesOf, planOf, V1, V2 } from '../../test/sim/ledger/fleet.ts'
 import { boot, hear } from '../../test/sim/ledger/hosts.ts'
+import type { Host } from '../../test/sim/ledger/types.ts'
 import { createWorld } from '../../test/sim/ledger/world.ts'
 import type { Figure } from '../report.ts'
 import { boundOf, mean, type Setting } from './setting.ts'
+import { LedgerTraffic } from './traffic.ts'
 
 /** What daemons do in a fleet of this size (daemon/ledger/group-ledger.ts): 5 s for fifty of them, and all together no more often. Milliseconds. */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
@@ -51,6 +53,28 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
   if (isRefusal(begun)) throw new Error(begun.reason)
   const turns = new Map<NodeId, Turn>(nodesOf(count).map(node => [node, { asks: 0 }]))
   const order: NodeId[] = []
+  const traffic = new LedgerTraffic(count, plan.bytes.byteLength)
+  let announced = { value: begun, at: Number.NEGATIVE_INFINITY }
+  /** Gossips the newest value when it is due, as daemon/ledger/notice-publisher.ts does. */
+  const announce = (value: LedgerValue): void => {
+    if (value !== world.watch.newest()) return
+    const due = announced.at + noticeDelayMs(announced.value, value)
+    if (due > world.now) return world.agenda.add(due, () => announce(value))
+    announced = { value, at: world.now }
+    traffic.notice(value)
+    for (const host of world.all) world.at(host, world.latency(), () => hearIfNew(host, value))
+  }
+  const hearIfNew = (host: Host, value: LedgerValue): void => {
+    if (value.version > (host.heard?.version ?? -1)) hear(world, host, value)
+  }
+  world.onMessage = (from, to, message) => {
+    traffic.message(from.node, message)
+    // A daemon learns the value in the answer to its own proposal.
+    if (message.type === 'outcome' && message.body.type !== 'no-quorum') {
+      const { value } = message.body
+      world.at(to, 0, () => hearIfNew(to, value))
+    }
+  }
   world.learn = value => {
     if (value.version <= world.watch.newest().version) return
     world.watch.committed(value, world.now)
@@ -60,7 +84,8 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
       turn.granted = true
       order.push(node)
     }
-    for (const host of world.all) world.at(host, world.latency(), () => hear(world, host, value))
+    hearIfNew(world.all[0]!, value)
+    announce(value)
   }
   world.onTurn = ({ node }, what) => {
     const turn = turns.get(node)!
@@ -120,5 +145,6 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
       target: `at most ${2 * budget}`,
       held: Math.max(...late) <= 2 * budget,
     },
+    ...traffic.figures(world.all[0]!.node),
   ]
 }

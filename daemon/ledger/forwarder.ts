@@ -1,15 +1,17 @@
 import { type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import {
-  decodeOutcome,
   encodeProposal,
   isForwardableToAll,
   type LedgerAction,
   type LedgerValue,
+  type Proposal,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
+import type { Base } from './announcements.ts'
 import type { LedgerMembers } from './members.ts'
+import { decodeAnswer } from './outcome-deltas.ts'
 import { PROPOSE_TIMEOUT_MS, QUEUE_TIMEOUT_MS } from './proposal-server.ts'
 
 export const PROPOSE_SERVICE = 'ledger-propose'
@@ -36,6 +38,8 @@ export function createForwarder(init: {
   readonly network: Pick<Network, 'self' | 'request'>
   readonly members: Pick<LedgerMembers, 'isAlive' | 'isDown' | 'isOldRelease' | 'addresses'>
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
+  /** The group's newest notice, so that the answer can be a delta. */
+  readonly baseOf?: (group: string) => Base | undefined
   readonly now: () => Millis
 }): Forward {
   const { network, members, now } = init
@@ -55,14 +59,18 @@ export function createForwarder(init: {
   }
 
   /** Rejects if the voter does not answer in time or is no longer alive. */
-  async function ask(voter: NodeId, proposal: Uint8Array, signal: AbortSignal): Promise<ProposerOutcome> {
+  async function ask(voter: NodeId, { group, action }: Proposal, signal: AbortSignal): Promise<ProposerOutcome> {
+    const base = init.baseOf?.(group)
     const gone = new AbortController()
     const watch = setInterval(() => {
       if (!members.isAlive(voter)) gone.abort()
     }, ALIVE_POLL_MS)
     try {
       const given = { signal: timeLimit(FORWARD_TIMEOUT_MS, signal, gone.signal), addresses: members.addresses(voter) }
-      return decodeOutcome(await network.request(voter, PROPOSE_SERVICE, proposal, given))
+      return decodeAnswer(
+        await network.request(voter, PROPOSE_SERVICE, encodeProposal(group, action, base?.id), given),
+        base,
+      )
     } finally {
       clearInterval(watch)
     }
@@ -72,7 +80,7 @@ export function createForwarder(init: {
     let failure: Forwarded = {}
     for (const voter of candidates(voters, action)) {
       try {
-        return { outcome: await ask(voter, encodeProposal(group, action), signal) }
+        return { outcome: await ask(voter, { group, action }, signal) }
       } catch (error) {
         // Skip the voter even if the caller's shorter timeout fired, or every retry would go to the same one.
         skippedAt.set(voter, now())

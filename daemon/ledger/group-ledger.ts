@@ -7,16 +7,18 @@ import {
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { Announcements } from './announcements.ts'
 import { GroupView } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { GroupNews, type NewsDeps } from './news.ts'
-import type { SignedValue } from './notices.ts'
+import { NoticePublisher, type NoticePublisherDeps } from './notice-publisher.ts'
+import { openNotice, type SignedAnnouncement, type SignedValue } from './notices.ts'
 import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
 import { Quorum, type QuorumDeps } from './quorum.ts'
 
 /**
  * How often a followed ledger is polled, during a rollout and otherwise. During a rollout voters read by quorum. All
- * other polls ask a neighbour, which repairs lost gossip without a connection to a voter.
+ * other polls ask a neighbour, which repairs lost gossip without a connection to a voter. News puts a poll off.
  */
 const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
@@ -27,7 +29,7 @@ const PROPOSAL_DISCOVERY_MS = 1_000
 /** A doubtful notice may reach every node, so the quorum reads that check it are spread over this time. */
 const VERIFY_JITTER_MS = 10_000
 
-export interface GroupLedgerDeps extends NewsDeps, OwnVoterDeps, QuorumDeps {
+export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoterDeps, QuorumDeps {
   /** Called with each newer value, and with the last value after each poll. */
   readonly onValue: (value: LedgerValue) => void
   readonly stopping: AbortSignal
@@ -35,11 +37,13 @@ export interface GroupLedgerDeps extends NewsDeps, OwnVoterDeps, QuorumDeps {
 
 /**
  * One group's ledger on this node. Only this object changes the last known value, from its own reads and writes and from
- * voters' notices. Each of its four parts calls only those that are listed after it.
+ * voters' notices. Each of its parts calls only those that are listed after it.
  */
 export class GroupLedger {
   readonly quorum: Quorum
   readonly voter: OwnVoter
+  readonly #publisher: NoticePublisher
+  readonly announcements: Announcements
   readonly news: GroupNews
   readonly view: GroupView
   readonly #deps: GroupLedgerDeps
@@ -50,6 +54,8 @@ export class GroupLedger {
   constructor(group: string, deps: GroupLedgerDeps) {
     this.view = new GroupView(group, deps.trust)
     this.news = new GroupNews(this.view, deps)
+    this.announcements = new Announcements(group, deps)
+    this.#publisher = new NoticePublisher(this.news, this.announcements, deps)
     this.voter = new OwnVoter(this.view, this.news, deps)
     this.quorum = new Quorum(this.view, this.voter, deps)
     this.#deps = deps
@@ -59,7 +65,7 @@ export class GroupLedger {
     const { network, stopping } = this.#deps
     const needsDiscovery = this.#needsQuorumRead || this.view.value === undefined || !this.quorum.isMajorityAlive()
     this.#needsQuorumRead = false
-    const value = await (needsDiscovery ? this.#readWithDiscovery(signal) : this.quorum.read(signal))
+    const value = await (needsDiscovery ? this.#readWithDiscovery(signal) : this.quorum.readNearby(signal))
     // The voters may have been replaced. Find out for the next read.
     if (value === null) void this.news.discover(stopping)
     // A voter gossips what is new to it, since the writer may have crashed before doing so.
@@ -100,7 +106,7 @@ export class GroupLedger {
 
   /** Proposes or reads for another member, and gossips the result. */
   async runForwarded(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
-    const outcome = await this.quorum.runHere(action, signal)
+    const outcome = await this.quorum.runFor(action, signal)
     if (outcome.type !== 'no-quorum') this.#announce(outcome.value)
     return outcome
   }
@@ -121,6 +127,25 @@ export class GroupLedger {
     if (this.#isFollowed) this.verifySoon()
     else view.forgetValue()
     return !this.#isFollowed
+  }
+
+  /** Returns whether to pass the announcement on, by the rules of `receive`. `from` is the neighbour that sent it. */
+  hear(announcement: SignedAnnouncement, from: NodeId): boolean {
+    const { view } = this
+    const { body, signer } = announcement
+    if (!view.isKnownEra(body)) return false
+    const isFromVoter = view.lastVoters().voters.includes(signer)
+    if (!isFromVoter && (this.#isFollowed || !view.isBehind(body))) {
+      if (view.isBehind(body)) this.verifySoon()
+      return false
+    }
+    const resolved = this.announcements.take(body, from, isFromVoter)
+    void resolved?.then(bytes => {
+      const notice = bytes === undefined ? 'ignore' : openNotice(this.#deps, bytes)
+      if (typeof notice !== 'string' && notice.value.group === view.group) this.receive(notice)
+      else if (this.#isFollowed && view.isBehind(body)) this.verifySoon()
+    })
+    return resolved !== undefined
   }
 
   /** Directs requests to the voters of a committed value, and brings this node's voter state in line with it. */
@@ -177,6 +202,7 @@ export class GroupLedger {
 
   stop(): void {
     clearTimeout(this.#pollTimer)
+    this.#publisher.flush()
   }
 
   get #isFollowed(): boolean {
@@ -190,12 +216,14 @@ export class GroupLedger {
 
   #learn(value: LedgerValue): boolean {
     const isNew = this.view.update(value)
-    if (isNew) this.#emit(value)
-    return isNew
+    if (!isNew) return false
+    if (this.#isFollowed && !this.#needsQuorumRead) this.#schedulePoll()
+    this.#emit(value)
+    return true
   }
 
   #announce(value: LedgerValue): void {
-    if (this.#learn(value)) this.news.publish(value)
+    if (this.#learn(value)) this.#publisher.publish(value)
   }
 
   /**

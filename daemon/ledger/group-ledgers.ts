@@ -8,13 +8,15 @@ import {
 } from '../../rollout/index.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { GossipVerdict } from '../network/index.ts'
+import { serveAnnouncements } from './announcements.ts'
 import { createForwarder } from './forwarder.ts'
 import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
 import { genesisVoters } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { type NewsDeps, serveNews } from './news.ts'
-import { openNotice } from './notices.ts'
+import { openAnnouncement, openNotice } from './notices.ts'
 import type { PlanValidator } from './plan-validator.ts'
+import type { LedgerStats } from './stats.ts'
 import { createVoterStore } from './voter-store.ts'
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
@@ -28,6 +30,7 @@ export interface GroupLedgers {
   isCurrent(plan: Statement<Plan>): boolean
   /** Starts to poll this group's ledger. False if it is polled already. */
   follow(group: string): boolean
+  readonly stats: Readonly<LedgerStats>
 }
 
 /** Holds the `GroupLedger` of each group. */
@@ -40,6 +43,8 @@ export interface LedgerTable extends GroupLedgers {
   begun(): Promise<readonly string[]>
   /** Handles a gossiped notice of a new value. */
   gossip(message: Uint8Array): GossipVerdict
+  /** Handles a gossiped announcement of a notice. */
+  hear(message: Uint8Array, from: NodeId): GossipVerdict
   /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
   restore(): Promise<readonly string[]>
   stop(): void
@@ -47,7 +52,7 @@ export interface LedgerTable extends GroupLedgers {
 
 export interface LedgerTableInit
   extends NewsDeps,
-    Pick<GroupLedgerDeps, 'plans' | 'handovers' | 'rules' | 'onValue' | 'log'> {
+    Pick<GroupLedgerDeps, 'plans' | 'handovers' | 'rules' | 'onValue' | 'takesDeltas' | 'log'> {
   readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
   readonly validator: Pick<PlanValidator, 'checkStart'>
   /** The trusted clock, by which the voter decides whether a plan has expired. */
@@ -77,8 +82,9 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     ...init,
     store,
     mayWrite,
+    stats: { rounds: new Map(), notices: 0, largestNoticeBytes: 0 },
     voter: createVoter(context, store, openStoredPlan),
-    forward: createForwarder({ network, members, mayWrite, now }),
+    forward: createForwarder({ network, members, mayWrite, baseOf: group => of(group).announcements.newest(), now }),
     startedAt: performance.now(),
     stopping: stopping.signal,
   }
@@ -91,11 +97,13 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const used = (): string[] => [...ledgers.keys()].filter(group => of(group).view.isUsed)
 
   serveNews(network, group => ledgers.get(group)?.news)
+  serveAnnouncements(network, group => ledgers.get(group)?.announcements)
 
   return {
     of,
     has: group => ledgers.has(group),
     known,
+    stats: deps.stats,
     propose: (group, action, signal) => of(group).propose(action, signal),
     read: (group, signal) => of(group).read(signal),
     follow: group => of(group).follow(),
@@ -110,6 +118,12 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
       if (typeof notice === 'string') return notice
       const { group } = notice.value
       return members.isGroup(group) && of(group).receive(notice) ? 'accept' : 'ignore'
+    },
+    hear(message, from) {
+      const announcement = openAnnouncement(deps, message)
+      if (typeof announcement === 'string') return announcement
+      const { group } = announcement.body
+      return members.isGroup(group) && of(group).hear(announcement, from) ? 'accept' : 'ignore'
     },
     async restore() {
       const groups = await store.groups()

@@ -1,5 +1,13 @@
 import { eraOf, FleetError, genesisVotersOf, type NodeId, type Recovery } from '../../protocol/index.ts'
-import { genesis, isNewer, KnownEpoch, type LedgerValue, MAX_VERSION_JUMP, recovered } from '../../rollout/index.ts'
+import {
+  genesis,
+  isNewer,
+  KnownEpoch,
+  type LedgerValue,
+  MAX_VERSION_JUMP,
+  type Position,
+  recovered,
+} from '../../rollout/index.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 
 /** What a voter must know before it takes the seat that a recovery gives it. */
@@ -83,12 +91,12 @@ export class GroupView {
     return first !== undefined && first.epoch > 1 && this.isBehind(first) ? first : this.#value
   }
 
-  isBehind(value: LedgerValue): boolean {
+  isBehind(value: Position): boolean {
     return this.#value === undefined || isNewer(value, this.#value)
   }
 
   /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
-  isKnownEra({ epoch }: LedgerValue): boolean {
+  isKnownEra({ epoch }: Position): boolean {
     return eraOf(epoch) <= eraOf(this.#recovery?.first.epoch ?? 0)
   }
 

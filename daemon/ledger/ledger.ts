@@ -1,6 +1,7 @@
 import { encodeDocument } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
+import { takeDeltas } from '../cluster/legacy/whole-messages.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createAskerCheck } from './askers.ts'
 import { groupsOf } from './electorate.ts'
@@ -62,6 +63,7 @@ export function createLedger(
     rules: groupRulesOf(node),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
+    takesDeltas: () => takeDeltas(directory.all()),
   })
   serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
   const registers = registersOf(groups, handovers, network.self)
@@ -73,6 +75,7 @@ export function createLedger(
   const isLocal = (): boolean => host.local().size > 0
 
   subscriptions.topic('rollouts', groups.gossip)
+  subscriptions.deltasTopic('notice', groups.hear)
   subscriptions.links({
     linkUp(peer) {
       // A host that was disconnected has results to report, or has missed decisions.
@@ -94,6 +97,7 @@ export function createLedger(
     known: groups.known,
     isCurrent: groups.isCurrent,
     follow: groups.follow,
+    stats: groups.stats,
     host,
     plans,
     validator,

@@ -60,11 +60,6 @@ export class GroupNews {
     this.#deps = deps
   }
 
-  publish(value: LedgerValue): void {
-    this.#kept = signNotice(this.#deps, value)
-    this.#deps.network.publish('rollouts', this.#kept.bytes)
-  }
-
   /** Keeps a voter's notice, to pass it on with that signature. */
   keep(notice: SignedValue): void {
     if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice

@@ -1,4 +1,6 @@
 import {
+  ANNOUNCEMENT,
+  type Announcement,
   LIMITS,
   type Millis,
   NeedsUpgradeError,
@@ -54,4 +56,23 @@ export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Ar
     return 'reject'
   // Do not penalize the sender for a future timestamp: this host's clock may be the wrong one.
   return notice.clock > now() + LIMITS.clockSkew ? 'ignore' : { value, signer, bytes: notice.bytes }
+}
+
+export interface SignedAnnouncement {
+  readonly body: Announcement
+  readonly signer: NodeId
+}
+
+/** Verifies an announcement. Returns a verdict if it is unusable. */
+export function openAnnouncement(
+  { trust, members, now }: NoticeDeps,
+  message: Uint8Array,
+): SignedAnnouncement | GossipVerdict {
+  try {
+    const { body, signers, clock } = open(ANNOUNCEMENT, trust.demand().fleet, message)
+    const signer = nodeIdOf(signers[0]!)
+    return members.isMember(signer) && clock <= now() + LIMITS.clockSkew ? { body, signer } : 'ignore'
+  } catch (error) {
+    return error instanceof NeedsUpgradeError ? 'ignore' : 'reject'
+  }
 }

@@ -8,6 +8,7 @@ import {
   type PlanLookup,
   type Proposal,
   type ProposerOutcome,
+  takesBatches,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { CheckAsker } from './askers.ts'
@@ -48,7 +49,8 @@ export function withVoterTime(action: LedgerAction, now: Millis, toleranceMs: nu
 
 export function createProposalServer(init: ProposalServerInit): ProposeFor {
   const { now } = init
-  const enqueue = pLimit(1)
+  const oneByOne = pLimit(1)
+  const inBatches = pLimit(MAX_QUEUED)
   const waiting = new Map<NodeId, number>()
   /** By group, the last value that a forwarded proposal returned. */
   const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
@@ -88,6 +90,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     // A whole group asks for permits and reports at once. A release or an order must not wait behind that.
     const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
     if (!isFrequent) return propose(proposal, since, signal)
+    const enqueue = takesBatches(init.cached(group)) ? inBatches : oneByOne
     return enqueue.pendingCount >= MAX_QUEUED ? BUSY : enqueue(() => propose(proposal, since, signal))
   }
 

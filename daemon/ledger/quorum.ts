@@ -9,23 +9,29 @@ import {
   type LedgerValue,
   majorityOf,
   type ProposerOutcome,
+  takesBatches,
   type VoterReply,
   type VoterRequest,
 } from '../../rollout/index.ts'
+import { unlessAborted, withDeadline } from '../base/time-limit.ts'
 import type { Forward } from './forwarder.ts'
 import type { GroupView } from './group-view.ts'
 import type { OwnVoter } from './own-voter.ts'
 import type { Plans } from './plans.ts'
+import type { LedgerStats } from './stats.ts'
 import { surveyVoters, type VoterSurvey } from './survey.ts'
 import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 
 /** How often a proposal follows the ledger to other voters. */
 const MAX_MOVES = 3
+/** How long a read waits for the proposing voter before it asks all. It covers that voter's wait for a batch. */
+const HEDGE_MS = 2_000
 
 export interface QuorumDeps extends Peers {
   readonly plans: Pick<Plans, 'get'>
   readonly rules?: GroupRules
   readonly forward: Forward
+  readonly stats: LedgerStats
   /** Whether this node may write to the epoch of these voters. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
   readonly now: () => Millis
@@ -53,6 +59,24 @@ export class Quorum {
   }
 
   /**
+   * Like `read`, for a node that knows the voters. If it would have to dial some, it asks only the one that proposes:
+   * every host reads before its flip, and a handshake costs both ends more than the rest of the read.
+   */
+  async readNearby(signal: AbortSignal): Promise<LedgerValue | null> {
+    const { network, members, forward } = this.#deps
+    const { first } = this.#view.epoch()
+    const needsDial = first.voters.some(voter => members.isAlive(voter) && network.routeTo(voter) === undefined)
+    if (first.voters.includes(network.self) || !needsDial || !takesBatches(this.#view.value)) return this.read(signal)
+    const forwarded = forward(first, null, signal).then(({ outcome }) =>
+      outcome?.type === 'committed' && this.#view.isKnownEra(outcome.value) ? outcome.value : null,
+    )
+    const prompt = await withDeadline(signal, HEDGE_MS, limit => unlessAborted(forwarded, limit))
+    if (prompt !== undefined) return prompt ?? this.read(signal)
+    const direct = this.read(signal)
+    return Promise.race([forwarded.then(value => value ?? direct), direct.then(value => value ?? forwarded)])
+  }
+
+  /**
    * Proposes, or reads if `action` is null. A read is forwarded to a voter only if the voters differ. A proposal that no
    * voter takes is made here, which at least finds where the ledger moved.
    */
@@ -76,18 +100,29 @@ export class Quorum {
 
   /** Like `run`, without forwarding. */
   runHere(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
-    const { network, plans, mayWrite, random, now } = this.#deps
+    return action === null ? this.#ownClient().read(signal) : this.#ownClient().propose(action, signal)
+  }
+
+  /** Like `runHere`, for another member. Its read shares the next write, if there is one. */
+  runFor(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    return takesBatches(this.#view.value) ? this.#ownClient().propose(action, signal) : this.runHere(action, signal)
+  }
+
+  #ownClient(): LedgerClient {
+    const { network, plans, mayWrite, stats, random, now } = this.#deps
     this.#client ??= createLedgerClient({
       self: network.self,
       epoch: this.#view.epoch(),
       plan: plans.get,
       rules: this.#deps.rules,
+      known: () => this.#view.value,
       send: this.#ask.bind(this),
+      onRound: type => stats.rounds.set(type, (stats.rounds.get(type) ?? 0) + 1),
       mayWrite,
       random,
       now,
     })
-    return action === null ? this.#client.read(signal) : this.#client.propose(action, signal)
+    return this.#client
   }
 
   /** Whether a majority of the voters is alive according to the member list. */

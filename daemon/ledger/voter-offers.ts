@@ -12,6 +12,7 @@ import {
 } from '../../protocol/index.ts'
 import { type ChooseVoters, chooseWithoutSilent, type Electorate, withGone } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { nextTurn } from '../base/turns.ts'
 import type { Network } from '../network/index.ts'
 import type { AcceptedOffers } from './accepted-offers.ts'
 import type { LedgerMembers } from './members.ts'
@@ -114,6 +115,8 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
           }),
         )
         if (!voters.some(node => declined.has(node))) return voters
+        // Requests can fail without waiting for anything, and there may be thousands of members to try.
+        await nextTurn()
       }
     },
     setLeaving(leaving) {

@@ -12,12 +12,12 @@ import {
   admit,
   decodeProposal,
   decodeRequest,
-  encodeOutcome,
   encodeReply,
   type VoterReply,
   type VoterRequest,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { inTurn } from '../base/turns.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
 import type { CheckAsker } from './askers.ts'
@@ -25,6 +25,7 @@ import { PROPOSE_SERVICE } from './forwarder.ts'
 import type { LedgerTable } from './group-ledgers.ts'
 import { needsMemberProposers, proxyAccept } from './legacy/member-proposers.ts'
 import type { LedgerMembers } from './members.ts'
+import { encodeAnswer } from './outcome-deltas.ts'
 import type { PlanValidator } from './plan-validator.ts'
 import type { Plans } from './plans.ts'
 import { createProposalServer, withVoterTime } from './proposal-server.ts'
@@ -135,8 +136,10 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   })
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
-    const { group, action } = decodeProposal(body, openPlan)
+    // Each request for a permit lists the hosts that are down, and a whole group asks at once.
+    const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
-    return encodeOutcome(await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal))
+    const outcome = await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal)
+    return inTurn(() => encodeAnswer(outcome, base && groups.of(group).announcements.get(base)))
   })
 }

@@ -23,7 +23,6 @@ export function createVoterStore(
   const enqueue = createSerialQueue()
   const loaded = new Map<string, Promise<{ bytes: Uint8Array | undefined; lostUpTo: number }>>()
   let epochs: Promise<Map<string, number>> | undefined
-  const epochOf = (bytes: Uint8Array): number => decodeState(bytes, () => null).first.epoch
 
   // A damaged list is rebuilt from the voter files.
   const votedEpochs = (): Promise<Map<string, number>> =>
@@ -76,10 +75,10 @@ export function createVoterStore(
     load: async group => (await checked(group)).bytes,
     lostUpTo: async group => (await checked(group)).lostUpTo,
     groups: async () => [...new Set([...(await dataDir.ledger.groups()), ...(await votedEpochs()).keys()])],
-    async save(group, bytes) {
+    async save(group, bytes, epoch) {
       try {
         await dataDir.ledger.save(group, bytes)
-        await record(group, epochOf(bytes))
+        await record(group, epoch)
       } catch (error) {
         // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
         const consequence = 'this node stops voting until fleetd is restarted'

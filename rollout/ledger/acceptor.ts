@@ -9,11 +9,13 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
+import { actionsOf } from './batch.ts'
 import { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 import {
   type Ballot,
   compareBallots,
   encodeValue,
+  nextBallot,
   type VoterReply,
   type VoterRequest,
   ZERO_BALLOT,
@@ -111,8 +113,12 @@ function accept(
   context: VoterContext,
 ): { state: VoterState; reply: VoterReply } {
   const { ballot, value, change } = request
-  // An equal ballot passes, so a redelivered accept gets the same reply.
-  if (compareBallots(ballot, state.promised) < 0)
+  const promised = request.preparesNext === true ? nextBallot(ballot) : ballot
+  const reply: VoterReply =
+    request.preparesNext === true ? { type: 'accepted', promisesNext: true } : { type: 'accepted' }
+  // A redelivered accept gets the same reply, although the first one has raised the promise.
+  const isRepeat = compareBallots(ballot, state.accepted) === 0 && compareBallots(promised, state.promised) === 0
+  if (!isRepeat && compareBallots(ballot, state.promised) < 0)
     return { state, reply: { type: 'rejected', promised: state.promised } }
   if (value.group !== request.group || value.epoch !== request.epoch)
     return { state, reply: { type: 'illegal', reason: 'the proposed value belongs to another group or epoch' } }
@@ -122,10 +128,14 @@ function accept(
   if (value.plan !== null && plan === undefined) return { state, reply: { type: 'need-plan' } }
   if (change !== null) {
     const plans: PlanLookup = id => (id === plan?.id ? plan : context.plan(id))
-    const result = apply(change.from, change.action, plans)
-    if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
-    const rejection = localRejection(change.action, result, plans, context)
-    if (rejection !== undefined) return { state, reply: { type: 'illegal', reason: rejection } }
+    let result = change.from
+    for (const action of actionsOf(change.action)) {
+      const next = apply(result, action, plans)
+      if (isRefusal(next)) return { state, reply: { type: 'illegal', reason: next.reason } }
+      const rejection = localRejection(action, next, plans, context)
+      if (rejection !== undefined) return { state, reply: { type: 'illegal', reason: rejection } }
+      result = next
+    }
     if (!agreesWith(result, value))
       return {
         state,
@@ -135,10 +145,7 @@ function accept(
         },
       }
   }
-  return {
-    state: { ...state, promised: ballot, accepted: ballot, value, plan: plan ?? null },
-    reply: { type: 'accepted' },
-  }
+  return { state: { ...state, promised, accepted: ballot, value, plan: plan ?? null }, reply }
 }
 
 /** Whether a proposed value is this one. A proposer of fleetd 0.1 lacks the optional fields. */

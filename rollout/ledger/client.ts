@@ -1,125 +1,88 @@
-import {
-  type Digest,
-  type Millis,
-  type NodeId,
-  type Plan,
-  type Random,
-  type Statement,
-  toFleetError,
-} from '../../protocol/index.ts'
-import type { GroupRules } from './apply.ts'
-import type { KnownEpoch } from './known-epoch.ts'
-import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
-import { createProposer, type ProposerEffect, type ProposerInput } from './proposer.ts'
-import type { LedgerAction } from './value.ts'
+import { changeFor, delayOf, nextWrite, type Waiting } from './batch.ts'
+import type { ProposerOutcome } from './messages.ts'
+import type { Prepared } from './proposer-phases.ts'
+import { CANCELLED, type ProposerHost, runProposer } from './run-proposer.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 export interface LedgerClient {
   /**
-   * Proposes one action. A client runs its proposals one at a time, because concurrent ones would preempt each other.
-   * `signal` also cancels the wait.
+   * Proposes one action, or reads in turn with the proposals if it is null. A client makes one write at a time, because
+   * concurrent ones would preempt each other. `signal` also cancels the wait.
    */
-  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read: returns a committed value at least as new as the start of the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
 }
 
-export interface LedgerClientInit {
-  readonly self: NodeId
-  /** Where requests go. The client advances it when the ledger has moved. */
-  readonly epoch: KnownEpoch
-  readonly plan: (id: Digest) => Statement<Plan> | undefined
-  readonly rules?: GroupRules | undefined
-  /** One request to one voter. Rejects when it cannot be reached. */
-  readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
-  /** Whether this node may write to the epoch of these voters. */
-  readonly mayWrite: (voters: readonly NodeId[]) => boolean
-  readonly random: Random
-  readonly now: () => Millis
+export interface LedgerClientInit extends ProposerHost {
+  /** The last known value, which decides how proposals are batched. */
+  readonly known: () => LedgerValue | undefined
 }
 
-/** Runs `createProposer` with real timers and promises. */
-export function createLedgerClient(init: LedgerClientInit): LedgerClient {
-  const { epoch } = init
-  let queueTail: Promise<void> = Promise.resolve()
+interface Request extends Waiting {
+  isSuspect?: boolean
+  readonly signal: AbortSignal
+  finish(outcome: ProposerOutcome): void
+}
 
-  const run = (action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> =>
-    new Promise(resolve => {
-      const { first, verified, round, eraSignal: era } = epoch
-      const proposer = createProposer({ ...init, first, isUnverified: first !== verified, round, action })
-      const over = new AbortController()
-      let timer: NodeJS.Timeout | undefined
-      const end = (outcome: ProposerOutcome): void => {
-        clearTimeout(timer)
-        signal.removeEventListener('abort', cancelled)
-        era.removeEventListener('abort', cancelled)
-        over.abort()
-        // Also after a timeout: the voters that it moved on to may be gone, and the next attempt must not start over.
-        const reached = proposer.reached()
-        epoch.advance(reached.first, reached.isUnverified ? 'unverified' : undefined)
-        resolve(outcome)
-      }
-      const voterErrors = new Map<NodeId, string>()
-      const withVoterErrors = (reason: string): string =>
-        voterErrors.size === 0
-          ? reason
-          : `${reason} (${[...voterErrors].map(([voter, why]) => `${voter.slice(-8)}: ${why}`).join('; ')})`
-      const cancelled = (): void =>
-        end({ type: 'no-quorum', reason: withVoterErrors('timed out or cancelled before a quorum of voters answered') })
-      const input = (next: ProposerInput): void => {
-        if (!over.signal.aborted) for (const effect of proposer.step(init.now(), next)) perform(effect)
-      }
-      const perform = (effect: ProposerEffect): void => {
-        switch (effect.type) {
-          case 'ask':
-            init.send(effect.voter, effect.request, over.signal).then(
-              reply => input({ type: 'reply', from: effect.voter, serial: effect.serial, reply }),
-              error => {
-                // Only record the error. The round's timeout handles unreachable voters.
-                voterErrors.set(effect.voter, toFleetError(error).message)
-              },
-            )
-            return
-          case 'wakeAt':
-            clearTimeout(timer)
-            timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - init.now()))
-            return
-          case 'done': {
-            const { outcome } = effect
-            end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
-            epoch.recordRound(effect.first.epoch, effect.round)
-            return
-          }
-          default:
-            effect satisfies never
-        }
-      }
-      if (signal.aborted) return cancelled()
-      signal.addEventListener('abort', cancelled, { once: true })
-      era.addEventListener('abort', cancelled, { once: true })
-      input({ type: 'begin' })
-    })
+/** Queues a node's proposals, and writes them in batches. */
+export function createLedgerClient(init: LedgerClientInit): LedgerClient {
+  const waiting = new Set<Request>()
+  let running: { readonly requests: readonly Request[]; readonly cancel: AbortController } | undefined
+  let prepared: Prepared | undefined
+  let timer: NodeJS.Timeout | undefined
+  let startedAt = Number.NEGATIVE_INFINITY
+
+  function advance(): void {
+    clearTimeout(timer)
+    if (running !== undefined || waiting.size === 0) return
+    const requests = nextWrite([...waiting], init.known())
+    const waitMs = startedAt + delayOf(requests, waiting.size, init.known()) - init.now()
+    if (waitMs > 0) timer = setTimeout(advance, waitMs)
+    else void write(requests)
+  }
+
+  async function write(requests: readonly Request[]): Promise<void> {
+    const cancel = new AbortController()
+    running = { requests, cancel }
+    startedAt = init.now()
+    for (const request of requests) waiting.delete(request)
+    const result = await runProposer(init, { action: changeFor(requests), prepared }, cancel.signal)
+    prepared = result.prepared
+    running = undefined
+    const [first] = result.outcomes
+    const writers = requests.filter(({ action }) => action !== null)
+    for (const request of requests) {
+      if (first!.type === 'no-quorum' && requests.length > 1 && !request.signal.aborted) {
+        request.isSuspect = true
+        waiting.add(request)
+      } else if (request.action !== null) request.finish(result.outcomes[writers.indexOf(request)]!)
+      else request.finish(first!.type === 'refused' ? { type: 'committed', value: first!.value } : first!)
+    }
+    // After the callers have learned the new value.
+    setImmediate(advance)
+  }
 
   return {
-    propose(action, signal) {
-      const before = queueTail
-      const mine = orAborted(before, signal).then(() => run(action, signal))
-      // Wait for both, so that a cancelled proposal does not let the next overtake the running one. Drop the results so
-      // that the chain does not retain them.
-      queueTail = Promise.allSettled([before, mine]).then(() => undefined)
-      return mine
-    },
-    read: signal => run(null, signal),
+    propose: (action, signal) =>
+      new Promise(resolve => {
+        if (signal.aborted) return resolve({ type: 'no-quorum', reason: CANCELLED })
+        const giveUp = (): void => {
+          const isLast = running?.requests.includes(request) && running.requests.every(each => each.signal.aborted)
+          // The proposer's outcome says which voters failed.
+          if (isLast === true) return running!.cancel.abort()
+          waiting.delete(request)
+          request.finish({ type: 'no-quorum', reason: CANCELLED })
+        }
+        const finish = (outcome: ProposerOutcome): void => {
+          signal.removeEventListener('abort', giveUp)
+          resolve(outcome)
+        }
+        const request: Request = { action, signal, finish }
+        signal.addEventListener('abort', giveUp, { once: true })
+        waiting.add(request)
+        advance()
+      }),
+    read: async signal => (await runProposer(init, { action: null }, signal)).outcomes[0]!,
   }
 }
-
-/** Resolves when `before` does or on abort. Removes its listener, because the signal may be long-lived. */
-const orAborted = (before: Promise<void>, signal: AbortSignal): Promise<void> =>
-  new Promise(resolve => {
-    const over = (): void => {
-      signal.removeEventListener('abort', over)
-      resolve()
-    }
-    if (signal.aborted) return resolve()
-    signal.addEventListener('abort', over, { once: true })
-    void before.then(over)
-  })

@@ -8,6 +8,15 @@ export { placementAfter } from './apps/progress.ts'
 export { awaitsPreDeploy, jobOf, preDeployOf } from './apps/runs.ts'
 export { settled } from './apps/target.ts'
 export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
+export {
+  type Batch,
+  type Change,
+  changeFor,
+  delayOf,
+  isRoutine,
+  nextWrite,
+  takesBatches,
+} from './batch.ts'
 export { countBits, hasBit } from './bits.ts'
 export { budgetOutsideRollout, disrupts, overAppBudget, overBudget, zoneIn } from './budget.ts'
 export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.ts'
@@ -38,6 +47,7 @@ export {
   type VoterReply,
   type VoterRequest,
 } from './messages.ts'
+export { noticeDelayMs } from './notice-pacing.ts'
 export { isNewer, type Position } from './position.ts'
 export {
   createProposer,
@@ -45,6 +55,7 @@ export {
   type ProposerEffect,
   type ProposerInput,
 } from './proposer.ts'
+export type { Prepared } from './proposer-phases.ts'
 export * from './read.ts'
 export { WRITTEN_OFF } from './readmit.ts'
 export { causeOf, describePhase, describeReason } from './reasons.ts'

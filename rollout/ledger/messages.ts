@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { Plan, Statement } from '../../protocol/index.ts'
 import {
+  BASE_ID_BYTES,
   check,
   decode,
   encode,
@@ -11,6 +12,7 @@ import {
   runResultSchema,
   settings,
 } from '../../protocol/index.ts'
+import { type Change, MAX_BATCH } from './batch.ts'
 import { isExtended, isForwardableToAll } from './legacy/actions.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 import { appNames, assignment, holder, placed, planSummaries, schedule, valueSchema, voters } from './value-schema.ts'
@@ -24,6 +26,7 @@ export interface Ballot {
 export const ZERO_BALLOT: Ballot = { round: 0, node: '' }
 export const compareBallots = (a: Ballot, b: Ballot): number =>
   a.round - b.round || (a.node < b.node ? -1 : a.node > b.node ? 1 : 0)
+export const nextBallot = ({ round, node }: Ballot): Ballot => ({ round: round + 1, node })
 
 /** What a proposer asks of a voter. */
 export type VoterRequest =
@@ -37,7 +40,9 @@ export type VoterRequest =
       readonly ballot: Ballot
       readonly value: LedgerValue
       /** The transition that produced the value; null when an existing value is rewritten. */
-      readonly change: { readonly from: LedgerValue; readonly action: LedgerAction } | null
+      readonly change: { readonly from: LedgerValue; readonly action: Change } | null
+      /** Also asks for a promise for `nextBallot(ballot)`, which saves the next write its first phase. */
+      readonly preparesNext?: true | undefined
       /** The plan that the change needs. Sent only after the voter replies `need-plan`. */
       readonly plan: Statement<Plan> | null
     }
@@ -53,7 +58,8 @@ export type VoterReply =
       readonly promised?: Ballot | undefined
     }
   | { readonly type: 'promised'; readonly accepted: Ballot; readonly value: LedgerValue }
-  | { readonly type: 'accepted' }
+  /** fleetd 0.1 and 0.2 never promise the next ballot. */
+  | { readonly type: 'accepted'; readonly promisesNext?: true | undefined }
   | { readonly type: 'installed' }
   /** The voter has promised a higher ballot. */
   | { readonly type: 'rejected'; readonly promised: Ballot }
@@ -141,11 +147,12 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('close-epoch'), of: count }),
 ])
 
+const base = fields.bytes(BASE_ID_BYTES).optional()
 const proposalSchema = z.union([
-  z.object({ group: label, action: actionSchema }),
+  z.object({ group: label, action: actionSchema, base }),
   z
-    .object({ group: label, extended: actionSchema.nullable() })
-    .transform(({ group, extended }) => ({ group, action: extended })),
+    .object({ group: label, extended: actionSchema.nullable(), base })
+    .transform(({ extended, ...rest }) => ({ ...rest, action: extended })),
 ])
 const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('committed'), value: valueSchema }),
@@ -173,6 +180,8 @@ const requestSchema = z.discriminatedUnion('type', [
     change: changeSchema.nullable(),
     extended: changeSchema.optional(),
     closing: changeSchema.optional(),
+    batch: z.object({ from: valueSchema, actions: z.array(actionSchema).max(MAX_BATCH) }).optional(),
+    preparesNext: z.literal(true).optional(),
     plan: planBytes.nullable(),
   }),
   z.object({ type: z.literal('install'), group: label, first: valueSchema }),
@@ -180,7 +189,7 @@ const requestSchema = z.discriminatedUnion('type', [
 const replySchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('state'), ballot, value: valueSchema, promised: ballot.optional() }),
   z.object({ type: z.literal('promised'), accepted: ballot, value: valueSchema }),
-  z.object({ type: z.literal('accepted') }),
+  z.object({ type: z.literal('accepted'), promisesNext: z.literal(true).optional() }),
   z.object({ type: z.literal('installed') }),
   z.object({ type: z.literal('rejected'), promised: ballot }),
   z.object({ type: z.literal('moved'), first: valueSchema }),
@@ -205,10 +214,15 @@ function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
   return isExtended(action) ? 'extended' : 'change'
 }
 
+const packChange = (from: LedgerValue, action: Change): object =>
+  action.type === 'batch'
+    ? { batch: { from, actions: action.actions.map(packAction) } }
+    : { [fieldOf(action)]: { from, action: packAction(action) } }
+
 export function encodeRequest(request: VoterRequest): Uint8Array {
   if (request.type !== 'accept') return encode(request)
   const { change, plan } = request
-  const packed = change && { [fieldOf(change.action)]: { from: change.from, action: packAction(change.action) } }
+  const packed = change && packChange(change.from, change.action)
   return encode({ ...request, change: null, ...packed, plan: plan?.bytes ?? null })
 }
 
@@ -216,11 +230,14 @@ export function encodeRequest(request: VoterRequest): Uint8Array {
 export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
-  const { closing, extended, plan, ...accept } = raw
-  const change = closing ?? extended ?? accept.change
+  const { batch, closing, extended, plan, ...accept } = raw
+  const single = closing ?? extended ?? accept.change
   return {
     ...accept,
-    change: change && { from: change.from, action: unpackAction(change.action, open) },
+    change:
+      batch === undefined
+        ? single && { from: single.from, action: unpackAction(single.action, open) }
+        : { from: batch.from, action: { type: 'batch', actions: batch.actions.map(each => unpackAction(each, open)) } },
     plan: plan && open(plan),
   }
 }
@@ -229,15 +246,21 @@ export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
 export interface Proposal {
   readonly group: string
   readonly action: LedgerAction | null
+  /** The id of a notice that the host has. fleetd 0.1 and 0.2 ignore it. */
+  readonly base?: Uint8Array | undefined
 }
 
-export const encodeProposal = (group: string, action: LedgerAction | null): Uint8Array =>
-  encode(isForwardableToAll(action) ? { group, action } : { group, extended: action && packAction(action) })
+export const encodeProposal = (group: string, action: LedgerAction | null, base?: Uint8Array): Uint8Array =>
+  encode({
+    group,
+    ...(isForwardableToAll(action) ? { action } : { extended: action && packAction(action) }),
+    ...(base && { base }),
+  })
 
 /** Throws `corrupt` or `too-large` on an invalid proposal. */
 export function decodeProposal(bytes: Uint8Array, open: OpenPlan): Proposal {
-  const { group, action } = parse(proposalSchema, bytes, LIMITS.rpcMessage)
-  return { group, action: action && unpackAction(action, open) }
+  const { action, ...rest } = parse(proposalSchema, bytes, LIMITS.rpcMessage)
+  return { ...rest, action: action && unpackAction(action, open) }
 }
 
 export const encodeOutcome = (outcome: ProposerOutcome): Uint8Array => encode(outcome)

@@ -1,10 +1,16 @@
 import type { Digest, NodeId, Plan, Statement } from '../../protocol/index.ts'
-import { type Ballot, compareBallots, type ProposerOutcome, type VoterReply, type VoterRequest } from './messages.ts'
+import type { Decision } from './decide.ts'
+import { type Ballot, compareBallots, nextBallot, type VoterReply, type VoterRequest } from './messages.ts'
 import type { LedgerValue } from './value.ts'
 import { majorityOf } from './voter-selection.ts'
 
 type AcceptRequest = Extract<VoterRequest, { type: 'accept' }>
-export type Decision = Exclude<ProposerOutcome, { type: 'no-quorum' }>
+
+/** A ballot that a majority promised as it accepted `value`. It may be used for one write, without a first phase. */
+export interface Prepared {
+  readonly ballot: Ballot
+  readonly value: LedgerValue
+}
 
 export type PhaseResult =
   /** Ask the voter that replied again. */
@@ -18,7 +24,7 @@ export type PhaseResult =
   | { readonly type: 'disagreed'; readonly round: number; readonly allAnswered: boolean }
   /** `value` has the highest accepted ballot among a majority's promises. */
   | { readonly type: 'promised'; readonly ballot: Ballot; readonly value: LedgerValue }
-  | { readonly type: 'accepted'; readonly decision: Decision }
+  | { readonly type: 'accepted'; readonly decision: Decision; readonly prepared: Prepared | undefined }
   | { readonly type: 'installed'; readonly first: LedgerValue }
 
 /** One request to all voters, and the count of their replies. */
@@ -36,7 +42,7 @@ const failedWithout = (lost: ReadonlySet<NodeId>, voters: readonly NodeId[]): Ph
 
 export function readPhase({ group, epoch, voters }: LedgerValue): Phase {
   const request: VoterRequest = { type: 'read', group, epoch }
-  const states = new Map<NodeId, { ballot: Ballot; value: LedgerValue }>()
+  const states = new Map<NodeId, { ballot: Ballot; value: LedgerValue; promised?: Ballot | undefined }>()
   const notInstalled = new Set<NodeId>()
   function onReply(from: NodeId, reply: VoterReply): PhaseResult | undefined {
     if (reply.type === 'installed') return { type: 'resend', request }
@@ -44,9 +50,8 @@ export function readPhase({ group, epoch, voters }: LedgerValue): Phase {
     if (reply.type !== 'state') return undefined
     states.set(from, reply)
     if (!isMajority(states.size, voters)) return undefined
-    let round = 0
+    const round = Math.max(...[...states.values()].map(({ ballot, promised = ballot }) => promised.round))
     for (const { ballot, value } of states.values()) {
-      round = Math.max(round, ballot.round)
       const agreeing = [...states.values()].filter(state => compareBallots(state.ballot, ballot) === 0)
       if (isMajority(agreeing.length, voters)) return { type: 'agreed', round, value }
     }
@@ -76,8 +81,9 @@ export function acceptPhase(
   planOf: (id: Digest) => Statement<Plan> | undefined,
 ): Phase {
   const { value } = decision
-  const request: AcceptRequest = { type: 'accept', group, epoch, ballot, value, change, plan: null }
+  const request: AcceptRequest = { type: 'accept', group, epoch, ballot, value, change, plan: null, preparesNext: true }
   const accepted = new Set<NodeId>()
+  const promised = new Set<NodeId>()
   const against = new Set<NodeId>()
   function onReply(from: NodeId, reply: VoterReply): PhaseResult | undefined {
     if (reply.type === 'installed') return { type: 'resend', request }
@@ -89,7 +95,10 @@ export function acceptPhase(
     }
     if (reply.type !== 'accepted') return undefined
     accepted.add(from)
-    return isMajority(accepted.size, voters) ? { type: 'accepted', decision } : undefined
+    if (reply.promisesNext === true) promised.add(from)
+    if (!isMajority(accepted.size, voters)) return undefined
+    const prepared = isMajority(promised.size, voters) ? { ballot: nextBallot(ballot), value } : undefined
+    return { type: 'accepted', decision, prepared }
   }
   return { voters, request, onReply }
 }

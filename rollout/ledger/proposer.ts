@@ -1,19 +1,20 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
-import { apply, type GroupRules, plansNeeded, successor, withRules } from './apply.ts'
+import { type GroupRules, successor } from './apply.ts'
+import { type Change, takesBatches } from './batch.ts'
+import { type Decision, decide, outcomesOf, unchanged } from './decide.ts'
 import { withoutDenial } from './legacy/avoid-denial.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
   acceptPhase,
-  type Decision,
   installPhase,
   type Phase,
   type PhaseResult,
+  type Prepared,
   preparePhase,
   readPhase,
 } from './proposer-phases.ts'
 import { ProposerTimer } from './proposer-timer.ts'
-import { isRefusal } from './refusal.ts'
-import type { LedgerAction, LedgerValue } from './value.ts'
+import type { LedgerValue } from './value.ts'
 
 export interface ProposerInit {
   readonly self: NodeId
@@ -26,7 +27,9 @@ export interface ProposerInit {
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
   readonly round: number
   /** null: a read. */
-  readonly action: LedgerAction | null
+  readonly action: Change | null
+  /** What this node's last proposal ended with. It must be given to one proposer only. */
+  readonly prepared?: Prepared | undefined
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
   readonly random: Random
@@ -41,10 +44,12 @@ export type ProposerEffect =
   /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
   | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: VoterRequest }
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** `first` is the newest epoch that it reached. */
+  /** `first` is the newest epoch that it reached. For a batch, `outcomes` has the outcome of each action. */
   | {
       readonly type: 'done'
       readonly outcome: ProposerOutcome
+      readonly outcomes: readonly ProposerOutcome[]
+      readonly prepared: Prepared | undefined
       readonly first: LedgerValue
       readonly isUnverified: boolean
       readonly round: number
@@ -60,6 +65,8 @@ interface Epoch {
   /** The highest round seen. */
   round: number
   reads: number
+  /** Unset as soon as a value is sent under it. */
+  prepared?: Prepared | undefined
 }
 
 interface State {
@@ -92,14 +99,17 @@ export interface Proposer {
  * one was when the read began, since any two majorities share a voter. That is enough for a read or a refusal. A read
  * that keeps meeting concurrent writes falls back to rewriting the newest value.
  *
+ * Each accept also prepares the next ballot (§2.2.1), so a node that is the only writer needs one phase for a write.
+ *
  * A closed value (one that names successors) is rewritten and installed at a majority of the successors, and the
  * proposal continues in their epoch. `committed` always means accepted by a majority of the value's epoch.
  */
 export function createProposer(init: ProposerInit): Proposer {
+  const prepared = init.prepared?.value.epoch === init.first.epoch ? init.prepared : undefined
   const state: State = {
     init,
     timer: new ProposerTimer(),
-    epoch: { first: init.first, isUnverified: init.isUnverified === true, round: init.round, reads: 0 },
+    epoch: { first: init.first, isUnverified: init.isUnverified === true, round: init.round, reads: 0, prepared },
     phase: undefined,
     hasReadMajority: false,
     isPreparing: false,
@@ -125,7 +135,7 @@ export function createProposer(init: ProposerInit): Proposer {
 function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffect[] {
   switch (input.type) {
     case 'begin':
-      return startRound(state, now)
+      return begin(state, now)
     case 'wake':
       if (state.timer.deadline === null || now < state.timer.deadline) return []
       return state.phase === undefined ? startRound(state, now) : onTimeout(state, now, state.phase)
@@ -134,6 +144,19 @@ function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffec
     default:
       return input satisfies never
   }
+}
+
+function begin(state: State, now: Millis): ProposerEffect[] {
+  const { init, epoch } = state
+  const { prepared } = epoch
+  // Others may have written since, so only a read can justify a refusal. In the old format an action may need two writes.
+  const decision =
+    prepared && init.action !== null && takesBatches(prepared.value)
+      ? decide(prepared.value, init.action, init)
+      : undefined
+  if (prepared === undefined || decision?.applied == null) return startRound(state, now)
+  state.timer.startRound(now)
+  return write(state, now, prepared, decision)
 }
 
 function onTimeout(state: State, now: Millis, { request, voters }: Phase): ProposerEffect[] {
@@ -165,6 +188,7 @@ function onReply(state: State, now: Millis, from: NodeId, reply: VoterReply): Pr
 
 function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type: 'resend' }>): ProposerEffect[] {
   if ('round' in result) state.epoch.round = Math.max(state.epoch.round, result.round)
+  if ((state.epoch.prepared?.ballot.round ?? 0) < state.epoch.round) state.epoch.prepared = undefined
   switch (result.type) {
     case 'agreed':
     case 'disagreed':
@@ -178,6 +202,7 @@ function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type
       state.timer.recordLatency(now)
       return onPromised(state, now, result.ballot, result.value)
     case 'accepted':
+      state.epoch.prepared = result.prepared
       return state.isPreparing ? restart(state, now) : onCommitted(state, now, result.decision)
     case 'installed':
       return onInstalled(state, now, result.first)
@@ -193,27 +218,32 @@ function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type
 
 function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[] {
   const { action } = state.init
-  if (action === null || value.successors !== null) return onCommitted(state, now, { type: 'committed', value })
-  const decision = decide(state.init, value, action)
+  if (action === null || value.successors !== null) return onCommitted(state, now, unchanged(value))
+  const decision = decide(value, action, state.init)
   // Refuse without a write, so that hopeless requests do not preempt other proposers.
-  return decision?.type === 'refused' ? finish(state, decision) : restart(state, now)
+  return decision?.applied === null ? finish(state, decision) : restart(state, now)
 }
 
 function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValue): ProposerEffect[] {
-  const { init, epoch } = state
+  const { init } = state
   const wanted = value.successors === null ? init.action : null
-  const action = wanted !== null && value.voters.includes(init.self) ? withoutDenial(value, wanted, init.plan) : wanted
+  const mayPrepare = wanted !== null && wanted.type !== 'batch' && value.voters.includes(init.self)
+  const action = mayPrepare ? withoutDenial(value, wanted, init.plan) : wanted
   state.isPreparing = action?.type !== wanted?.type
-  const decision: Decision | undefined = action === null ? { type: 'committed', value } : decide(init, value, action)
+  const decision = action === null ? unchanged(value) : decide(value, action, init)
   if (decision === undefined) {
     state.lastError = 'a plan has not reached this node yet'
     return backOff(state, now)
   }
+  return write(state, now, { ballot, value }, decision)
+}
+
+function write(state: State, now: Millis, { ballot, value }: Prepared, decision: Decision): ProposerEffect[] {
+  const { init, epoch } = state
+  epoch.prepared = undefined
+  epoch.round = Math.max(epoch.round, ballot.round + 1)
   // A closed epoch, a read or a refusal rewrites the value unchanged, so that the outcome rests on a committed one.
-  const change =
-    action === null || decision.type === 'refused'
-      ? null
-      : { from: value, action: withRules(value, action, init.rules, init.plan) }
+  const change = decision.applied && { from: value, action: decision.applied }
   return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan))
 }
 
@@ -233,7 +263,7 @@ function onInstalled(state: State, now: Millis, first: LedgerValue): ProposerEff
     action?.type === 'reconfigure' &&
     first.voters.length === action.voters.length &&
     first.voters.every(voter => action.voters.includes(voter))
-  return wasRequested ? finish(state, { type: 'committed', value: first }) : restart(state, now)
+  return wasRequested ? finish(state, unchanged(first)) : restart(state, now)
 }
 
 function moveTo(state: State, now: Millis, first: LedgerValue): ProposerEffect[] {
@@ -278,9 +308,11 @@ function setPhase(state: State, phase: Phase | undefined): void {
   state.serial += 1
 }
 
-const giveUp = (state: State): ProposerEffect[] => finish(state, { type: 'no-quorum', reason: state.lastError })
+const giveUp = (state: State): ProposerEffect[] => finish(state, undefined)
 
-function finish(state: State, outcome: ProposerOutcome): ProposerEffect[] {
+function finish(state: State, decision: Decision | undefined): ProposerEffect[] {
+  const outcomes = outcomesOf(state.init.action, decision, state.lastError)
+  const outcome = outcomes[0]!
   const { epoch } = state
   state.phase = undefined
   state.timer.stop()
@@ -290,14 +322,8 @@ function finish(state: State, outcome: ProposerOutcome): ProposerEffect[] {
     epoch.first = proof
     epoch.isUnverified = false
   }
-  return [{ type: 'done', outcome, first: epoch.first, isUnverified: epoch.isUnverified, round: epoch.round }]
-}
-
-/** Runs the reducer. Undefined if this node lacks a plan that it needs. */
-function decide(init: ProposerInit, value: LedgerValue, action: LedgerAction): Decision | undefined {
-  if (plansNeeded(value, action).some(id => init.plan(id) === undefined)) return undefined
-  const result = apply(value, withRules(value, action, init.rules, init.plan), init.plan)
-  return isRefusal(result) ? { type: 'refused', refusal: result, value } : { type: 'committed', value: result }
+  const { first, isUnverified, round, prepared } = epoch
+  return [{ type: 'done', outcome, outcomes, prepared, first, isUnverified, round }]
 }
 
 const newEpoch = (first: LedgerValue): Epoch => ({ first, isUnverified: false, round: 0, reads: 0 })

@@ -7,7 +7,7 @@ export interface VoterStore {
   load(group: string): Promise<Uint8Array | undefined>
   /** The groups that have stored state. */
   groups(): Promise<readonly string[]>
-  save(group: string, state: Uint8Array): Promise<void>
+  save(group: string, state: Uint8Array, epoch: number): Promise<void>
 }
 
 /**
@@ -55,7 +55,7 @@ export function createVoter(
     const result = next(state)
     if (result.state !== state && result.state !== null) {
       try {
-        await store.save(group, encodeState(result.state))
+        await store.save(group, encodeState(result.state), result.state.first.epoch)
       } catch (error) {
         writeErrors.set(group, error)
         throw error

@@ -1,4 +1,5 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
+import { noticeSpacingMs, takesBatches } from '../ledger/batch.ts'
 import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { strikesAgainst } from './cut-off.ts'
@@ -11,13 +12,12 @@ import type { HostCondition, ReplaceIntent } from './types.ts'
 // The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
 
 /**
- * Staggers permit requests, because concurrent proposals preempt each other. The nodes at the front of the queue ask in
- * quick succession. Later ones ask only if the queue has not moved. Those far behind wait `OUT_OF_TURN_MS`, and
- * together send one request per `OUT_OF_TURN_SPACING_MS`. Each wait restarts when the queue moves, so the request rate
- * follows what the voters can serve.
+ * Staggers permit requests. The nodes for which permits are free ask in roster order, `apart` from each other. Later ones
+ * ask only if the queue has not moved. Those far behind wait `OUT_OF_TURN_MS`, and together send one request per
+ * `OUT_OF_TURN_SPACING_MS`. Each wait restarts when the queue moves, so the request rate follows what the voters can serve.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
-/** How many nodes count as the front of the queue. */
+/** How many nodes ask at once where voters write one request at a time. */
 const QUEUE_FRONT = 4
 const OUT_OF_TURN_MS = 2_000
 const OUT_OF_TURN_SPACING_MS = 250
@@ -194,6 +194,15 @@ function unmetRequirement({ conditions, beside }: ReplacementState): string | un
 const outOfTurn = ({ plan, random }: ReplacementState): number =>
   OUT_OF_TURN_MS + random.int(OUT_OF_TURN_SPACING_MS * (plan?.body.roster.length ?? 1))
 
+function staggerOf({ value }: ReplacementState, { before, behind }: ReplacementTarget): number {
+  const isBatched = value !== null && takesBatches(value)
+  const late = isBatched ? behind : Math.max(behind, before - QUEUE_FRONT)
+  if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * before)
+  // The permits that seem free may have been taken since the last notice, by this node's whole batch.
+  const unannounced = isBatched ? noticeSpacingMs(Math.max(value.permits.length, before)) : 0
+  return Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late) + unannounced
+}
+
 /** A maintenance window opens for all nodes at once, so add jitter. */
 const soonAfter = (m: ReplacementState, now: Millis, opens: Millis): Millis =>
   millis(now + opens - m.dateOf(now) + m.random.int(OUT_OF_TURN_MS))
@@ -226,12 +235,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', `${what}; retrying ${when}: ${reason}`)
     return
   }
-  const late = Math.max(wanted.behind, wanted.before - QUEUE_FRONT)
-  const wait =
-    wanted.behind >= FAR
-      ? outOfTurn(m)
-      : (late > 0 ? Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late) : STAGGER_MS.apart * wanted.before) +
-        m.random.int(STAGGER_MS.jitter + 1)
+  const wait = wanted.behind >= FAR ? outOfTurn(m) : staggerOf(m, wanted) + m.random.int(STAGGER_MS.jitter + 1)
   // Converging nodes have no order among themselves, and there may be as many as the roster has.
   const spread = wanted.converges ? m.random.int(STAGGER_MS.apart * (m.plan?.body.roster.length ?? 0) + 1) : 0
   const at = millis(now + wait + spread)

@@ -16,6 +16,7 @@ export async function proxyAccept(
   signal: AbortSignal,
 ): Promise<VoterReply> {
   const { group, change, value, ballot } = request
+  if (change?.action.type === 'batch') return { type: 'illegal', reason: 'only voters write batches' }
   // The proposer expects the value that its own time gives, so that is kept if it is plausible.
   const action = change === null ? null : withVoterTime(change.action, now(), LIMITS.clockSkew)
   const outcome = await proposeFor(from, { group, action }, signal)

@@ -30,6 +30,7 @@ import {
   unstalled,
   writtenOff,
 } from './progress.ts'
+import { encodedBytes } from './size.ts'
 import { APPS_BYTES, start } from './start.ts'
 
 // The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
@@ -219,7 +220,7 @@ function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefin
       : type === 'start' && isUndeployment(action.plan.body.version)
         ? MAX_BYTES_TO_UNDEPLOY
         : MAX_BYTES_TO_START
-  const bytes = encode(after).byteLength
+  const bytes = encodedBytes(after)
   if (bytes <= limit) return undefined
   return refuse(
     type === 'grant' ? 'budget' : 'conflict',

@@ -1,5 +1,6 @@
 import { afterEach, expect, test } from 'vitest'
-import { encode, type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
+import { signNotice } from '../../../daemon/ledger/notices.ts'
+import { ANNOUNCEMENT, encode, type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
 import {
   apply,
   decodeReply,
@@ -128,7 +129,7 @@ test.each([
 test("a member's notice is not cached, and does not make it the voter of a new host", async () => {
   const { rogue, holder } = await startFleet()
   const notice = (value: LedgerValue) => {
-    rogue.news.publish(value)
+    rogue.news.keep(signNotice({ trust: rogue.trust, network: rogue.network } as never, value))
     return { group: 'web', epoch: value.epoch, version: value.version, value: encodeValue(value) }
   }
   const forged = { ...running, version: 99, targets: { app: update.body.image } }
@@ -142,6 +143,18 @@ test("a member's notice is not cached, and does not make it the voter of a new h
   rogue.network.serve('ledger-news', () => bytes)
   await holder.stop()
   expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
+})
+
+test("a member's announcement is neither cached nor passed on by a host that follows the ledger", async () => {
+  const { rogue, holder } = await startFleet()
+  await holder.groups.read('web', soon())
+  holder.groups.follow('web')
+  const notice = signNotice({ trust: rogue.trust, network: rogue.network } as never, { ...running, version: 99 })
+  const { bytes } = sign(ANNOUNCEMENT, peers.fleet.id, now(), rogue.groups.of('web').announcements.add(notice), [
+    rogue.key,
+  ])
+  expect(holder.groups.hear(bytes, ROGUE)).toBe('ignore')
+  expect(holder.groups.known('web')).toEqual(running)
 })
 
 test("a voter does not take an implausible time from a member's accept", async () => {

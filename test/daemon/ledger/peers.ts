@@ -91,13 +91,15 @@ export function ledgerPeers(policy = {}) {
       validator: { checkStart: () => undefined, auditForged: () => undefined },
       hasHadPeers: async () => false,
       onValue: () => undefined,
+      takesDeltas: () => old.announced.size === 0,
     }
     const groups = createLedgerTable(init)
     serveVoter(groups, init)
     const ignore = () => undefined
     await network.start({
       ...{ linkUp: ignore, linkDown: ignore, frame: ignore, heard: ignore, discovered: ignore },
-      gossip: (_topic, message) => groups.gossip(message),
+      gossip: (topic, message, from) =>
+        topic === 'deltas' ? groups.hear(message.subarray(1), from) : groups.gossip(message),
     })
     for (const other of up) await network.connect(other.self, other.addresses(), soon())
     up.push(network)
@@ -109,7 +111,7 @@ export function ledgerPeers(policy = {}) {
     }
     stops.push(stop)
     const { quorum, news, view } = groups.of('web')
-    return { id: network.self, key, network, groups, handovers, quorum, news, view, disk, stop }
+    return { id: network.self, key, trust, network, groups, handovers, quorum, news, view, disk, stop }
   }
   return { start, up, old, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
 }

@@ -9,7 +9,7 @@ import {
   type Item,
   type Key,
 } from '../../../membership/state/frames.ts'
-import { encode, LIMITS } from '../../../protocol/index.ts'
+import { applyDelta, encode, encodeDelta, LIMITS } from '../../../protocol/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
 import { NODE, PEER } from '../world.ts'
@@ -94,4 +94,21 @@ export const gossip: Target = {
   ],
   run: decodeGossip,
   verify: (item: Item) => assertSame(item[0], item, decodeGossip(encodeGossip(...item))),
+}
+
+const DELTA_BASE = Uint8Array.from({ length: 4_000 }, (_, at) => at % 251)
+
+/** The difference between two health reports or ledger notices. */
+export const byteDelta: Target = {
+  name: 'byte-delta',
+  maxBytes: 2 * LIMITS.vitals + 64,
+  refusals: ['corrupt', 'too-large'],
+  seeds: () => [
+    ...HOSTILE,
+    encode([0, 100, Uint8Array.of(1, 2), 200, 3_800]),
+    encode(new Array(4_000).fill([0, 4_000]).flat()),
+  ],
+  run: input => applyDelta(DELTA_BASE, input, LIMITS.vitals),
+  verify: (bytes: Uint8Array) =>
+    assertSame('a delta', bytes, applyDelta(DELTA_BASE, encodeDelta(DELTA_BASE, bytes), LIMITS.vitals)),
 }

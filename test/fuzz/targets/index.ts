@@ -3,7 +3,7 @@ import { api } from './api.ts'
 import { bundle } from './bundle.ts'
 import { dns } from './dns.ts'
 import { document } from './document.ts'
-import { eventFrame, gossip, linkFrame } from './gossip.ts'
+import { byteDelta, eventFrame, gossip, linkFrame } from './gossip.ts'
 import { chunkIndex, chunkPatch, imageDescription, manifest, swarmMessage } from './images.ts'
 import { auditMessage, evidenceBundle, keptReport } from './keep.ts'
 import { ledgerOutcome, ledgerProposal, ledgerReply, ledgerRequest, ledgerValue } from './ledger.ts'
@@ -26,7 +26,7 @@ export const TARGETS: readonly Target[] = [
   ...[statement, document, token],
   ...[ledgerValue, ledgerRequest, ledgerReply, ledgerProposal, ledgerOutcome],
   ...[swarmMessage, imageDescription, manifest, chunkIndex, chunkPatch, bundle, tar],
-  ...[patchMessage, patchWindow, indexDelta],
+  ...[patchMessage, patchWindow, indexDelta, byteDelta],
   ...[ociRequest, ociDocument, ociHttp, pushMessage],
   ...[auditMessage, keptReport, evidenceBundle],
   ...[api, serfRpc, dns, tagPatterns],

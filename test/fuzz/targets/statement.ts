@@ -33,7 +33,7 @@ import { EVENT } from '../../../protocol/statements/event.ts'
 import { HANDOVER } from '../../../protocol/statements/handover.ts'
 import { MARK_ORDER } from '../../../protocol/statements/mark.ts'
 import { DISMISSAL, RECORD, SUSPICION, VITALS } from '../../../protocol/statements/member.ts'
-import { NOTICE } from '../../../protocol/statements/notice.ts'
+import { ANNOUNCEMENT, NOTICE } from '../../../protocol/statements/notice.ts'
 import { POLICY } from '../../../protocol/statements/policy.ts'
 import { PUSH } from '../../../protocol/statements/push.ts'
 import { ANSWER, QUERY } from '../../../protocol/statements/query.ts'
@@ -77,6 +77,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: PUSH, by: NODE_KEY, open: bytes => openPush(AUTHORITY, bytes, NOW) },
   { kind: AUDIT_HEAD, by: NODE_KEY, open: bytes => openAuditHead(AUTHORITY, bytes, NOW) },
   { kind: MARK_ORDER, by: OPERATOR, open: bytes => openMarkOrder(AUTHORITY, bytes, NOW) },
+  { kind: ANNOUNCEMENT, by: NODE_KEY, open: bytes => open(ANNOUNCEMENT, AUTHORITY.fleet, bytes) },
   { kind: NOTICE, by: NODE_KEY, open: bytes => open(NOTICE, AUTHORITY.fleet, bytes) },
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
@@ -207,6 +208,11 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
   ),
   signed(AUDIT_HEAD, { node: NODE, epoch: 2, seq: 9, hash: image('h') }, NODE_KEY),
   signed(MARK_ORDER, { node: NODE, layer: 'app', act: 'hotfix', until: NOW, reason: 'ticket 812' }, OPERATOR),
+  signed(
+    ANNOUNCEMENT,
+    { group: 'web', epoch: 1, version: 1, notice: new Uint8Array(16), base: null, delta: Uint8Array.of(0x90) },
+    NODE_KEY,
+  ),
   signed(NOTICE, { group: 'web', epoch: 1, version: 0, value: encodeValue(genesis('web', [NODE])) }, NODE_KEY),
   signed(HANDOVER, { previous: null, heir: NODE, except: ['web'] }, NODE_KEY),
 ]

@@ -11,6 +11,7 @@ test('a proposal whose caller gives up waits no longer for the one before it, an
   const client = createLedgerClient({
     self: NODES[0]!,
     epoch: new KnownEpoch(genesis('web', NODES.slice(0, 3))),
+    known: () => undefined,
     plan: () => undefined,
     send: (_voter, request) => {
       asked.push(request)

@@ -36,7 +36,7 @@ async function duringCanary(action, reversible = true) {
   const context = { plan: knownPlans, planRejection: () => undefined, recovered: () => undefined, now: () => NOW }
   const client = createLedgerClient({
     ...{ self: b, epoch: new KnownEpoch(first), plan: knownPlans, mayWrite: () => true },
-    ...{ random: seededRandom(1), now: () => NOW },
+    ...{ random: seededRandom(1), now: () => NOW, known: () => first },
     async send(self, request) {
       const { state, reply } = vote(states.get(self), request, { ...context, self })
       states.set(self, state)

@@ -79,6 +79,7 @@ export function boot(world: World, host: Host): void {
   host.silent = false
   host.busy = false
   host.waiting = []
+  host.prepared = undefined
   host.committed = undefined
   host.clock = clockOf(world, host)
   host.heard = undefined

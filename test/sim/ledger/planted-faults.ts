@@ -4,6 +4,7 @@
 export const PLANTED = {
   'permits-expire': 'voters drop permits after a while',
   'voters-forget': 'a restarted voter has lost its state',
+  'next-promise-dropped': 'a voter says that it promises the next ballot, and does not store that',
   'reply-before-persist': 'a voter answers before its disk has what it speaks of',
   'release-unbound': 'a release is proposed without being bound on disk',
   'release-before-undrained': 'a drained layer that does not flip gives its permit back before it is in service',

@@ -1,19 +1,24 @@
 import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
 import { eraOf } from '../../../protocol/index.ts'
 import {
+  type Change,
+  changeFor,
   createProposer,
+  delayOf,
   fastReject,
   isForwardableToAll,
   type LedgerAction,
+  nextWrite,
   type ProposerInput,
   type ProposerOutcome,
+  takesBatches,
   type VoterReply,
   type VoterRequest,
 } from '../../../rollout/index.ts'
 import { admission, fromRogue, whyForbidden } from './admission.ts'
 import { answerOnceCaughtUp } from './catch-up.ts'
 import { asJudged } from './planted.ts'
-import type { Host, World } from './types.ts'
+import type { Host, Queued, World } from './types.ts'
 import { judged } from './voters.ts'
 import { believedBy, isOfEra, useVotersOf } from './world.ts'
 
@@ -28,7 +33,8 @@ type Done = (outcome: ProposerOutcome) => void
 
 /**
  * One proposal, or one read if `action` is null, as daemon/ledger/quorum.ts makes it: a voter is asked to propose, and
- * a read goes to one only if it fails here. Without `inTurn` it does not queue behind the host's other proposals.
+ * a read goes to one if it fails here, or first if the host would have to dial the others. Without `inTurn` it does not
+ * queue behind the host's other proposals.
  */
 export function propose(
   world: World,
@@ -37,10 +43,15 @@ export function propose(
   done: Done,
   inTurn = action !== null,
 ): void {
-  if (action === null)
-    return drive(world, host, null, own =>
-      own.type === 'no-quorum' ? forward(world, host, null, outcome => done(outcome ?? own)) : done(own),
-    )
+  if (action === null) {
+    const readHere = (): void =>
+      drive(world, host, null, own =>
+        own.type === 'no-quorum' ? forward(world, host, null, outcome => done(outcome ?? own)) : done(own),
+      )
+    const isRemote = !believedBy(host).voters.includes(host.node) && (!world.faulty || world.random.int(2) === 0)
+    if (!isRemote || !takesBatches(host.heard)) return readHere()
+    return forward(world, host, null, outcome => (outcome?.type === 'committed' ? done(outcome) : readHere()))
+  }
   const attempt = (moves: number): void => {
     const { epoch } = believedBy(host)
     forward(world, host, action, outcome => {
@@ -90,8 +101,12 @@ function forward(
       useVotersOf(host, outcome.value)
       done(outcome)
     }
+    world.onMessage?.(host, delegate, { type: 'proposal', body: action })
     world.deliver(host, delegate, () =>
-      proposeFor(world, host, delegate, action, outcome => world.deliver(delegate, host, () => end(outcome))),
+      proposeFor(world, host, delegate, action, outcome => {
+        if (outcome !== undefined) world.onMessage?.(delegate, host, { type: 'outcome', body: outcome })
+        world.deliver(delegate, host, () => end(outcome))
+      }),
     )
     world.at(host, PATIENCE, end)
   }
@@ -126,11 +141,12 @@ export function proposeFor(
     return done(vain)
   }
   const began = voter.clock()
-  drive(world, voter, action, outcome => {
+  const answer: Done = outcome => {
     if (outcome.type === 'no-quorum') return done()
     voter.committed = { value: outcome.value, at: began }
     done(outcome)
-  })
+  }
+  drive(world, voter, action, answer, action !== null || takesBatches(voter.heard))
 }
 
 /** Serves a request to a voter, as daemon/ledger/voter-server.ts does. */
@@ -159,7 +175,8 @@ export function serve(
     if (verdict !== 'proxy') return reply(verdict)
     // Only the rogue poses as 0.1, and it needs no reply.
     world.tally['accept-proxied'] += 1
-    if (request.type === 'accept') proposeFor(world, from, voter, request.change?.action ?? null, () => undefined)
+    const action = request.type === 'accept' ? (request.change?.action ?? null) : undefined
+    if (action !== undefined && action?.type !== 'batch') proposeFor(world, from, voter, action, () => undefined)
   }
   if (request.type === 'install' || voter.memory?.first.epoch === request.epoch) return decide(false)
   // A read applies a recovery that the voter has received.
@@ -168,28 +185,65 @@ export function serve(
   )
 }
 
-/**
- * Runs the real proposer at this host. Its proposals run one at a time, and are lost when its daemon is killed.
- */
+/** Proposes at this host, as rollout/ledger/client.ts does. What it has queued is lost when its daemon is killed. */
 export function drive(
   world: World,
   host: Host,
   action: LedgerAction | null,
-  done: (outcome: ProposerOutcome) => void,
+  done: Done,
   inTurn = action !== null,
 ): void {
-  if (inTurn && host.busy) {
-    host.waiting.push(() => drive(world, host, action, done))
-    return
-  }
-  if (inTurn) host.busy = true
+  const judged = action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action
+  if (!inTurn) return runProposer(world, host, judged, false, ([outcome]) => done(outcome!))
+  host.waiting.push({ action: judged, done })
+  writeNext(world, host)
+}
+
+function writeNext(world: World, host: Host): void {
+  if (host.busy || host.waiting.length === 0) return
+  const requests = nextWrite(host.waiting, host.heard)
+  const waitMs = host.wroteAt + delayOf(requests, host.waiting.length, host.heard) - world.now
+  if (waitMs > 0) return world.at(host, waitMs, () => writeNext(world, host))
+  Object.assign(host, {
+    busy: true,
+    wroteAt: world.now,
+    waiting: host.waiting.filter(each => !requests.includes(each)),
+  })
+  const change = changeFor(requests)
+  if (change?.type === 'batch') world.tally.batched += 1
+  runProposer(world, host, change, true, outcomes => {
+    const first = outcomes[0]!
+    const isRetried = first.type === 'no-quorum' && requests.length > 1
+    if (isRetried) host.waiting.push(...requests.map(each => ({ ...each, isSuspect: true })))
+    host.busy = false
+    writeNext(world, host)
+    const writers = requests.filter(({ action }) => action !== null)
+    const outcomeOf = (request: Queued): ProposerOutcome =>
+      outcomes[writers.indexOf(request)] ??
+      (first.type === 'refused' ? { type: 'committed', value: first.value } : first)
+    if (!isRetried) for (const request of requests) request.done(outcomeOf(request))
+  })
+}
+
+/** Runs the real proposer at this host. Only a proposal that has its turn may use the prepared ballot. */
+function runProposer(
+  world: World,
+  host: Host,
+  action: Change | null,
+  inTurn: boolean,
+  done: (outcomes: readonly ProposerOutcome[]) => void,
+): void {
+  const prepared = inTurn ? host.prepared : undefined
+  if (prepared !== undefined) world.tally['ballot-prepared'] += 1
+  if (inTurn) host.prepared = undefined
   const proposer = createProposer({
     self: host.node,
     first: believedBy(host),
     isUnverified: believedBy(host) !== host.first && world.broken !== 'hearsay-installed',
     mayWrite: voters => voters.includes(host.node),
     round: host.round,
-    action: action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action,
+    action,
+    prepared,
     plan: id => judged(world, world.plan(id)),
     rules: host.member.view.rules,
     random: world.random,
@@ -205,26 +259,27 @@ export function drive(
     }
     if (voter === host)
       return world.at(host, 0, () => serve(world, host, voter, request, reply => world.at(host, 0, hear(reply))))
+    world.onMessage?.(host, voter, { type: 'request', body: request })
     world.deliver(host, voter, () =>
-      serve(world, host, voter, request, reply => world.deliver(voter, host, hear(reply))),
+      serve(world, host, voter, request, reply => {
+        world.onMessage?.(voter, host, { type: 'reply', body: reply })
+        world.deliver(voter, host, hear(reply))
+      }),
     )
   }
-  const end = (outcome: ProposerOutcome): void => {
+  const fail = (reason: string): void => end([{ type: 'no-quorum', reason }])
+  const end = (outcomes: readonly ProposerOutcome[]): void => {
     over = true
     const reached = proposer.reached()
     if (!reached.isUnverified && isOfEra(host, reached.first)) useVotersOf(host, reached.first)
-    if (inTurn) {
-      host.busy = false
-      host.waiting.shift()?.()
-    }
-    done(outcome)
+    done(outcomes)
   }
   const era = eraOf(host.first.epoch)
   const input = (next: ProposerInput): void => {
     // Drop input from before a restart.
     if (over || host.life !== life) return
     // A recovery has replaced these voters.
-    if (eraOf(host.first.epoch) > era) return end({ type: 'no-quorum', reason: 'recovered' })
+    if (eraOf(host.first.epoch) > era) return fail('recovered')
     for (const effect of proposer.step(host.clock(), next)) {
       switch (effect.type) {
         case 'ask': {
@@ -245,7 +300,8 @@ export function drive(
           if (effect.first.epoch === host.first.epoch) host.round = Math.max(host.round, effect.round)
           // A refusal carries a committed value too.
           if (effect.outcome.type !== 'no-quorum') world.learn(effect.outcome.value)
-          end(effect.outcome)
+          if (inTurn) host.prepared = effect.prepared
+          end(effect.outcomes)
           break
         default:
           effect satisfies never
@@ -253,7 +309,6 @@ export function drive(
     }
   }
   // With churn the voters may be gone for good, and the next proposal must get its turn to find the new ones.
-  if (world.schedule.churn !== undefined)
-    world.at(host, CHANGE_TIMEOUT_MS, () => over || end({ type: 'no-quorum', reason: 'timed out' }))
+  if (world.schedule.churn !== undefined) world.at(host, CHANGE_TIMEOUT_MS, () => over || fail('timed out'))
   input({ type: 'begin' })
 }

@@ -30,6 +30,8 @@ export const EVENTS = {
   'message-late': 'a message took up to 400 ms, and was overtaken',
   'message-cut': 'a message was for a host that could not be reached',
   delegated: 'a voter proposed something for another host',
+  batched: 'a voter wrote several actions at once',
+  'ballot-prepared': 'a write began with a ballot that the one before had prepared',
   'refused-in-vain': 'a voter refused a permit by what it had seen committed a moment ago',
   'delegate-silent': 'the voter that was to propose something did not answer',
   'voters-changed': 'other voters were committed, and an epoch closed',

@@ -13,9 +13,12 @@ import type {
   LedgerAction,
   LedgerValue,
   LocalRun,
+  Prepared,
   Presence,
+  ProposerOutcome,
   Replacement,
   SeenEpoch,
+  VoterReply,
   VoterRequest,
   VoterState,
 } from '../../../rollout/index.ts'
@@ -153,7 +156,23 @@ export interface Host {
   readonly passedOver: Map<NodeId, number>
   /** The last value that it saw committed while proposing for others. */
   committed: { readonly value: LedgerValue; readonly at: Millis } | undefined
-  waiting: (() => void)[]
+  waiting: Queued[]
+  /** When it began its last write, and the ballot that this has prepared. */
+  wroteAt: number
+  prepared: Prepared | undefined
+}
+
+export type LedgerMessage =
+  | { readonly type: 'proposal'; readonly body: LedgerAction | null }
+  | { readonly type: 'outcome'; readonly body: ProposerOutcome }
+  | { readonly type: 'request'; readonly body: VoterRequest }
+  | { readonly type: 'reply'; readonly body: VoterReply }
+
+/** A proposal that waits for its host's next write. */
+export interface Queued {
+  readonly action: LedgerAction | null
+  readonly isSuspect?: boolean
+  done(outcome: ProposerOutcome): void
 }
 
 /** The state of one schedule. */
@@ -203,6 +222,8 @@ export interface World {
   learn(value: LedgerValue): void
   /** For benchmarks: a host asks for a permit, goes out of service, or returns to it. */
   onTurn: ((host: Host, what: 'asks' | 'down' | 'up') => void) | undefined
+  /** Is told of each message about the ledger, to count its bytes. */
+  onMessage?: (from: Host, to: Host, message: LedgerMessage) => void
 }
 
 /** Checks I2 to I7 at every event, committed value and flip. Each violation begins with its invariant's name. */

@@ -39,6 +39,8 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
       : result.reply
   // What it speaks of may still be on its way to the disk: requests are answered one after another.
   if (result.state === voter.memory) return world.at(voter, Math.max(0, voter.diskFreeAt - now), () => reply(said))
+  if (broken === 'next-promise-dropped' && request.type === 'accept')
+    result.state = { ...result.state!, promised: request.ballot }
   voter.memory = result.state
   world.steering.stored(result.state!, request)
   if (broken === 'reply-before-persist') reply(said)

@@ -214,5 +214,7 @@ function newHost(node: NodeId, begin: LedgerValue, layers: readonly Layer[], mem
     passedOver: new Map(),
     committed: undefined,
     waiting: [],
+    wroteAt: 0,
+    prepared: undefined,
   }
 }

@@ -1,9 +1,10 @@
 import type { NodeId, Order, Statement } from '../../../../protocol/index.ts'
-import type { LedgerAction, LedgerValue } from '../../../../rollout/index.ts'
+import { apply, type LedgerAction, type LedgerValue } from '../../../../rollout/index.ts'
 import type { SteeringCheck, World } from '../types.ts'
 import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
-// Judges what a change did to the value, by what the simulator knows to be true. It runs no code of the product.
+// Judges what a change did to the value, by what the simulator knows to be true. It runs the product's code only to
+// split a batch into its steps.
 
 /** The phases that each order can lead to. A rollout may go on or end in the same step. */
 const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
@@ -108,10 +109,15 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
       if (forged.has(first) || forged.has(value)) return found('a voter stored a value that the rogue made up')
       if (request?.type !== 'accept' || request.change === null || stored.has(value)) return
       stored.add(value)
-      steps.set(value, request.change)
-      const { from, action } = request.change
-      const offence = askedOf(action) ? offenceOf(from, value, action) : undefined
-      if (offence !== undefined) found(`the rogue ${offence} (${action.type})`)
+      const actions = request.change.action.type === 'batch' ? request.change.action.actions : [request.change.action]
+      let { from } = request.change
+      for (const [at, action] of actions.entries()) {
+        const to = at === actions.length - 1 ? value : (apply(from, action, world().plan) as LedgerValue)
+        steps.set(to, { from, action })
+        const offence = askedOf(action) ? offenceOf(from, to, action) : undefined
+        if (offence !== undefined) found(`the rogue ${offence} (${action.type})`)
+        from = to
+      }
     },
     believed(value, as) {
       if (!forged.has(value)) return

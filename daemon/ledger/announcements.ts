@@ -1,0 +1,154 @@
+import * as z from 'zod'
+import {
+  type Announcement,
+  applyDelta,
+  BASE_ID_BYTES,
+  baseIdOf,
+  encode,
+  encodeDelta,
+  FleetError,
+  fields,
+  MAX_ANNOUNCED_DELTA_BYTES,
+  NOTICE,
+  type NodeId,
+} from '../../protocol/index.ts'
+import { isNewer, type Position } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import { messageParser } from '../cluster/incoming.ts'
+import type { Network } from '../network/index.ts'
+import type { SignedValue } from './notices.ts'
+
+/** Request: a group, a notice's id, and whether the asker has its base. Response: a delta, against nothing if not. */
+const SERVICE = 'ledger-notice'
+const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
+const parse = messageParser('request for a ledger notice', 1_024)
+const REQUEST_TIMEOUT_MS = 5_000
+/** Notices that are kept for each group, as bases and for neighbours that are behind. Several voters may publish. */
+const MAX_KEPT = 6
+/** Each is a request to a neighbour, which any member can cause at a node that does not follow the group. */
+const MAX_UNRESOLVED = 16
+const NOTHING = new Uint8Array()
+
+export interface AnnouncementsDeps {
+  readonly network: Pick<Network, 'request'>
+}
+
+/** A notice's envelope, and `baseIdOf` that. */
+export interface Base {
+  readonly id: Uint8Array
+  readonly bytes: Uint8Array
+}
+
+interface Resolved {
+  /** The NOTICE envelope, which has the announced id and is otherwise unchecked. */
+  readonly bytes: Uint8Array
+  /** Against the announced base, if that was used. */
+  readonly delta: Uint8Array | undefined
+}
+
+interface Entry extends Position {
+  readonly id: Uint8Array
+  readonly isFromVoter: boolean
+  readonly resolved: Promise<Resolved | undefined>
+  /** Set once it is resolved. */
+  bytes?: Uint8Array | undefined
+}
+
+const keyOf = (id: Uint8Array): string => Buffer.from(id).toString('hex')
+
+const baseOf = (entry: Entry | undefined): Base | undefined => entry?.bytes && { id: entry.id, bytes: entry.bytes }
+
+export function serveAnnouncements(network: Network, of: (group: string) => Announcements | undefined): void {
+  network.serve(SERVICE, async (_from, body) => {
+    const [group, id, hasBase] = parse(requestSchema, body)
+    const resolved = await of(group)?.find(id)
+    if (resolved === undefined) throw new FleetError('not-found', 'this node does not have that ledger notice')
+    return (hasBase ? resolved.delta : undefined) ?? encodeDelta(NOTHING, resolved.bytes)
+  })
+}
+
+/** The last notices that were gossiped for one group. It turns a notice into an announcement, and back. */
+export class Announcements {
+  readonly #group: string
+  readonly #deps: AnnouncementsDeps
+  readonly #kept = new Map<string, Entry>()
+  /** The newest notice of a voter that is no longer kept. Anything up to it is a replay. */
+  #floor: Position = { epoch: 0, version: 0 }
+  #unresolved = 0
+
+  constructor(group: string, deps: AnnouncementsDeps) {
+    this.#group = group
+    this.#deps = deps
+  }
+
+  /** Keeps a notice of this node, and returns its announcement. */
+  add({ value: { epoch, version }, bytes }: SignedValue): Announcement {
+    const base = this.newest()
+    const delta = encodeDelta(base?.bytes ?? NOTHING, bytes)
+    const notice = baseIdOf(bytes)
+    this.#keep({ id: notice, epoch, version, isFromVoter: true, bytes, resolved: Promise.resolve({ bytes, delta }) })
+    return {
+      ...{ group: this.#group, epoch, version, notice },
+      base: base?.id ?? null,
+      delta: delta.byteLength > MAX_ANNOUNCED_DELTA_BYTES ? null : delta,
+    }
+  }
+
+  /**
+   * Returns undefined unless the announcement is new. Otherwise resolves with its notice, or with undefined if neither
+   * the delta nor the neighbour that sent it gives that.
+   */
+  take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
+    const { epoch, version, notice } = announcement
+    if (this.#kept.has(keyOf(notice)) || !isNewer(announcement, this.#floor)) return undefined
+    if (this.#unresolved >= MAX_UNRESOLVED) return undefined
+    this.#unresolved += 1
+    const entry: Entry = { id: notice, epoch, version, isFromVoter, resolved: this.#resolve(announcement, from) }
+    this.#keep(entry)
+    return entry.resolved.then(resolved => {
+      this.#unresolved -= 1
+      entry.bytes = resolved?.bytes
+      return entry.bytes
+    })
+  }
+
+  /** Waits if this node is still fetching the notice, so that requests follow an announcement's path back to its signer. */
+  async find(id: Uint8Array): Promise<Resolved | undefined> {
+    return this.#kept.get(keyOf(id))?.resolved
+  }
+
+  /** The last notice of a voter that this node has in full. */
+  newest(): Base | undefined {
+    return baseOf([...this.#kept.values()].findLast(entry => entry.isFromVoter && entry.bytes !== undefined))
+  }
+
+  /** Undefined unless this node has that notice in full. */
+  get(id: Uint8Array): Base | undefined {
+    return baseOf(this.#kept.get(keyOf(id)))
+  }
+
+  #keep(entry: Entry): void {
+    this.#kept.set(keyOf(entry.id), entry)
+    if (this.#kept.size <= MAX_KEPT) return
+    const [key, oldest] = this.#kept.entries().next().value!
+    this.#kept.delete(key)
+    if (oldest.isFromVoter && isNewer(oldest, this.#floor))
+      this.#floor = { epoch: oldest.epoch, version: oldest.version }
+  }
+
+  async #resolve({ notice, base: baseId, delta: given }: Announcement, from: NodeId): Promise<Resolved | undefined> {
+    const base = baseId === null ? NOTHING : (await this.find(baseId))?.bytes
+    const request = encode([this.#group, notice, base !== undefined])
+    try {
+      const delta =
+        given !== null && base !== undefined
+          ? given
+          : await this.#deps.network.request(from, SERVICE, request, { signal: timeLimit(REQUEST_TIMEOUT_MS) })
+      const bytes = applyDelta(base ?? NOTHING, delta, NOTICE.maxBytes)
+      if (Buffer.compare(baseIdOf(bytes), notice) !== 0) return undefined
+      return { bytes, delta: base === undefined ? (given ?? undefined) : delta }
+    } catch {
+      return undefined
+    }
+  }
+}

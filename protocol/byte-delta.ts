@@ -1,0 +1,92 @@
+import { hash } from 'node:crypto'
+import { decode, encode } from './codec.ts'
+import { FleetError } from './errors.ts'
+
+// The difference between two versions of a small message, as a msgpack list: bytes to insert, and pairs of an offset and
+// a length to copy from the base. It has no checksum, since what it encodes is signed or checked by its id.
+
+/** The base is indexed by blocks of this size, so every common run of twice the size is found. */
+const BLOCK_BYTES = 8
+const COMPARE_BYTES = 64
+export const BASE_ID_BYTES = 16
+
+const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+
+function commonLength(base: Buffer, from: number, target: Buffer, at: number): number {
+  const most = Math.min(base.length - from, target.length - at)
+  let length = 0
+  for (let size = COMPARE_BYTES; length + size <= most; ) {
+    const isSame = base.compare(target, at + length, at + length + size, from + length, from + length + size) === 0
+    if (isSame) length += size
+    else if (size === COMPARE_BYTES) break
+    size = isSame ? Math.max(COMPARE_BYTES, Math.min(2 * size, most - length)) : COMPARE_BYTES
+  }
+  while (length < most && base[from + length] === target[at + length]) length++
+  return length
+}
+
+/** Returns a function that gives an offset in `base` at which the target's block may be. */
+function indexOf(base: Buffer): (target: Buffer, at: number) => number {
+  const bits = Math.max(4, Math.ceil(Math.log2(1 + base.length / BLOCK_BYTES)) + 1)
+  const offsets = new Int32Array(2 ** bits)
+  const slotOf = (bytes: Buffer, at: number): number =>
+    Math.imul(Math.imul(bytes.readInt32LE(at), 0x9e3779b1) ^ bytes.readInt32LE(at + 4), 0x85ebca6b) >>> (32 - bits)
+  for (let at = 0; at + BLOCK_BYTES <= base.length; at += BLOCK_BYTES) offsets[slotOf(base, at)] = at
+  return (target, at) => offsets[slotOf(target, at)]!
+}
+
+/** The delta that turns `base` into `target`. */
+export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uint8Array {
+  if (baseBytes.byteLength < BLOCK_BYTES) return encode([targetBytes])
+  const [base, target] = [bufferOf(baseBytes), bufferOf(targetBytes)]
+  const find = indexOf(base)
+  const isMatch = (from: number, at: number): boolean =>
+    base[from] === target[at] &&
+    from + BLOCK_BYTES <= base.length &&
+    base.readBigInt64LE(from) === target.readBigInt64LE(at)
+  const parts: (Uint8Array | number)[] = []
+  let done = 0
+  /** Where the last copy ended in the base. A field often changes without changing its length. */
+  let end = 0
+  for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
+    let from = isMatch(end + at - done, at) ? end + at - done : find(target, at)
+    if (!isMatch(from, at)) {
+      at += 1
+      continue
+    }
+    for (; at > done && from > 0 && base[from - 1] === target[at - 1]; at--) from--
+    const length = commonLength(base, from, target, at)
+    if (at > done) parts.push(target.subarray(done, at))
+    parts.push(from, length)
+    at += length
+    done = at
+    end = from + length
+  }
+  if (done < target.length) parts.push(target.subarray(done))
+  return encode(parts)
+}
+
+/** Throws `corrupt` unless the delta fits the base, and `too-large` if it or its result exceeds `maxBytes`. */
+export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number): Uint8Array {
+  const parts = decode(delta, 2 * maxBytes)
+  if (!Array.isArray(parts)) throw new FleetError('corrupt', 'malformed delta')
+  const pieces: Uint8Array[] = []
+  let bytes = 0
+  for (let at = 0; at < parts.length; at++) {
+    const piece = parts[at] instanceof Uint8Array ? (parts[at] as Uint8Array) : copyOf(base, parts[at], parts[++at])
+    bytes += piece.byteLength
+    if (bytes > maxBytes) throw new FleetError('too-large', `the result of a delta exceeds ${maxBytes} bytes`)
+    pieces.push(piece)
+  }
+  return Buffer.concat(pieces, bytes)
+}
+
+function copyOf(base: Uint8Array, from: unknown, length: unknown): Uint8Array {
+  const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0
+  if (!isCount(from) || !isCount(length) || from + length > base.byteLength)
+    throw new FleetError('corrupt', 'a delta copies bytes that its base does not have')
+  return base.subarray(from, from + length)
+}
+
+/** Names a message as the base of a delta, by 128 bits of its SHA-256. */
+export const baseIdOf = (bytes: Uint8Array): Uint8Array => hash('sha256', bytes, 'buffer').subarray(0, BASE_ID_BYTES)

@@ -1,0 +1,71 @@
+import { LIMITS } from '../../protocol/index.ts'
+import { isPerApp, type LedgerAction, type LedgerValue } from './value.ts'
+
+// How many hosts' requests share one write, and how often a busy ledger is written and gossiped.
+
+/** Actions that are applied in order, in one write. Each is committed or refused by itself. */
+export interface Batch {
+  readonly type: 'batch'
+  readonly actions: readonly LedgerAction[]
+}
+
+export type Change = LedgerAction | Batch
+
+export const actionsOf = (change: Change): readonly LedgerAction[] =>
+  change.type === 'batch' ? change.actions : [change]
+
+/** Every voter applies a batch without yielding, in a time that grows with the permits. */
+export const MAX_BATCH = 32
+
+/** What every host of a rollout asks of a voter. Null is a read, which any later commit answers. */
+export const isRoutine = (action: LedgerAction | null): boolean =>
+  action === null || action.type === 'grant' || action.type === 'release' || action.type === 'already'
+
+/** Voters of 0.1 and 0.2 would store a batch unchecked. A ledger that keeps its state per app has none. */
+export const takesBatches = (value: LedgerValue | undefined): boolean => value !== undefined && isPerApp(value)
+
+export interface Waiting {
+  readonly action: LedgerAction | null
+  /** It was in a batch that failed, which may have been its fault. */
+  readonly isSuspect?: boolean
+}
+
+/**
+ * The waiting requests that go into the next write, given the last known value. Orders and other rare actions go first
+ * and alone. In a batch, releases come before the requests that they make room for.
+ */
+export function nextWrite<T extends Waiting>(waiting: readonly T[], value: LedgerValue | undefined): T[] {
+  if (!takesBatches(value)) return waiting.slice(0, 1)
+  const alone = waiting.find(({ action, isSuspect }) => !isRoutine(action) || isSuspect === true)
+  if (alone !== undefined) return [alone]
+  const isGrant = ({ action }: T): boolean => action?.type === 'grant'
+  const batch: T[] = []
+  // Each request for a permit lists the hosts that are down, and the write must fit in one message.
+  let listed = 0
+  for (const each of [...waiting.filter(each => !isGrant(each)), ...waiting.filter(isGrant)]) {
+    if (each.action?.type === 'grant')
+      for (const { apps } of each.action.unavailable) listed += 1 + (apps?.length ?? 0) / 4
+    if (batch.length === MAX_BATCH || (batch.length > 0 && listed > LIMITS.roster / 2)) break
+    batch.push(each)
+  }
+  return batch
+}
+
+/** What to propose for the requests of one write. */
+export function changeFor(requests: readonly Waiting[]): Change | null {
+  const actions = requests.flatMap(({ action }) => action ?? [])
+  return actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null)
+}
+
+/**
+ * The least time between two routine writes, and between two notices of them. The more hosts are at work, the less one
+ * of them matters, so the delay grows with the permits. A ledger with one permit is not delayed.
+ */
+const writeSpacingMs = (permits: number): number => Math.min(500, 25 * Math.max(0, permits - 1))
+export const noticeSpacingMs = (permits: number): number => 4 * writeSpacingMs(permits)
+
+/** How long to wait after the last write before this one. A backlog is worked off at once. */
+export function delayOf(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
+  const isOpen = write.length === waiting && write.every(({ action }) => isRoutine(action))
+  return isOpen && takesBatches(value) ? writeSpacingMs(value!.permits.length) : 0
+}

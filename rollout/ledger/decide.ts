@@ -1,0 +1,47 @@
+import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
+import { actionsOf, type Change } from './batch.ts'
+import type { ProposerOutcome } from './messages.ts'
+import { isRefusal } from './refusal.ts'
+import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from './value.ts'
+
+/** What a change makes of a value. */
+export interface Decision {
+  readonly value: LedgerValue
+  /** The actions that were not refused, as the voters must apply them. Null if the value stays as it is. */
+  readonly applied: Change | null
+  /** By the position of their actions. */
+  readonly refusals: readonly (Refusal | undefined)[]
+}
+
+export const unchanged = (value: LedgerValue): Decision => ({ value, applied: null, refusals: [] })
+
+/** Runs the reducer on each action. Undefined if this node lacks a plan that one needs. */
+export function decide(
+  from: LedgerValue,
+  change: Change,
+  { plan, rules }: { readonly plan: PlanLookup; readonly rules?: GroupRules | undefined },
+): Decision | undefined {
+  let value = from
+  const actions: LedgerAction[] = []
+  const refusals: (Refusal | undefined)[] = []
+  for (const asked of actionsOf(change)) {
+    if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
+    const action = withRules(value, asked, rules, plan)
+    const result = apply(value, action, plan)
+    refusals.push(isRefusal(result) ? result : undefined)
+    if (isRefusal(result)) continue
+    actions.push(action)
+    value = result
+  }
+  return { value, refusals, applied: actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null) }
+}
+
+/** One outcome for each action, or one for a read. Without a committed decision, all fail for `reason`. */
+export function outcomesOf(change: Change | null, decision: Decision | undefined, reason: string): ProposerOutcome[] {
+  return (change === null ? [null] : actionsOf(change)).map((_, at) => {
+    if (decision === undefined) return { type: 'no-quorum', reason }
+    const { value, refusals } = decision
+    const refusal = refusals[at]
+    return refusal === undefined ? { type: 'committed', value } : { type: 'refused', refusal, value }
+  })
+}

@@ -1,0 +1,36 @@
+import { expect, test } from 'vitest'
+import { decodeAnswer, encodeAnswer } from '../../../daemon/ledger/outcome-deltas.ts'
+import { baseIdOf } from '../../../protocol/index.ts'
+import { decodeOutcome, encodeValue } from '../../../rollout/index.ts'
+import { NODES, NOW } from '../../rollout/ledger/fixtures.ts'
+import { ledgerWith } from '../../rollout/ledger/formats.ts'
+
+const permit = (token: number) => ({
+  token,
+  node: NODES[token % 7]!,
+  zone: 'z',
+  kind: 'replace' as const,
+  generation: 1,
+  since: NOW,
+})
+const withPermits = (from: number) => ({
+  ...ledgerWith(),
+  permits: Array.from({ length: 500 }, (_, at) => permit(from + at)),
+})
+const bytes = encodeValue(withPermits(1))
+const base = { id: baseIdOf(bytes), bytes }
+const value = withPermits(4)
+const refused = (reason: string) => ({ type: 'refused', refusal: { refused: 'budget', reason }, value }) as const
+
+test('each host of a batch gets its own outcome, as a small difference from the notice that it has', () => {
+  for (const outcome of [{ type: 'committed', value } as const, refused('full'), refused('zone')]) {
+    const answer = encodeAnswer(outcome, base)
+    expect(answer.byteLength).toBeLessThan(500)
+    expect(decodeAnswer(answer, base)).toEqual(outcome)
+  }
+})
+
+test('a host that names no notice gets an answer that 0.2 can read', () => {
+  encodeAnswer({ type: 'committed', value }, base)
+  expect(decodeOutcome(encodeAnswer({ type: 'committed', value }, undefined))).toEqual({ type: 'committed', value })
+})

@@ -1,0 +1,180 @@
+import { expect, test } from 'vitest'
+import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import {
+  createLedgerClient,
+  decodeReply,
+  decodeRequest,
+  encodeReply,
+  encodeRequest,
+  encodeValue,
+  installedIn,
+  KnownEpoch,
+  type LedgerAction,
+  type LedgerValue,
+  nextWrite,
+  noticeDelayMs,
+  type VoterRequest,
+  vote,
+} from '../../../rollout/index.ts'
+import { encodedBytes } from '../../../rollout/ledger/apps/size.ts'
+import { knownPlans, later, NODES, NOW, plan } from './fixtures.ts'
+import { applied, type Format, ledgerWith } from './formats.ts'
+
+const signal = new AbortController().signal
+const VOTERS = NODES.slice(0, 3)
+const rollout = plan({ maxUnavailable: 3 })
+const started = (format: Format = 'per-app') =>
+  applied(ledgerWith({}, format), { type: 'start', plan: rollout, now: NOW })
+const grant = (at: number): LedgerAction => ({
+  type: 'grant',
+  node: NODES[at]!,
+  zone: 'z',
+  app: 'app',
+  unavailable: [],
+  now: NOW,
+})
+const release = (at: number, token: number): LedgerAction => ({
+  type: 'release',
+  node: NODES[at]!,
+  token,
+  outcome: 'ok',
+  reason: '',
+  now: NOW,
+})
+
+/** Three real voters behind the wire format. `rounds` lists the requests that the first one got. */
+function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
+  const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
+  const rounds: string[] = []
+  async function send(self: NodeId, sent: VoterRequest) {
+    const request = decodeRequest(encodeRequest(sent), () => rollout)
+    if (self === VOTERS[0]) rounds.push(request.type)
+    const context = {
+      self,
+      plan: knownPlans,
+      planRejection: () => undefined,
+      recovered: () => undefined,
+      now: () => votersNow,
+    }
+    const { state, reply } = vote(
+      states.get(self)!,
+      (isOld ? { ...request, preparesNext: undefined } : request) as never,
+      context as never,
+    )
+    states.set(self, state!)
+    return decodeReply(encodeReply(reply))
+  }
+  const clientAt = (at: number) =>
+    createLedgerClient({
+      ...{ self: VOTERS[at]!, epoch: new KnownEpoch(first), known: () => first, plan: knownPlans, send },
+      ...{ mayWrite: () => true, random: seededRandom(at), now: () => millis(Date.now()) },
+    })
+  return { rounds, clientAt }
+}
+
+const holders = (outcome: object) =>
+  (outcome as { value: LedgerValue }).value.permits.map(({ node }) => NODES.indexOf(node))
+
+test('after its first write, the only writer needs one round for each', async () => {
+  const { rounds, clientAt } = register(started())
+  const client = clientAt(0)
+  for (const at of [0, 1, 2]) await client.propose(grant(at), signal)
+  expect(rounds).toEqual(['read', 'prepare', 'accept', 'accept', 'accept'])
+})
+
+test('voters that do not promise the next ballot get both phases every time', async () => {
+  const { rounds, clientAt } = register(started('legacy'), { isOld: true })
+  const client = clientAt(0)
+  for (const at of [0, 1]) await client.propose(grant(at), signal)
+  expect(rounds).toEqual(['read', 'prepare', 'accept', 'read', 'prepare', 'accept'])
+})
+
+test("a prepared ballot does not overwrite another voter's write", async () => {
+  const { clientAt } = register(started())
+  const [a, b] = [clientAt(0), clientAt(1)]
+  await a.propose(grant(0), signal)
+  await b.propose(grant(1), signal)
+  expect(holders(await a.propose(grant(2), signal))).toEqual([0, 1, 2])
+})
+
+test('a writer does not refuse by the value that it wrote last', async () => {
+  const full = applied(started(), grant(0), grant(1))
+  const { clientAt } = register(full)
+  const [a, b] = [clientAt(0), clientAt(1)]
+  await a.propose(grant(2), signal)
+  await b.propose(release(0, full.permits[0]!.token), signal)
+  expect(await a.propose(grant(3), signal)).toMatchObject({ type: 'committed' })
+})
+
+test('requests that wait for a write share the next one, and each gets its own outcome', async () => {
+  const value = started()
+  const { rounds, clientAt } = register(value)
+  const client = clientAt(0)
+  const asked = [grant(0), grant(1), grant(2), null, grant(3), grant(4), release(0, value.nextToken)]
+  const outcomes = await Promise.all(asked.map(action => client.propose(action, signal)))
+  expect(rounds).toEqual(['read', 'prepare', 'accept', 'accept'])
+  expect(outcomes.map(({ type }) => type)).toEqual([...Array(5).fill('committed'), 'refused', 'committed'])
+  expect(outcomes[5]).toMatchObject({ refusal: { refused: 'budget' } })
+  expect(holders(outcomes[3]!)).toEqual([1, 2, 3])
+})
+
+test('an action that the voters reject does not fail the others of its batch', async () => {
+  const value = applied(started(), grant(0), grant(1))
+  const client = register(value, { votersNow: later(2 * 86_400_000) }).clientAt(0)
+  const [first, second] = value.permits.map(({ token }, at) => release(at, token))
+  const outcomes = await Promise.all([first!, grant(2), second!].map(action => client.propose(action, signal)))
+  expect(outcomes.map(({ type }) => type)).toEqual(['committed', 'no-quorum', 'committed'])
+})
+
+test('a caller that gives up does not cancel the rest of its batch', async () => {
+  const impatient = new AbortController()
+  const { clientAt } = register(started())
+  const client = clientAt(0)
+  const [first, second, third] = [
+    client.propose(grant(0), signal),
+    client.propose(grant(1), impatient.signal),
+    client.propose(grant(2), signal),
+  ]
+  await first
+  setImmediate(() => impatient.abort())
+  expect(await third).toMatchObject({ type: 'committed' })
+  await second
+})
+
+test('an order goes before the waiting hosts, and alone', () => {
+  const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
+  expect(nextWrite([{ action: grant(0) }, pause, { action: grant(1) }], started())).toEqual([pause])
+})
+
+test('a ledger that voters of 0.2 may hold gets one action at a time', () => {
+  expect(nextWrite([{ action: grant(0) }, { action: grant(1) }], started('legacy'))).toHaveLength(1)
+})
+
+test('a batch fits in one message when every request lists 400 hosts that are down', () => {
+  const unavailable = Array.from({ length: 400 }, () => ({
+    node: NODES[0]!,
+    zone: 'eu-west-1a',
+    apps: ['shop', 'api'],
+  }))
+  const batch = nextWrite(
+    Array.from({ length: 200 }, () => ({ action: { ...grant(0), unavailable } })),
+    started(),
+  )
+  const change = { from: started(), action: { type: 'batch', actions: batch.map(({ action }) => action) } }
+  expect(batch.length).toBeGreaterThan(1)
+  expect(encodeRequest({ type: 'accept', change, plan: null } as never).byteLength).toBeLessThan(512 * 1024)
+})
+
+test('a notice waits while several hosts are at work, unless the rollout changes its phase', () => {
+  const one = applied(started(), grant(0))
+  const three = applied(one, grant(1), grant(2))
+  expect(noticeDelayMs(started(), one)).toBe(0)
+  expect(noticeDelayMs(one, three)).toBeGreaterThan(0)
+  expect(noticeDelayMs(one, applied(three, { type: 'pause', reason: '', now: NOW }))).toBe(0)
+})
+
+test.each([0, 15, 16, 300])('the size of a value with %i permits is that of its encoding', count => {
+  const one = applied(started(), grant(0))
+  const value = { ...one, permits: Array.from({ length: count }, (_, token) => ({ ...one.permits[0]!, token })) }
+  expect(encodedBytes(value as never)).toBe(encodeValue(value).byteLength)
+})
