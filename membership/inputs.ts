@@ -74,6 +74,8 @@ export function createInputHandler(components: Components): (now: Millis, input:
         return responder.notifySuspect(now, input.peer)
       case 'gossip':
         return sync.learned(now, merger.take(now, [input.heard]))
+      case 'missed':
+        return sync.fetch(now, input.peer, input.node)
       case 'join':
         if (input.peer !== undefined && (input.peer === self || revoked.has(input.peer) || isElsewhere(input.peer)))
           return

@@ -90,6 +90,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       return member?.reaped === false ? member.status : undefined
     },
     record: node => table.entries.get(node)?.record,
+    vitals: node => table.entries.get(node)?.vitals,
     links: () => [...redial.links().keys()],
     hasSynced: sync.hasSynced,
     neighbours: () => [...neighbours()],

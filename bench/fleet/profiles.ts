@@ -12,7 +12,6 @@ const patient = (): Profile => ({
   unreachableGrace: 30_000,
   refusedGrace: 30_000,
   syncInterval: 120_000,
-  vitalsInterval: 20_000,
 })
 
 export const PROFILES = { ...REAL, wan: patient }

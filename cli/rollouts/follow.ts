@@ -73,7 +73,8 @@ export async function follow(context: Context, followed: Followed): Promise<numb
     offline = names
     ended.abort()
   })
-  if (!context.json) void watchQuorum(context, followed.group, report.note, ended.signal)
+  let progress = ''
+  if (!context.json) void watchQuorum(context, followed.group, report.note, () => progress, ended.signal)
   const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note)
   let { generation, app } = followed
   /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
@@ -89,6 +90,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         ended.signal,
       )) {
         lostAt = undefined
+        progress = `${status.ok} ${status.permits.map(({ token }) => token)}`
         // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
         app ??= status.app

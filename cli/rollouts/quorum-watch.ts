@@ -18,16 +18,23 @@ export async function requireQuorum(context: Context, group: string): Promise<vo
   if (lost !== undefined) throw new FleetError('no-quorum', `no rollout was started: ${quorumError(lost).message}`)
 }
 
-/** Prints a line whenever the group loses its quorum, until the signal aborts. Never rejects. */
+/**
+ * Prints a line whenever the group loses its quorum, until the signal aborts. `progress` changes with each write that the
+ * follower sees, which shows a quorum without a request to the voters. Never rejects.
+ */
 export async function watchQuorum(
   context: Context,
   group: string,
   print: (line: string) => void,
+  progress: () => string,
   signal: AbortSignal,
 ): Promise<void> {
   let wasLost = false
+  let seen: string | undefined
   while (await wait(INTERVAL_MS, true, { signal }).catch(() => false)) {
-    const lost = (await lostQuorums(context, group)).find(({ local }) => !local)
+    const hasMoved = seen !== undefined && seen !== progress()
+    seen = progress()
+    const lost = hasMoved ? undefined : (await lostQuorums(context, group)).find(({ local }) => !local)
     if (lost !== undefined && !wasLost && !signal.aborted)
       print(plain(`the rollout goes on by itself wherever a quorum can be reached, but ${quorumError(lost).message}`))
     wasLost = lost !== undefined

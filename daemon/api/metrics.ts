@@ -56,6 +56,18 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
       },
     })
   }
+  const counterBy = (name: string, help: string, label: string, values: () => ReadonlyMap<string, number>): void => {
+    new Counter({
+      name,
+      help,
+      labelNames: [label],
+      registers: [registry],
+      collect() {
+        this.reset()
+        for (const [key, value] of values()) this.inc({ [label]: key }, value)
+      },
+    })
+  }
   gauge(
     'fleet_info',
     'Always 1. The labels identify this node.',
@@ -69,8 +81,8 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'fleet_members',
     'Members by status, including this node.',
     set => {
-      for (const status of STATUSES) set.set({ status }, 0)
-      for (const { status } of cluster.members()?.members() ?? []) set.inc({ status })
+      const members = cluster.members()?.members() ?? []
+      for (const status of STATUSES) set.set({ status }, members.filter(each => each.status === status).length)
     },
     ['status'],
   )
@@ -78,9 +90,9 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'fleet_members_health',
     'Alive or suspect members, by their reported health.',
     set => {
-      for (const state of knownHealth.options) set.set({ health: state }, 0)
-      for (const member of cluster.members()?.members() ?? [])
-        if (isReachable(member)) set.inc({ health: member.health })
+      const members = (cluster.members()?.members() ?? []).filter(isReachable)
+      for (const health of knownHealth.options)
+        set.set({ health }, members.filter(each => each.health === health).length)
     },
     ['health'],
   )
@@ -91,6 +103,34 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
   gauge('fleet_links', 'Neighbours with an open link.', set => set.set(cluster.network.links().length))
   gauge('fleet_health_score', 'Local health score of the failure detector, from 0 (healthy) to 8 (worst).', set =>
     set.set(cluster.members()?.stats().healthScore ?? 0),
+  )
+  const { traffic } = cluster.network
+  counter(
+    'fleet_network_sent_bytes_total',
+    'Bytes sent to peers, without image chunks on connections of their own.',
+    () => traffic().sentBytes,
+  )
+  counter(
+    'fleet_network_received_bytes_total',
+    'Bytes received from peers, without image chunks on connections of their own.',
+    () => traffic().receivedBytes,
+  )
+  counter('fleet_connections_total', 'Connections to and from peers.', () => traffic().connections)
+  counterBy(
+    'fleet_gossip_messages_total',
+    'Gossiped messages received, without duplicates.',
+    'topic',
+    () => traffic().heard,
+  )
+  counterBy('fleet_requests_total', 'Requests sent to peers.', 'service', () => traffic().requests)
+  counterBy('fleet_ledger_rounds_total', 'Requests sent to all voters of a group.', 'phase', () => groups.stats.rounds)
+  counter(
+    'fleet_ledger_notices_total',
+    'Notices of new ledger values that this node gossiped.',
+    () => groups.stats.notices,
+  )
+  gauge('fleet_ledger_notice_max_bytes', 'Size of the largest of those notices, in bytes.', set =>
+    set.set(groups.stats.largestNoticeBytes),
   )
   const perGroup = (name: string, help: string, value: (rollout: RolloutStatusView) => number): void =>
     gauge(

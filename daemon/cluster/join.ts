@@ -25,9 +25,11 @@ import type { EventBus } from './event-bus.ts'
 import { createEvents, type Events } from './events/index.ts'
 import { createJoinNames, type JoinNames } from './join-names.ts'
 import { withRealAddressFirst } from './legacy/member-addresses.ts'
+import { takeDeltas } from './legacy/whole-messages.ts'
 import { createFrameQueue } from './members/frame-queue.ts'
 import { createMembers, type Members } from './members/index.ts'
 import { followMembers, type MemberIndex } from './members/member-index.ts'
+import type { HeadCarrier } from './members/report-deltas.ts'
 import { createSerfEventMapper } from './members/serf-events.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeLabels } from './trust/index.ts'
@@ -83,6 +85,7 @@ export interface JoinInit {
   readonly exactNow: () => Millis
   readonly labels: LabelBinder
   readonly eventBus: EventBus
+  readonly heads: HeadCarrier
   readonly plans: {
     isCurrent(plan: Statement<Plan>): boolean
     auditForged(plan: Uint8Array, reason: FleetError): void
@@ -170,6 +173,8 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       exactNow: init.exactNow,
       random,
       log,
+      heads: init.heads,
+      takesDeltas: () => takeDeltas(directory.all()),
       isCurrentPlan: init.plans.isCurrent,
       onEvent(event, member) {
         log[event === 'update' ? 'debug' : 'info'](
@@ -289,6 +294,7 @@ function subscribe({ subscriptions, documents, directory, log }: NodeContext, ev
     { first: true },
   )
   subscriptions.topic('members', message => members()?.gossip(message) ?? 'ignore')
+  subscriptions.deltasTopic('report', (message, from) => members()?.gossipDelta(message, from) ?? 'ignore')
   subscriptions.eventsTopic('event', (statement, from) => events()?.gossip(statement, from) ?? 'ignore')
   documents.onRevocation(node => events()?.revoked(node))
 }

@@ -1,20 +1,23 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { SelfVitals } from '../../membership/index.ts'
-import { type Digest, type Health, LIMITS } from '../../protocol/index.ts'
+import { type Digest, type Health, type LayerStatus, LIMITS } from '../../protocol/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { DriftMonitor } from '../host/drift/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
 import type { Services } from '../host/services/index.ts'
+import type { ImageHints } from '../images/hints.ts'
 import type { Images } from '../images/index.ts'
 import type { Replicator } from '../images/replicas/index.ts'
 import type { LayerView } from './layer/layer.ts'
 import type { Drains } from './maintenance/drains.ts'
 import type { Evacuation } from './placement/evacuation.ts'
+import { differsOnlyInSteps, stepDelayMs } from './report-steps.ts'
 
 /** The sources of this node's health report. */
 export interface HealthSources {
   readonly layers: readonly LayerView[]
   readonly images: Pick<Images, 'get' | 'servable'>
+  readonly hints: Pick<ImageHints, 'tell'>
   readonly replicator: Pick<Replicator, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
   readonly services: Pick<Services, 'states' | 'offered'>
   readonly promises: Pick<HostPromises, 'states'>
@@ -31,12 +34,8 @@ export interface HealthReporter {
   setSources(sources: HealthSources): void
 }
 
-/**
- * A change among the states before the permit is reported late, because a whole group goes through them at once when a
- * rollout starts, and every report reaches every member.
- */
-const DELAYED_STATES: ReadonlySet<string> = new Set(['running', 'fetching', 'staged', 'waiting'])
-const DELAY_MS = { min: 3_000, perMember: 50 }
+/** A download with this much left is announced to the whole fleet, so that its hosts can form a swarm. */
+const LARGE_DOWNLOAD_BYTES = 8 * 1024 * 1024
 
 export function createHealthReporter(directory: MemberDirectory): HealthReporter {
   let sources: HealthSources | undefined
@@ -61,11 +60,15 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
         if (members !== undefined && !isDeepStrictEqual(services, members.record().services ?? []))
           members.changeRecord({ services })
         const vitals = vitalsOf(sources)
-        if (reported === undefined || !isDeepStrictEqual(withoutDelayedStates(vitals), withoutDelayedStates(reported)))
+        const delayMs = stepDelayMs(members?.stats().alive ?? 0)
+        const incoming = incomingImages(sources)
+        if (reported === undefined || delayMs === 0 || !differsOnlyInSteps(reported, vitals, incoming))
           return send(vitals)
-        if (later !== undefined) return
-        const wait = Math.max(DELAY_MS.min, DELAY_MS.perMember * (directory.members()?.stats().alive ?? 0))
-        later = setTimeout(() => sources !== undefined && send(vitalsOf(sources)), wait).unref()
+        if (isDeepStrictEqual(reported, vitals)) return
+        const whole = reported.images.slice(0, reported.whole)
+        for (const image of incoming)
+          if (!whole.includes(image) && sources.replicator.isWhole(image)) sources.hints.tell(image)
+        later ??= setTimeout(() => send(vitalsOf(sources!)), delayMs).unref()
       })
     },
     setSources(given) {
@@ -74,14 +77,22 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   }
 }
 
-const withoutDelayedStates = (vitals: SelfVitals): unknown => ({
-  ...vitals,
-  layers: vitals.layers.map(layer => ({
-    ...layer,
-    progress: null,
-    state: DELAYED_STATES.has(layer.state) ? null : layer.state,
-  })),
-})
+/** The images that layers are moving to, except those of which much is still to be downloaded. */
+function incomingImages({ layers, images }: HealthSources): Digest[] {
+  return layers.flatMap(layer => {
+    const wanted = layer.wanted()
+    if (wanted === null) return []
+    const { progress } = layer.status()
+    const size = images.get(wanted)?.manifest.size ?? 0
+    return progress > 0 && (1 - progress) * size >= LARGE_DOWNLOAD_BYTES ? [] : [wanted]
+  })
+}
+
+/** A layer counts as running before it releases its permit, so that members have its result when the rollout ends. */
+function reportedStatus(layer: LayerView): LayerStatus {
+  const status = layer.status()
+  return status.state === 'verifying' && layer.isReleasing() ? { ...status, state: 'running' } : status
+}
 
 function vitalsOf(sources: HealthSources): SelfVitals {
   const { images, replicator, services, promises, drift, drains, evacuation } = sources
@@ -112,7 +123,7 @@ function vitalsOf(sources: HealthSources): SelfVitals {
     ...(promiseStates === undefined ? {} : { promises: promiseStates }),
     health,
     reason: reason.slice(0, 512),
-    layers: layers.map(layer => layer.status()),
+    layers: layers.map(reportedStatus),
     images: [...whole, ...reported.filter(image => !whole.includes(image))],
     whole: whole.length,
     ...(inventory === undefined ? {} : { inventory }),

@@ -87,6 +87,8 @@ export type MembershipInput =
   | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Frame }
   | { readonly type: 'heard'; readonly peer: NodeId }
   | { readonly type: 'gossip'; readonly heard: VerifiedStatement }
+  /** A neighbour has gossiped news of `node` that could not be read, because this node missed an earlier statement. */
+  | { readonly type: 'missed'; readonly peer: NodeId; readonly node: NodeId }
   /** Addresses of some member, from the operator or from mDNS. They are dialled until one answers. */
   | { readonly type: 'join'; readonly addresses: readonly Address[]; readonly peer: NodeId | undefined }
   | { readonly type: 'record'; readonly change: Partial<SelfRecord> }
@@ -147,6 +149,7 @@ export interface Membership {
   /** Cheaper than `member`, for callers that look up many nodes. */
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined
+  vitals(node: NodeId): Statement<Vitals> | undefined
   /** Peers that currently have a link to this node. */
   links(): readonly NodeId[]
   /** False until the first sync with a peer is complete. The table is not stored, so it lacks members until then. */

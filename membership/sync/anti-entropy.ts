@@ -5,7 +5,7 @@ import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from
 import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
 
 /**
- * Limit on an `items` frame, unless a single item is larger. Verifying it blocks the loop for about 20 ms. Well below
+ * Limit on an `items` frame, unless a document or a member's statements are larger. Verifying it blocks the loop for about 20 ms. Well below
  * LIMITS.linkFrame.
  */
 const FRAME_BYTES = 64 * 1024
@@ -119,24 +119,26 @@ export function itemFrames(table: TableDigests, { members, documents }: Names): 
   const frames: { type: 'items'; items: Item[]; last: boolean }[] = [{ type: 'items', items: [], last: false }]
   let size = 0
   let total = 0
-  const add = (item: Item): void => {
-    total += item[1].byteLength
+  /** A member's statements stay in one frame, or its status would be derived from some of them first. */
+  const add = (items: readonly Item[]): void => {
+    const bytes = items.reduce((sum, item) => sum + item[1].byteLength, 0)
+    total += bytes
     if (total > ANSWER_BYTES) return
-    if (size > 0 && size + item[1].byteLength > FRAME_BYTES) {
+    if (size > 0 && size + bytes > FRAME_BYTES) {
       frames.push({ type: 'items', items: [], last: false })
       size = 0
     }
-    frames.at(-1)!.items.push(item)
-    size += item[1].byteLength
+    frames.at(-1)!.items.push(...items)
+    size += bytes
   }
   // Documents go first: they include revocations, which decide whose records are valid.
   for (const id of new Set(documents)) {
     const bytes = table.documents.get(id)
-    if (bytes !== undefined) add(['document', bytes])
+    if (bytes !== undefined) add([['document', bytes]])
   }
   for (const node of new Set(members)) {
     const entry = table.entries.get(node)
-    if (entry !== undefined) for (const item of itemsOf(entry)) add(item)
+    if (entry !== undefined) add(itemsOf(entry))
   }
   frames.at(-1)!.last = total <= ANSWER_BYTES
   return frames

@@ -37,6 +37,8 @@ export interface SyncScheduler {
   /** Counts new statements, to detect bursts. */
   learned(now: Millis, count: number): void
   frame(now: Millis, peer: NodeId, frame: SyncFrame): void
+  /** Requests one member's statements from a neighbour, unless they have been requested already. */
+  fetch(now: Millis, peer: NodeId, node: NodeId): void
   /** Stops requesting a superseded document for a day. */
   forget(now: Millis, document: Digest): void
   /** The policy changed: requests rejected documents again soon. */
@@ -182,6 +184,11 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     compare,
     learned,
     syncSoon,
+    fetch(now, peer, node) {
+      if (node === self || revoked.has(node) || !init.links().has(peer)) return
+      const want = puller.ask(now, peer, { members: [node], documents: [] })
+      if (want !== undefined) send(peer, want)
+    },
     hasSynced: now => now >= syncedAt,
     forget: (now, document) => putOff(forgotten, document, now + FORGOTTEN_MS),
     reconsider(now) {

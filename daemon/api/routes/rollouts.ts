@@ -19,9 +19,9 @@ import { memberFinder } from './member-finder.ts'
 
 /** How often a watch polls the ledger cache for a newer value. */
 const POLL_INTERVAL_MS = 25
-/** A busy ledger is read no more often than this. */
-const MIN_READ_INTERVAL_MS = 200
-/** How often a watch reads from the voters while the cache is unchanged. Each read costs every voter a reply. */
+/** The status of a busy ledger is reported no more often than this. */
+const MIN_INTERVAL_MS = 200
+/** A watch reads from the voters at first, and when the cache has not changed for this long. */
 const READ_INTERVAL_MS = 5_000
 /** After this long without a quorum, a watch reports the last known status with that reason. */
 const QUORUM_TIMEOUT_MS = 15_000
@@ -137,11 +137,15 @@ async function* watchRollout(
   let readAt = Number.NEGATIVE_INFINITY
   let seen: unknown
   for (; !signal.aborted; await sleep(POLL_INTERVAL_MS)) {
-    if (performance.now() - readAt < (groups.known(group) === seen ? READ_INTERVAL_MS : MIN_READ_INTERVAL_MS)) continue
+    const known = groups.known(group)
+    if (performance.now() - readAt < (known === seen ? READ_INTERVAL_MS : MIN_INTERVAL_MS)) continue
     readAt = performance.now()
     let status: RolloutStatusView
     try {
-      status = await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal), followed)
+      status =
+        seen !== undefined && known !== undefined && known !== seen
+          ? rollouts.statusIn(known, followed)
+          : await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal), followed)
       last = status
       followed = app ?? (isOver(status.phase) ? undefined : status.app)
     } catch (error) {

@@ -63,6 +63,7 @@ export function createCluster(
     memory: memoryForReleases(config.layers),
     profile: () => ({ ...PROFILES[config.profile](), reapAfter: config.reapAfter }),
     labels: live,
+    heads: context.witness,
     plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },
     hooks: {
       enterGroup: host.enterGroup,

@@ -8,6 +8,7 @@ import { type Auditor, createAuditor, createWitness, openAudit, type Witness } f
 import { createEventBus, type EventBus } from '../../cluster/event-bus.ts'
 import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
 import { createInviteRegistry, createInvites, type Invites } from '../../cluster/invites/index.ts'
+import { takeDeltas } from '../../cluster/legacy/whole-messages.ts'
 import { createMemberDirectory } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { createTimeCheck } from '../../cluster/time-check.ts'
@@ -90,7 +91,7 @@ export async function createDaemonContext(
     now,
     wall: wallClock,
     log,
-    onGrown: () => witness?.grown(),
+    onGrown: kinds => witness?.grown(kinds),
   })
   witness = await createWitness({
     network,
@@ -99,12 +100,13 @@ export async function createDaemonContext(
     audit,
     epoch,
     knows: directory.knows,
+    takesDeltas: () => takeDeltas(directory.all()),
     isListed: node => directory.find(node) !== undefined,
     now,
     random,
     log,
   })
-  witness.grown()
+  witness.grown(['started'])
   subscriptions.links({ linkUp: witness.linkUp })
   subscriptions.eventsTopic('audit', witness.gossip)
   const live = createLiveConfig(config, { store: dataDir, trust, directory, log })

@@ -198,8 +198,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     onChange,
   })
   drains = maintenance.drains
-  const { replicator } = imageServices
-  health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
+  const { replicator, hints } = imageServices
+  health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
   return {
     ...{ shared, logs, oneOffs, appPeers, memory, consents, hostLock, ...maintenance },

@@ -6,6 +6,7 @@ import { createListeners } from '../../base/listeners.ts'
 import { auditImageAdded, auditImageRemoved } from '../../images/audit-entries.ts'
 import { type ImageDemand, neededImages, wantedReplicas } from '../../images/demand.ts'
 import { createEndorsements } from '../../images/endorsements.ts'
+import { createImageHints, type ImageHints } from '../../images/hints.ts'
 import { imagePeersOf } from '../../images/image-peers.ts'
 import {
   createHolders,
@@ -27,6 +28,7 @@ import type { DaemonContext } from './context.ts'
 /** The image store, and the parts that fill, serve, check and prune it. */
 export interface ImageServices extends ImageDeps {
   readonly holders: Holders
+  readonly hints: ImageHints
   stop(): Promise<void>
 }
 
@@ -52,7 +54,12 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     },
   })
   const endorsements = createEndorsements(store, trust.demand)
-  const peers = imagePeersOf(node, image => [...replicator.holders(image), ...spareCopies.requesters(image)])
+  const hints = createImageHints(node)
+  const peers = imagePeersOf(node, image => [
+    ...replicator.holders(image),
+    ...spareCopies.requesters(image),
+    ...hints.holders(image),
+  ])
   const images: Images = createImages({
     store: { ...store, endorse: endorsements.save },
     network: context.memberNetwork,
@@ -116,7 +123,10 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     self: network.self,
     members: directory.all,
     isWhole: replicator.isWhole,
-    replicas: image => replicator.status(image)?.holders.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? [],
+    replicas: image => [
+      ...(replicator.status(image)?.holders.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? []),
+      ...hints.holders(image),
+    ],
   })
   const spareCopies: SpareCopies = createSpareCopies({
     ...{ network: context.memberNetwork, members: directory.all, holders, images },
@@ -135,6 +145,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     replicator,
     copyOrders: orders,
     holders,
+    hints,
     spareCopies,
     async stop() {
       await replicator.stop()

@@ -13,6 +13,8 @@ import { diskError } from './disk-error.ts'
 export interface Database {
   get(name: string): Promise<Uint8Array | undefined>
   put(name: string, value: Uint8Array): Promise<void>
+  /** Stores all entries or none, with one sync. */
+  putAll(entries: readonly (readonly [string, Uint8Array])[]): Promise<void>
   del(name: string): Promise<void>
   /** The entries whose name starts with `prefix`, with the prefix removed from the names. */
   list(prefix: string): Promise<[string, Uint8Array][]>
@@ -88,6 +90,13 @@ export async function openDatabase(folder: string, damage: DamageLog): Promise<O
   return {
     get: name => read(level.get(name) as Promise<Uint8Array | undefined>),
     put: (name, value) => write(() => level.put(name, value, { sync: true })),
+    putAll: entries =>
+      write(() =>
+        level.batch(
+          entries.map(([key, value]) => ({ type: 'put', key, value })),
+          { sync: true },
+        ),
+      ),
     del: name => write(() => level.del(name, { sync: true })),
     list: async prefix => {
       const entries = await read(level.iterator({ gte: prefix, lt: `${prefix}\uffff` }).all())

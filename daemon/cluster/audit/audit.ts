@@ -56,7 +56,7 @@ export interface AuditInit {
   readonly wall?: () => Millis
   readonly log: Logger
   /** Called after new entries are on disk. */
-  readonly onGrown: () => void
+  readonly onGrown: (kinds: readonly string[]) => void
 }
 
 /** Opens the log, and records this start and any damage found. */
@@ -101,7 +101,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
           text: `dropped ${count} audit entries: the queue filled up while waiting for the disk`,
         })
       }
-      init.onGrown()
+      init.onGrown(taken.map(({ what }) => what.kind))
     }
   }
   const pump = (): void => {

@@ -28,6 +28,7 @@ import type { GossipVerdict } from '../../network/index.ts'
 import { createAuthorRateLimiter, verdictOf } from '../incoming.ts'
 import { fittingSigner } from './fitting-signer.ts'
 import { createUpgradeReporter, upgradeNeededFor } from './needs-upgrade.ts'
+import { createReportDeltas, type HeadCarrier } from './report-deltas.ts'
 import { type Runner, type RunnerInit, runOnNetwork } from './runner.ts'
 import { createVerifier, type VerifierInit } from './verifier.ts'
 
@@ -82,6 +83,8 @@ export interface Members extends MemberReader, LocalMember, DocumentGossip, Pick
   /** Marks a failed, overdue or left node as left, and with `prune` unlists it. Ignored for any other node. */
   dismiss(node: NodeId, prune: boolean): void
   gossip(message: Uint8Array): GossipVerdict
+  /** Handles a health report that a neighbour has passed on as a delta. */
+  gossipDelta(message: Uint8Array, from: NodeId): GossipVerdict
 }
 
 export interface MembersInit extends VerifierInit, RunnerInit {
@@ -90,6 +93,9 @@ export interface MembersInit extends VerifierInit, RunnerInit {
   readonly epoch: number
   readonly record: SelfRecord
   readonly random: Random
+  readonly heads?: HeadCarrier
+  /** Whether every member reads deltas. */
+  takesDeltas(): boolean
   onEvent(event: MemberEvent, member: MemberSnapshot): void
   /**
    * Called with a verified, stored document. `before`: it was loaded from disk at startup. A rejection causes a retry.
@@ -150,8 +156,35 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     peers,
   })
 
+  function gossip(message: Uint8Array): GossipVerdict {
+    let item: VerifiedStatement
+    try {
+      item = verify(...decodeGossip(message))
+    } catch (error) {
+      return verdictOf(error)
+    }
+    const author =
+      item.kind === 'document' ? undefined : 'node' in item.statement.body ? item.statement.body.node : undefined
+    const news = machine.news(item)
+    // Charge only new statements, so that replaying a member's old ones cannot use up its rate limit.
+    if (news && author !== undefined && !withinRateLimit(author, now())) return 'ignore'
+    input({ type: 'gossip', heard: item })
+    return news ? 'accept' : 'ignore'
+  }
+  const fetch = (peer: NodeId, node: NodeId): void => input({ type: 'missed', peer, node })
+  const deltas = createReportDeltas({
+    network,
+    machine,
+    heads: init.heads,
+    takesDeltas: init.takesDeltas,
+    gossip,
+    fetch,
+  })
+
   const runner: Runner = runOnNetwork(machine, init, effect => {
     switch (effect.type) {
+      case 'publish':
+        return deltas.publish(effect.message)
       case 'peers':
         store.peers.save(effect.peers).catch(error => log.error({ err: error }, 'failed to save peer addresses'))
         return
@@ -217,21 +250,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     },
     stop: runner.stop,
     events: runner.events,
-    gossip(message) {
-      let item: VerifiedStatement
-      try {
-        item = verify(...decodeGossip(message))
-      } catch (error) {
-        return verdictOf(error)
-      }
-      const author =
-        item.kind === 'document' ? undefined : 'node' in item.statement.body ? item.statement.body.node : undefined
-      const news = machine.news(item)
-      // Charge only new statements, so that replaying a member's old ones cannot use up its rate limit.
-      if (news && author !== undefined && !withinRateLimit(author, now())) return 'ignore'
-      input({ type: 'gossip', heard: item })
-      return news ? 'accept' : 'ignore'
-    },
+    gossip,
+    gossipDelta: deltas.receive,
   }
 }
 

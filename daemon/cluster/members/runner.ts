@@ -12,8 +12,8 @@ import { type Millis, type NodeId, toFleetError } from '../../../protocol/index.
 import { DialError, type Network, type NetworkEvents } from '../../network/index.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
-/** The effects that concern neither the network nor the timer. */
-type LocalEffect = Extract<MembershipEffect, { type: 'peers' | 'duplicateIdentity' | 'event' | 'document' }>
+/** The effects that concern neither links nor the timer. */
+type LocalEffect = Extract<MembershipEffect, { type: 'publish' | 'peers' | 'duplicateIdentity' | 'event' | 'document' }>
 
 export interface RunnerInit {
   readonly network: Network
@@ -82,9 +82,6 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
         return
       case 'heartbeat':
         network.heartbeat(effect.peer)
-        return
-      case 'publish':
-        network.publish('members', effect.message)
         return
       case 'connect':
         network.connect(effect.peer, effect.addresses, stopping.signal).then(

@@ -27,6 +27,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { type ProgramUsers, programUsersSchema } from './program-users.ts'
+import { createProgressFeed, type ProgressFeed } from './progress-feed.ts'
 
 const REPORT_TIMEOUT_MS = 2_000
 const USERS_TIMEOUT_MS = 5_000
@@ -64,6 +65,8 @@ export type LayerReport = z.infer<typeof reportSchema>
 export interface AppPeers {
   /** Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
+  /** Needs a host with the feature `deltas`. */
+  readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
   /** With `candidate`, as if that were deployed. Rejects for a host that runs 0.2. */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
@@ -112,6 +115,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
   const fetched = new Map<Digest, Manifest>()
 
   return {
+    progress: createProgressFeed(network, layers),
     report: rpc(
       'layer-report',
       { question: fields.label, answer: reportSchema.nullable(), timeoutMs: REPORT_TIMEOUT_MS },

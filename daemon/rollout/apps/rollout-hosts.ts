@@ -8,16 +8,18 @@ import {
   type RolloutHost,
   type Statement,
 } from '../../../protocol/index.ts'
-import { type AppState, hasBit, isFenced } from '../../../rollout/index.ts'
+import { type AppState, hasBit, isFenced, isOver } from '../../../rollout/index.ts'
 import { awaitedOffline, isOffline } from './devices.ts'
 import { type AppPeers, canBeAsked } from './peers.ts'
+import type { LayerProgressReport } from './progress-feed.ts'
 
-/** Hosts that are asked for their stage at a time: those with a permit, those that failed, and the next in line. */
+/** Hosts whose stages are followed at a time: those with a permit, those that failed, and the next in line. */
 const MAX_FOLLOWED = 32
+const BY_URGENCY: readonly RolloutHost['outcome'][] = ['failed', 'pending', 'ok', 'written-off']
 const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
 
 interface Lookup {
-  readonly peers: Pick<AppPeers, 'report'>
+  readonly peers: Pick<AppPeers, 'report' | 'progress'>
   find(node: NodeId): MemberSnapshot | undefined
   now(): Millis
 }
@@ -37,23 +39,50 @@ export async function rolloutHosts(
       ...NO_PROGRESS,
     }),
   )
-  const urgency = ({ node, outcome }: RolloutHost): number =>
-    value.permits.some(permit => permit.node === node)
-      ? 0
-      : ['failed', 'pending', 'ok', 'written-off'].indexOf(outcome) + 1
+  const holders = new Set(value.permits.map(({ node }) => node))
   const reachable = hosts.filter(({ node }) => isReachable(find(node)))
-  const followed = new Set(reachable.sort((a, b) => urgency(a) - urgency(b)).slice(0, MAX_FOLLOWED))
+  const followed = new Set(
+    [
+      ...reachable.filter(({ node }) => holders.has(node)),
+      ...BY_URGENCY.flatMap(each => reachable.filter(({ node, outcome }) => outcome === each && !holders.has(node))),
+    ].slice(0, MAX_FOLLOWED),
+  )
   const offline = new Set<NodeId>()
   const withProgress = async (host: RolloutHost): Promise<RolloutHost> => {
     const member = find(host.node)
     if (!followed.has(host) || member === undefined || !canBeAsked(member)) return host
-    const report = await peers.report(host.node, plan.body.layer, signal).catch(() => undefined)
+    // Only a request shows whether a device is online.
+    const pushes = member.features.includes('deltas') && member.class !== 'intermittent'
+    const report = await (pushes
+      ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last), signal)
+      : peers.report(host.node, plan.body.layer, signal)
+    ).catch(() => undefined)
     if (isOffline(member, report === undefined, now())) offline.add(host.node)
     return report?.plan === plan.id ? { ...host, ...report.progress } : host
   }
   const asked = await Promise.all(hosts.map(withProgress))
   const awaited = new Set(awaitedOffline(value, plan.body, find, offline))
   return asked.map(host => (awaited.has(host.node) ? { ...host, awaitedOffline: true } : host))
+}
+
+/**
+ * A push may arrive after the ledger shows its result, and a client that sees the result reads no more. So a host is asked
+ * once if its last report does not explain its outcome. Empty if there is no such occasion.
+ */
+function occasionToAsk(
+  { phase }: AppState,
+  plan: Statement<Plan>,
+  { outcome }: RolloutHost,
+  last: LayerProgressReport,
+): string {
+  const { steps, failure } = last.plan === plan.id ? last.progress : NO_PROGRESS
+  const isExplained = {
+    ok: steps.at(-1)?.stage === 'checking' && phase !== 'paused',
+    failed: failure !== null && !isOver(phase),
+    pending: !isOver(phase) && phase !== 'paused',
+    'written-off': true,
+  }[outcome]
+  return isExplained ? '' : `${plan.id} ${outcome} ${isOver(phase) || phase === 'paused' ? phase : ''}`
 }
 
 function outcomeOf(value: AppState, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {

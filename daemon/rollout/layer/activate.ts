@@ -124,7 +124,10 @@ export function createActivation(
     async confirm() {
       const seen = driver.surge === undefined ? node : driver.surge.successor()?.node
       if (seen === undefined) return { type: 'confirmed', enough: false, reason: 'the new host is gone' }
-      return { type: 'confirmed', ...(await init.members.confirm(seen, signal, hadPeers(shared.intent))) }
+      return {
+        type: 'confirmed',
+        ...(await init.members.confirm(seen, driver.health().health, signal, hadPeers(shared.intent))),
+      }
     },
     commit: () =>
       driver.system!.trial!.commit().then(

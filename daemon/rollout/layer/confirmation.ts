@@ -1,4 +1,13 @@
-import { check, decode, encode, FleetError, fields, type NodeId } from '../../../protocol/index.ts'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  type LayerStatus,
+  layerStatusSchema,
+  type NodeId,
+} from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { Network } from '../../network/index.ts'
@@ -6,9 +15,14 @@ import type { Network } from '../../network/index.ts'
 const SERVICE = 'confirm'
 /** The caller names one of its layers, and only that layer's health counts. */
 const LAYER_SERVICE = 'confirm-layer'
+/** The caller sends the health of one of its layers, since its health report leaves out the steps of a replacement. */
+const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see a replaced node alive and healthy before it releases its permit. */
 const CONFIRMATIONS = 2
+
+const reportedHealthSchema = layerStatusSchema.pick({ layer: true, health: true })
+export type ReportedHealth = Pick<LayerStatus, 'layer' | 'health'>
 
 /** Serves peers' requests to confirm that a node is alive and not failing. */
 export function serveConfirmations(network: Network, members: Pick<MemberLookup, 'find'>): void {
@@ -20,6 +34,11 @@ export function serveConfirmations(network: Network, members: Pick<MemberLookup,
     const name = decode(body, 256)
     const member = members.find(from)
     return encode(member?.status === 'alive' && member.layers.find(({ layer }) => layer === name)?.health !== 'failing')
+  })
+  network.serve(REPORT_SERVICE, (from, body) => {
+    const status = check(reportedHealthSchema, decode(body, 2_048))
+    if (!status.success) throw new FleetError('corrupt', 'invalid confirm request: expected the health of a layer')
+    return encode(members.find(from)?.status === 'alive' && status.data.health !== 'failing')
   })
 }
 
@@ -37,7 +56,13 @@ export interface ConfirmationOptions {
   readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
-  readonly layer?: { readonly name: string; readonly isKnownTo: (peer: NodeId) => boolean } | undefined
+  readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
+}
+
+/** The most exact question about a layer that a peer understands, if any. */
+function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
+  if (layer?.featuresOf(peer).includes('deltas') === true) return [REPORT_SERVICE, encode(layer.status)]
+  return layer?.featuresOf(peer).includes('releases') === true ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined
 }
 
 /**
@@ -56,7 +81,7 @@ export async function askForConfirmation(
   if (asked.length === 0 && !alone && !(await hasQuorum()))
     return { enough: false, reason: "this host has no live peers, and no quorum of its group's voters answers" }
   const ask = async (peer: NodeId): Promise<boolean> => {
-    const [service, body] = layer?.isKnownTo(peer) === true ? [LAYER_SERVICE, encode(layer.name)] : [SERVICE, question]
+    const [service, body] = questionFor(peer, layer) ?? [SERVICE, question]
     return (
       decode(await network.request(peer, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }), 64) === true
     )

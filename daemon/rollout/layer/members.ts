@@ -1,4 +1,4 @@
-import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import type { Health, NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import { majorityOf, type UnavailableMember } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -21,7 +21,12 @@ export interface LayerMembers {
     signal: AbortSignal,
   ): Promise<readonly UnavailableMember[] | undefined>
   /** Asks peers whether they see this node, or its successor, alive and healthy. With `needsPeer`, one must answer. */
-  confirm(node: NodeId, signal: AbortSignal, needsPeer?: boolean): Promise<{ enough: boolean; reason: string }>
+  confirm(
+    node: NodeId,
+    health: Health,
+    signal: AbortSignal,
+    needsPeer?: boolean,
+  ): Promise<{ enough: boolean; reason: string }>
   hasPeers(): boolean
   /** Whether this host has lost most of its group's voters, or all of its neighbours. Not while it is connecting. */
   isCutOff(signal: AbortSignal): Promise<boolean>
@@ -39,7 +44,7 @@ export function createLayerMembers(
   position: RosterPosition,
   layer: string,
 ): LayerMembers {
-  const isKnownTo = (peer: NodeId): boolean => directory.find(peer)?.features.includes('releases') === true
+  const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
   // A device that follows a local plan often starts without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
@@ -58,11 +63,11 @@ export function createLayerMembers(
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)
     },
     hasPeers: () => directory.alivePeers().length > 0,
-    confirm: (node, signal, needsPeer = false) =>
+    confirm: (node, health, signal, needsPeer = false) =>
       askForConfirmation(network, node, directory.alivePeers(), signal, {
         needsPeer,
         alone: host.localKeyOf(layer) !== undefined,
-        layer: node === network.self ? { name: layer, isKnownTo } : undefined,
+        layer: node === network.self ? { status: { layer, health }, featuresOf } : undefined,
         hasQuorum: async () =>
           (await host
             .of(layer)

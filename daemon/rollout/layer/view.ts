@@ -31,6 +31,8 @@ export interface LayerView {
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
+  /** Its replacement is over, and only the release of its permit is left. */
+  isReleasing(): boolean
   /** A flip that may reboot the host is running. */
   isRebooting(): boolean
   /** It keeps a local permit only because its image cannot be judged offline, and gives it up for a newer plan. */
@@ -84,6 +86,7 @@ export function createLayerView(
     warnings: async () => (await driver.warnings?.()) ?? [],
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
+    isReleasing: () => machine.view().stage === 'releasing',
     isRebooting: () => machine.view().isRebooting,
     awaitsContact: () => machine.view().awaitsContact,
     awaitsPreDeploy() {

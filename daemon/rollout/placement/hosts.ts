@@ -42,13 +42,16 @@ export function replicaHosts(
       .reverse()
       .map(permit => [permit.node, permit]),
   )
+  // A health report may not show the steps of a replacement.
+  const replacing = new Set(value.permits.flatMap(({ node, app }) => (app === layer ? [node] : [])))
   const listed = members
     .filter(({ id, group }) => group === value.group || assigned.has(id))
     .map((member): ReplicaHost => {
       const { id: node, zone, group, features, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
-      const isServing = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
+      const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
+      const isServing = isUp && !replacing.has(node)
       // A downgraded daemon keeps its program running, so a replica with data must not start a second time elsewhere.
       const mayRun = features.includes(RUNS_RELEASES) || (placement.failover === null && assigned.has(node))
       return {

@@ -5,51 +5,121 @@ import type { SelfVitals } from '../../../membership/index.ts'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-test("a layer's steps up to its permit are told with what comes next, everything else at once", async () => {
-  const told: string[] = []
-  let state = 'running'
-  let health = 'passing'
-  const vitals = createHealthReporter({
-    members: () => ({
-      stats: () => ({ alive: 3 }),
-      record: () => ({}),
-      setVitals: (said: SelfVitals) => told.push(`${said.layers[0]!.state} ${said.health}`),
-    }),
+const RUNNING = {
+  state: 'running',
+  health: 'passing',
+  digest: 'v1',
+  wanted: null as string | null,
+  progress: 1,
+  held: ['v1'],
+  weight: 1,
+}
+const TO_V2 = { wanted: 'v2', held: ['v1', 'v2'] }
+const STEPS = [
+  { ...TO_V2, state: 'fetching', progress: 0.5 },
+  { ...TO_V2, state: 'waiting' },
+  { ...TO_V2, state: 'draining' },
+  { ...TO_V2, state: 'starting', digest: 'v2', health: 'unknown' },
+  { ...TO_V2, state: 'verifying', digest: 'v2' },
+]
+
+/** A host with one layer that has sent its first report. */
+async function host(alive: number, imageBytes = 1_000) {
+  const reports: string[] = []
+  const hinted = new Set<string>()
+  let now = RUNNING
+  const setVitals = ({ layers: [layer] }: SelfVitals) =>
+    reports.push(`${layer!.state} ${layer!.digest} ${layer!.health}`)
+  const reporter = createHealthReporter({
+    members: () => ({ stats: () => ({ alive }), record: () => ({}), setVitals }),
   } as never)
-  const none = () => []
-  vitals.setSources({
+  const status = () => ({
+    layer: 'app',
+    state: now.state,
+    digest: now.digest,
+    health: now.health,
+    progress: now.progress,
+  })
+  reporter.setSources({
     layers: [
       {
-        status: () => ({ layer: 'app', state, progress: null }),
-        health: () => ({ health }),
-        wanted: () => null,
+        status,
+        health: () => ({ health: now.health }),
+        wanted: () => now.wanted,
         isGone: () => false,
+        isReleasing: () => now.wanted === null,
       },
     ],
-    images: { get: () => undefined, servable: none },
-    replicator: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
-    services: { states: () => undefined, offered: () => undefined },
+    images: { get: () => ({ manifest: { size: imageBytes } }), servable: () => now.held },
+    hints: { tell: (image: string) => hinted.add(image) },
+    replicator: {
+      kept: () => [],
+      inventory: () => undefined,
+      isWhole: (image: string) => image !== now.wanted || now.progress === 1,
+      isFull: () => false,
+    },
+    services: { states: () => [{ name: 'web', weight: now.weight }], offered: () => undefined },
     promises: { states: () => undefined },
-    drift: { taints: none },
+    drift: { taints: () => [] },
     evacuation: { reason: () => undefined },
     drains: { report: () => null },
   } as unknown as HealthSources)
-  const change = async (to: string, well = 'passing'): Promise<void> => {
-    state = to
-    health = well
-    vitals.changed()
-    await vi.advanceTimersByTimeAsync(1)
+  async function change(...states: Partial<typeof RUNNING>[]) {
+    for (const state of states) {
+      now = { ...RUNNING, ...state }
+      reporter.changed()
+      await vi.advanceTimersByTimeAsync(1_000)
+    }
   }
-  await change('running')
-  await change('fetching')
-  await change('staged')
-  expect(told).toEqual(['running passing'])
-  await vi.advanceTimersByTimeAsync(3_000)
-  expect(told).toEqual(['running passing', 'staged passing'])
-  await change('waiting')
-  await change('draining')
-  await change('running', 'failing')
-  expect(told.slice(2)).toEqual(['draining passing', 'running failing'])
-  await vi.advanceTimersByTimeAsync(10_000)
-  expect(told).toHaveLength(4)
+  await change({})
+  reports.length = 0
+  return { reports, hinted, change }
+}
+
+test('in a large fleet a host reports only the result of a replacement, before it releases its permit', async () => {
+  const { reports, change } = await host(100)
+  await change(...STEPS, { ...STEPS[4], wanted: null })
+  expect(reports).toEqual(['running v2 passing'])
+  await change({ digest: 'v2', held: ['v1', 'v2'] })
+  await vi.advanceTimersByTimeAsync(600_000)
+  expect(reports).toEqual(['running v2 passing'])
+})
+
+test('in a fleet of three a host reports every step', async () => {
+  const { reports, change } = await host(3)
+  await change(...STEPS)
+  expect(reports).toHaveLength(STEPS.length)
+})
+
+test('a host that stays in a step reports it', async () => {
+  const { reports, change } = await host(100)
+  await change(...STEPS.slice(0, 2))
+  await vi.advanceTimersByTimeAsync(100_000)
+  expect(reports).toEqual(['waiting v1 passing'])
+})
+
+test('a host reports at once that a layer has started or stopped failing in a step', async () => {
+  const { reports, change } = await host(100)
+  await change(STEPS[3]!, { ...STEPS[4], health: 'failing' }, STEPS[4]!)
+  expect(reports).toEqual(['verifying v2 failing', 'verifying v2 passing'])
+})
+
+test('a host reports at once that it has withdrawn a service', async () => {
+  const { reports, change } = await host(100)
+  await change(STEPS[1]!, { ...STEPS[2], weight: 0 })
+  expect(reports).toEqual(['draining v1 passing'])
+})
+
+test('a host tells only its neighbours of a small image, once it has all of it', async () => {
+  const { reports, hinted, change } = await host(100)
+  await change(STEPS[0]!)
+  expect([...hinted]).toEqual([])
+  await change(STEPS[1]!)
+  expect({ reports, hinted: [...hinted] }).toEqual({ reports: [], hinted: ['v2'] })
+})
+
+test('a host tells the whole fleet once of a large download', async () => {
+  const { reports, change } = await host(100, 2 ** 30)
+  await change(STEPS[0]!, { ...STEPS[0], progress: 0.6 }, STEPS[1]!)
+  expect(reports).toEqual(['fetching v1 passing'])
 })

@@ -1,8 +1,11 @@
-import type { LayerState, MembersChange, MemberView } from '../../../../protocol/index.ts'
+import type { LayerState, MembersChange, MemberView, RolloutStatusView } from '../../../../protocol/index.ts'
+
+/** `isReplacing`: it holds a permit for a rollout, which the health report of a host in a large fleet does not show. */
+type ListedMember = MemberView & { readonly isReplacing?: true }
 
 /** The member list from the event stream. Each complete update is a new object, so views can compare by identity. */
 export interface Fleet {
-  readonly members: ReadonlyMap<string, MemberView>
+  readonly members: ReadonlyMap<string, ListedMember>
   /** False until the first complete update has arrived. */
   readonly whole: boolean
 }
@@ -18,6 +21,18 @@ export function createFleetReader(): (change: MembersChange) => Fleet | undefine
     if (more) return undefined
     return { members: new Map(members), whole: true }
   }
+}
+
+/** The hosts that hold a permit to replace one of their layers. */
+export const replacingIn = (rollouts: readonly Pick<RolloutStatusView, 'permits'>[]): string[] =>
+  rollouts.flatMap(({ permits }) => permits.flatMap(({ node, kind }) => (REPLACING.includes(kind) ? [node] : [])))
+const REPLACING: readonly string[] = ['replace', 'revert', 'renew']
+
+export function withReplacing(fleet: Fleet, nodes: readonly string[]): Fleet {
+  if (nodes.length === 0) return fleet
+  const members = new Map(fleet.members)
+  for (const node of nodes) if (members.has(node)) members.set(node, { ...members.get(node)!, isReplacing: true })
+  return { ...fleet, members }
 }
 
 /** One-word summaries of a member's status, health and layer states, worst first. */
@@ -43,12 +58,13 @@ export const CONDITION_WORDS: Readonly<Record<Condition, string>> = {
 /** Layer states in which a program is deliberately down, or about to be. */
 export const CHANGING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
 
-export function conditionOf({ status, health, drained, layers }: MemberView): Condition {
+export function conditionOf({ status, health, drained, layers, isReplacing }: ListedMember): Condition {
   if (status === 'failed' || status === 'overdue') return 'failed'
   if (status === 'suspect' || status === 'away' || status === 'left') return status
   // A member in maintenance is expected to fail its checks.
   if (drained !== null || layers.some(({ state }) => CHANGING.includes(state))) return 'changing'
   if (health === 'failing' || layers.some(({ state }) => state === 'failed')) return 'failing'
+  if (isReplacing === true) return 'changing'
   return health === 'passing' ? 'well' : 'unknown'
 }
 

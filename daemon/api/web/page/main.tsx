@@ -1,9 +1,9 @@
 import { render } from 'preact'
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Info } from '../../../../protocol/index.ts'
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { Info, RolloutList } from '../../../../protocol/index.ts'
 import { AccessNotice, Private, Restriction, useRestriction } from './access.tsx'
 import { LostQuorums } from './diagnosis.tsx'
-import type { Fleet } from './fleet.ts'
+import { type Fleet, replacingIn, withReplacing } from './fleet.ts'
 import { short } from './format.ts'
 import { type Connection, useAnswer, useFleet } from './live.ts'
 import { type PageRoute, parseRoute } from './route.ts'
@@ -98,7 +98,7 @@ function Page() {
           <Restriction.Provider value={restriction}>
             <AccessNotice />
             <LostQuorums />
-            <View route={route} fleet={fleet} info={info} />
+            <View route={route} listed={fleet} info={info} />
           </Restriction.Provider>
         ) : (
           <p class="quiet">{answer.state === 'refused' ? answer.reason : 'Loading members …'}</p>
@@ -108,7 +108,15 @@ function Page() {
   )
 }
 
-function View({ route, fleet, info }: { route: PageRoute; fleet: Fleet; info: Info | undefined }) {
+function useReplacing(fleet: Fleet): Fleet {
+  const answer = useAnswer<RolloutList>('v1/rollouts', 2_000)
+  const nodes =
+    answer.state === 'answered' ? replacingIn([...answer.value.rollouts, ...(answer.value.concurrent ?? [])]) : []
+  return useMemo(() => withReplacing(fleet, nodes), [fleet, nodes.join()])
+}
+
+function View({ route, listed, info }: { route: PageRoute; listed: Fleet; info: Info | undefined }) {
+  const fleet = useReplacing(listed)
   switch (route.view) {
     case 'fleet':
       return <Overview fleet={fleet} />

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest'
 import { createMemberChanges, inParts } from '../../../../daemon/api/routes/member-changes.ts'
-import { conditionOf, createFleetReader, NO_FILTER, select } from '../../../../daemon/api/web/page/fleet.ts'
+import {
+  conditionOf,
+  createFleetReader,
+  NO_FILTER,
+  replacingIn,
+  select,
+  withReplacing,
+} from '../../../../daemon/api/web/page/fleet.ts'
 import { addressOf, ageOf, bytesOf, numberOf, payloadOf } from '../../../../daemon/api/web/page/format.ts'
 import { appLink, membersLink, parseRoute } from '../../../../daemon/api/web/page/route.ts'
 import { countsOf, divergenceOf, fetchingOf, mapOf } from '../../../../daemon/api/web/page/summary.ts'
@@ -138,4 +145,15 @@ test('ages, sizes, numbers, addresses and payloads are written for people', () =
   expect(payloadOf(Buffer.from('grün').toString('base64url'))).toBe('grün')
   expect(payloadOf(Buffer.from([0xff, 0xfe]).toString('base64url'))).toBe('2 bytes')
   expect(payloadOf(Buffer.from('\u202eevil').toString('base64url'))).toMatch(/bytes/)
+})
+
+test('a member that holds a permit for a rollout is changing, though its health report does not say so', () => {
+  const fleet = { members: new Map(['a', 'b'].map(name => [name, member(name)])), whole: true }
+  const permits = [
+    { node: 'a', kind: 'replace' },
+    { node: 'b', kind: 'recover' },
+    { node: 'gone', kind: 'replace' },
+  ]
+  const { members } = withReplacing(fleet, replacingIn([{ permits }] as never))
+  expect([...members.values()].map(conditionOf)).toEqual(['changing', 'well'])
 })

@@ -1,0 +1,36 @@
+import { get } from 'node:http'
+import { text } from 'node:stream/consumers'
+import type { Daemon } from '../../test/support/daemons.ts'
+import { sum } from '../usage.ts'
+
+/** A daemon's metrics, by name and labels as Prometheus's text format writes them. */
+export type Samples = ReadonlyMap<string, number>
+
+export async function scrape({ socket }: Daemon): Promise<Samples> {
+  const page = await new Promise<string>((resolve, reject) => {
+    get({ socketPath: socket, path: '/metrics' }, response => resolve(text(response))).on('error', reject)
+  })
+  const samples = [...page.matchAll(/^(\w+(?:\{.*\})?) (\S+)$/gm)]
+  return new Map(samples.map(([, series, value]) => [series!, Number(value)]))
+}
+
+/** How much each counter has grown. */
+export const growth = (before: Samples, after: Samples): Samples =>
+  new Map([...after].map(([series, value]) => [series, value - (before.get(series) ?? 0)]))
+
+/** The sum of the series that begin with this text. */
+export const total = (samples: Samples, prefix: string): number =>
+  sum([...samples].flatMap(([series, value]) => (series.startsWith(prefix) ? [value] : [])))
+
+/** The labelled counters that have grown, on one line. */
+export const describe = (samples: Samples): string =>
+  [...samples]
+    .filter(([series, value]) => series.includes('_total{') && value > 0)
+    .map(
+      ([series, value]) =>
+        `${series
+          .replace(/^fleet_|_total\{\w+=|["}]/g, ' ')
+          .replace(/ +/g, ' ')
+          .trim()} ${value}`,
+    )
+    .join(', ')

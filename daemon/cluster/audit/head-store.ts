@@ -1,0 +1,135 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import {
+  AUDIT_HEAD,
+  type AuditHead,
+  encode,
+  fields,
+  LIMITS,
+  type NodeId,
+  readUnverified,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { type HeadList, NO_HEADS, type StoredHead } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { Database } from '../../base/state/index.ts'
+import { messageParser } from '../incoming.ts'
+
+/** Received heads are stored in one write after this delay. */
+const WRITE_DELAY_MS = 5_000
+const PREFIX = 'audit-heads/'
+
+const envelopes = z.array(fields.bytes(LIMITS.auditHead)).max(LIMITS.auditHeads)
+const storedSchema = z.tuple([envelopes, envelopes])
+const parse = messageParser('list of audit log heads')
+
+export type OpenedHead = Pick<Statement<AuditHead>, 'body' | 'clock' | 'bytes'>
+
+export const storedHeadOf = ({ body: { seq, hash, epoch }, clock, bytes }: OpenedHead): StoredHead => ({
+  ...{ seq, hash, epoch, bytes },
+  at: clock,
+})
+
+/**
+ * The heads that this node keeps of each audit log. The database could have been tampered with, so a stored list is
+ * verified again, but only once it is used as evidence: a large fleet has tens of thousands of signatures.
+ */
+export interface HeadStore {
+  nodes(): NodeId[]
+  readonly size: number
+  has(node: NodeId): boolean
+  /** May hold forged heads. */
+  unverified(node: NodeId): HeadList
+  verified(node: NodeId): HeadList
+  /** Adds to what `unverified` or `verified` returned. */
+  set(node: NodeId, list: HeadList): void
+  delete(node: NodeId): void
+  /** Writes what is pending. */
+  close(): Promise<void>
+}
+
+export interface HeadStoreInit {
+  readonly db: Pick<Database, 'putAll' | 'list' | 'del'>
+  /** Throws unless the head is valid. */
+  readonly verify: (bytes: Uint8Array) => OpenedHead
+  readonly log: Logger
+}
+
+export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise<HeadStore> {
+  const lists = new Map<NodeId, HeadList | Uint8Array>((await db.list(PREFIX)) as [NodeId, Uint8Array][])
+  const unchecked = new Set(lists.keys())
+  const dirty = new Set<NodeId>()
+  const inTurn = createSerialQueue()
+  let timer: NodeJS.Timeout | undefined
+
+  function unverified(node: NodeId): HeadList {
+    const list = lists.get(node) ?? NO_HEADS
+    if (!(list instanceof Uint8Array)) return list
+    const read = (bytes: Uint8Array): StoredHead => storedHeadOf(readUnverified(AUDIT_HEAD, bytes))
+    let parsed = NO_HEADS
+    try {
+      const [heads, conflicts] = parse(storedSchema, list)
+      parsed = { heads: heads.map(read), conflicts: conflicts.map(read) }
+    } catch (error) {
+      warn(node, error)
+    }
+    lists.set(node, parsed)
+    return parsed
+  }
+
+  function warn(node: NodeId, error: unknown): void {
+    log.warn({ node, reason: toFleetError(error).message }, 'failed to load stored audit log heads')
+  }
+
+  function isValid(node: NodeId, { bytes }: StoredHead): boolean {
+    try {
+      return verify(bytes).body.node === node
+    } catch (error) {
+      warn(node, error)
+      return false
+    }
+  }
+
+  function write(): Promise<void> {
+    clearTimeout(timer)
+    timer = undefined
+    const entries = [...dirty].map((node): [string, Uint8Array] => {
+      const { heads, conflicts } = unverified(node)
+      return [PREFIX + node, encode([heads, conflicts].map(list => list.map(({ bytes }) => bytes)))]
+    })
+    dirty.clear()
+    return inTurn(async () => {
+      if (entries.length > 0)
+        await db.putAll(entries).catch(error => log.error({ err: error }, 'failed to store audit log heads'))
+    })
+  }
+
+  return {
+    nodes: () => [...lists.keys()],
+    get size() {
+      return lists.size
+    },
+    has: node => lists.has(node),
+    unverified,
+    verified(node) {
+      const list = unverified(node)
+      if (!unchecked.delete(node)) return list
+      const valid = (heads: readonly StoredHead[]): StoredHead[] => heads.filter(head => isValid(node, head))
+      lists.set(node, { heads: valid(list.heads), conflicts: valid(list.conflicts) })
+      return unverified(node)
+    },
+    set(node, list) {
+      lists.set(node, list)
+      dirty.add(node)
+      timer ??= setTimeout(write, WRITE_DELAY_MS)
+    },
+    delete(node) {
+      for (const each of [lists, unchecked, dirty]) each.delete(node)
+      void inTurn(() =>
+        db.del(PREFIX + node).catch(error => log.error({ err: error, node }, 'failed to delete audit log heads')),
+      )
+    },
+    close: write,
+  }
+}

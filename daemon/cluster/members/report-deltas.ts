@@ -1,0 +1,120 @@
+import * as z from 'zod'
+import { decodeGossip, encodeGossip, type Membership } from '../../../membership/index.ts'
+import {
+  applyDelta,
+  BASE_ID_BYTES,
+  baseIdOf,
+  encode,
+  encodeDelta,
+  fields,
+  LIMITS,
+  type NodeId,
+  type Statement,
+  type Vitals,
+} from '../../../protocol/index.ts'
+import { encodeDeltaMessage } from '../../network/deltas-topic.ts'
+import type { GossipVerdict, Network } from '../../network/index.ts'
+import { messageParser, verdictOf } from '../incoming.ts'
+
+// A health report is gossiped as its difference from the one before, which members have. They rebuild the signed
+// statement and verify that, so a delta needs no signature of its own. The head of the audit log travels with it.
+
+const delta = fields.bytes(2 * LIMITS.vitals)
+/** The author, the report's epoch and seq, the base's id, and the deltas of the report and of the audit head. */
+const schema = z.tuple([
+  fields.nodeId,
+  fields.counter,
+  fields.counter,
+  fields.bytes(BASE_ID_BYTES),
+  delta,
+  delta.nullable(),
+])
+const parse = messageParser('health report delta', 4 * LIMITS.vitals)
+
+/** The heads of audit logs. */
+export interface HeadCarrier {
+  /** Signs this node's head if its log has grown. The caller must gossip it. */
+  takeOwn(): Uint8Array | undefined
+  gossip(statement: Uint8Array): GossipVerdict
+}
+
+export interface ReportDeltasInit {
+  readonly network: Pick<Network, 'self' | 'publish'>
+  readonly machine: Pick<Membership, 'vitals'>
+  /** Whether every member reads deltas. */
+  takesDeltas(): boolean
+  readonly heads: HeadCarrier | undefined
+  /** Handles a whole message of the `members` topic. */
+  gossip(message: Uint8Array): GossipVerdict
+  /** Asks a neighbour for its statements about a member. */
+  fetch(peer: NodeId, node: NodeId): void
+}
+
+export interface ReportDeltas {
+  /** Gossips a message of the membership machine, as a delta if it is this node's next report. */
+  publish(message: Uint8Array): void
+  receive(message: Uint8Array, from: NodeId): GossipVerdict
+}
+
+export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
+  const { network, machine, heads } = init
+  let published: Statement<Vitals> | undefined
+
+  function deltaOf(message: Uint8Array): Uint8Array | undefined {
+    const [kind, bytes] = decodeGossip(message)
+    const own = machine.vitals(network.self)
+    if (kind !== 'vitals' || own === undefined || Buffer.compare(own.bytes, bytes) !== 0) return undefined
+    const base = published
+    published = own
+    const { node, epoch, seq } = own.body
+    // After a change of epoch, members may hold another report of this node.
+    if (base?.body.epoch !== epoch || !init.takesDeltas()) return undefined
+    const head = heads?.takeOwn()
+    const headDelta = head === undefined ? null : encodeDelta(bytes, head)
+    return encode([node, epoch, seq, baseIdOf(base.bytes), encodeDelta(base.bytes, bytes), headDelta])
+  }
+
+  function receive(message: Uint8Array, from: NodeId): GossipVerdict {
+    const [node, epoch, seq, baseId, reportDelta, headDelta] = parse(schema, message)
+    const held = machine.vitals(node)
+    const ahead = held === undefined ? 1 : epoch - held.body.epoch || seq - held.body.seq
+    if (ahead < 0) return 'ignore'
+    // Anti-entropy may have brought the report first, without the head.
+    const report = ahead === 0 ? held!.bytes : rebuild(held, baseId, reportDelta)
+    if (report === undefined) {
+      init.fetch(from, node)
+      return 'ignore'
+    }
+    const verdict = ahead === 0 ? 'ignore' : init.gossip(encodeGossip('vitals', report))
+    if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
+    if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
+    // The held report may be another of that number, so a head that does not verify is not the sender's fault.
+    return attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) === 'accept'
+      ? 'accept'
+      : 'ignore'
+  }
+
+  return {
+    publish(message) {
+      const body = deltaOf(message)
+      if (body === undefined) network.publish('members', message)
+      else network.publish('deltas', encodeDeltaMessage('report', body))
+    },
+    receive: (message, from) => attempt(() => receive(message, from)),
+  }
+}
+
+const rebuild = (base: Statement<Vitals> | undefined, id: Uint8Array, delta: Uint8Array): Uint8Array | undefined =>
+  base !== undefined && Buffer.compare(baseIdOf(base.bytes), id) === 0
+    ? applyDelta(base.bytes, delta, LIMITS.vitals)
+    : undefined
+
+const worseOf = (report: GossipVerdict, head: GossipVerdict): GossipVerdict => (head === 'reject' ? head : report)
+
+function attempt(judge: () => GossipVerdict): GossipVerdict {
+  try {
+    return judge()
+  } catch (error) {
+    return verdictOf(error)
+  }
+}

@@ -1,0 +1,151 @@
+import { isDeepStrictEqual } from 'node:util'
+import * as z from 'zod'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { messageParser } from '../../cluster/incoming.ts'
+import type { Network } from '../../network/index.ts'
+import type { LayerView } from '../layer/layer.ts'
+
+// A daemon whose client follows a rollout subscribes to the hosts that are at work, and they push their steps to it.
+
+const SERVICE = { subscribe: 'progress-subscribe', push: 'progress' }
+const parse = messageParser('progress message', 2 * LIMITS.manifest)
+const REQUEST_TIMEOUT_MS = 2_000
+/** How long a host pushes to a subscriber, which relies on that for a little less. */
+const LEASE_MS = 65_000
+const TRUST_MS = 60_000
+/** How often a host with subscribers looks for a change. Steps within this time share one push. */
+const CHECK_MS = 250
+/** A new reason for the same step is pushed no more often, and a failed push is repeated after this long. */
+const SLOW_PUSH_MS = 5_000
+const MAX_SUBSCRIPTIONS = 64
+
+const snapshotSchema = z.object({
+  /** Orders the snapshots of one run of the host's daemon. */
+  seq: fields.counter,
+  /** The plan that `progress` is about. Null if the host has no such layer yet. */
+  plan: fields.digest.nullable(),
+  progress: hostProgressSchema,
+})
+const pushSchema = z.tuple([fields.label, snapshotSchema])
+const isWantedSchema = z.boolean()
+type Snapshot = z.infer<typeof snapshotSchema>
+export type LayerProgressReport = Omit<Snapshot, 'seq'>
+
+const NOTHING: LayerProgressReport = { plan: null, progress: { steps: [], problem: null, failure: null } }
+
+export interface ProgressFeed {
+  /**
+   * What a host last pushed about a layer. It is asked if this node has no subscription with this run of its daemon, or
+   * if `occasionOf` that report is neither empty nor what it was after the last request. Rejects if it does not answer.
+   */
+  read(
+    host: Pick<MemberSnapshot, 'id' | 'epoch'>,
+    layer: string,
+    occasionOf: (report: LayerProgressReport) => string,
+    signal: AbortSignal,
+  ): Promise<LayerProgressReport>
+}
+
+interface Subscriber {
+  readonly node: NodeId
+  readonly layer: string
+  readonly until: number
+  sent: LayerProgressReport | undefined
+  sentAt: number
+  isSending: boolean
+}
+
+interface Subscription {
+  snapshot: Snapshot
+  /** Undefined until the host has answered. */
+  occasion: string | undefined
+  readonly epoch: number
+  readonly expiry: NodeJS.Timeout
+}
+
+const withoutReasons = ({ plan, progress }: LayerProgressReport): unknown => ({
+  ...{ plan, ...progress },
+  steps: progress.steps.map(({ seq }) => seq),
+})
+
+export function createProgressFeed(network: Network, layers: readonly LayerView[]): ProgressFeed {
+  const reportOf = (name: string): LayerProgressReport => layers.find(each => each.name === name)?.progress() ?? NOTHING
+  serveSubscribers(network, reportOf)
+  const subscriptions = new Map<string, Subscription>()
+
+  network.serve(SERVICE.push, (from, body) => {
+    const [layer, snapshot] = parse(pushSchema, body)
+    const known = subscriptions.get(`${from} ${layer}`)
+    if (known !== undefined && snapshot.seq > known.snapshot.seq) known.snapshot = snapshot
+    return encode(known !== undefined)
+  })
+
+  return {
+    async read({ id: node, epoch }, layer, occasionOf, signal) {
+      if (node === network.self) return reportOf(layer)
+      const key = `${node} ${layer}`
+      const known = subscriptions.get(key)
+      const isLive = known?.epoch === epoch && known.occasion !== undefined
+      if (isLive && ['', known.occasion].includes(occasionOf(known.snapshot))) return known.snapshot
+      clearTimeout(known?.expiry)
+      const expiry = setTimeout(() => subscriptions.delete(key), TRUST_MS).unref()
+      // Listed before the request, because a push may overtake the response.
+      const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: undefined, epoch, expiry }
+      subscriptions.set(key, mine)
+      const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
+      const snapshot = parse(
+        snapshotSchema,
+        await network.request(node, SERVICE.subscribe, encode(layer), { signal: limit }),
+      )
+      if (snapshot.seq > mine.snapshot.seq) mine.snapshot = snapshot
+      mine.occasion = occasionOf(mine.snapshot)
+      return mine.snapshot
+    },
+  }
+}
+
+function serveSubscribers(network: Network, reportOf: (layer: string) => LayerProgressReport): void {
+  const subscribers = new Map<string, Subscriber>()
+  let timer: NodeJS.Timeout | undefined
+  let seq = 0
+
+  async function push(key: string, subscriber: Subscriber, report: LayerProgressReport): Promise<void> {
+    const { node, layer } = subscriber
+    Object.assign(subscriber, { sent: report, sentAt: performance.now(), isSending: true })
+    try {
+      const body = encode([layer, { ...report, seq: ++seq }])
+      const answer = await network.request(node, SERVICE.push, body, { signal: timeLimit(REQUEST_TIMEOUT_MS) })
+      if (!parse(isWantedSchema, answer) && subscribers.get(key) === subscriber) subscribers.delete(key)
+    } catch {
+      subscriber.sent = undefined
+    }
+    subscriber.isSending = false
+  }
+
+  function check(): void {
+    const now = performance.now()
+    for (const [key, subscriber] of subscribers) {
+      const { sent, sentAt, isSending, until } = subscriber
+      const report = reportOf(subscriber.layer)
+      if (now > until) subscribers.delete(key)
+      if (now > until || isSending || (report.progress === sent?.progress && report.plan === sent.plan)) continue
+      const isStep = sent !== undefined && !isDeepStrictEqual(withoutReasons(report), withoutReasons(sent))
+      if (isStep || (now - sentAt > SLOW_PUSH_MS && !isDeepStrictEqual(report, sent)))
+        void push(key, subscriber, report)
+    }
+    timer = subscribers.size === 0 ? undefined : setTimeout(check, CHECK_MS).unref()
+  }
+
+  network.serve(SERVICE.subscribe, (node, body) => {
+    const layer = parse(fields.label, body)
+    const key = `${node} ${layer}`
+    const [sent, sentAt] = [reportOf(layer), performance.now()]
+    subscribers.delete(key)
+    subscribers.set(key, { node, layer, until: sentAt + LEASE_MS, sent, sentAt, isSending: false })
+    if (subscribers.size > MAX_SUBSCRIPTIONS) subscribers.delete(subscribers.keys().next().value!)
+    if (timer === undefined) timer = setTimeout(check, CHECK_MS).unref()
+    return encode({ ...sent, seq: ++seq })
+  })
+}

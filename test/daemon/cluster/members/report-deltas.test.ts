@@ -1,0 +1,91 @@
+import { randomBytes } from 'node:crypto'
+import { expect, test } from 'vitest'
+import { takeDeltas } from '../../../../daemon/cluster/legacy/whole-messages.ts'
+import { createReportDeltas } from '../../../../daemon/cluster/members/report-deltas.ts'
+import { decodeGossip, encodeGossip } from '../../../../membership/index.ts'
+import { type Digest, open, type Statement, sign, VITALS, type Vitals } from '../../../../protocol/index.ts'
+import { nodeNumber } from '../../../membership/support.ts'
+import { fleet, NOW, node } from '../../../protocol/fleet.ts'
+
+const of = fleet()
+const author = node(of)
+const NEIGHBOUR = nodeNumber(1)
+const images = Array.from({ length: 63 }, () => randomBytes(32).toString('hex') as Digest)
+
+function pair(features = ['deltas']) {
+  const published: { topic: string; message: Uint8Array }[] = []
+  const seen = { held: undefined as Statement<Vitals> | undefined, heads: [] as Uint8Array[], fetched: [] as string[] }
+  let own: Statement<Vitals> | undefined
+  let head: Uint8Array | undefined
+  const sender = createReportDeltas({
+    network: { self: author.id, publish: (topic: string, message: Uint8Array) => published.push({ topic, message }) },
+    machine: { vitals: () => own },
+    takesDeltas: () => takeDeltas([{ status: 'alive', features }]),
+    heads: { takeOwn: () => head },
+  } as never)
+  const gossip = (message: Uint8Array) => {
+    seen.held = open(VITALS, of.id, decodeGossip(message)[1])
+    return 'accept'
+  }
+  const receiver = createReportDeltas({
+    machine: { vitals: () => seen.held },
+    heads: { gossip: (bytes: Uint8Array) => seen.heads.push(bytes) && 'accept' },
+    fetch: (_peer: string, member: string) => seen.fetched.push(member),
+    gossip,
+  } as never)
+  function report(auditHead?: Uint8Array) {
+    const seq = (own?.body.seq ?? 0) + 1
+    const newest = randomBytes(32).toString('hex') as Digest
+    const body = { node: author.id, epoch: 1, seq, health: 'passing' as const, reason: '', layers: [], taint: [] }
+    own = sign(VITALS, of.id, NOW, { ...body, images: [newest, ...images] }, [author.key])
+    head = auditHead
+    sender.publish(encodeGossip('vitals', own.bytes))
+    const { topic, message } = published.at(-1)!
+    const deliver = (bytes = message) =>
+      topic === 'deltas' ? receiver.receive(bytes.subarray(1), NEIGHBOUR) : gossip(bytes)
+    return { topic, message, statement: own, deliver }
+  }
+  return { report, seen }
+}
+
+test('a report that lists 64 images is gossiped in under 300 bytes, and arrives whole', () => {
+  const { report, seen } = pair()
+  report().deliver()
+  const next = report()
+  expect(next.message.byteLength).toBeLessThan(300)
+  expect(next.deliver()).toBe('accept')
+  expect(seen.held?.id).toBe(next.statement.id)
+})
+
+test('reports are gossiped whole while a member runs 0.2', () => {
+  const { report } = pair(['releases'])
+  expect([report().topic, report().topic]).toEqual(['members', 'members'])
+})
+
+test('a node that lacks the earlier report asks its neighbour, and does not blame it', () => {
+  const { report, seen } = pair()
+  report().deliver()
+  report()
+  expect(report().deliver()).toBe('ignore')
+  expect(seen.fetched).toEqual([author.id])
+})
+
+test('rejects a delta that was altered on its way', () => {
+  const { report, seen } = pair()
+  const first = report()
+  first.deliver()
+  const { message, deliver } = report()
+  expect(deliver(message.map((byte, at) => (at === message.length - 5 ? byte ^ 1 : byte)))).toBe('reject')
+  expect(deliver(Uint8Array.of(0, 0xc1))).toBe('reject')
+  expect(seen.held?.id).toBe(first.statement.id)
+})
+
+test.each([false, true])('the audit head travels with the report (anti-entropy was faster: %s)', wasSynced => {
+  const { report, seen } = pair()
+  report().deliver()
+  const head = randomBytes(200)
+  const next = report(head)
+  if (wasSynced) seen.held = next.statement
+  expect(next.deliver()).toBe('accept')
+  expect(seen.heads).toEqual([head])
+})
