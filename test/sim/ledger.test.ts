@@ -97,7 +97,7 @@ const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['lone-claim-believed', 'S2: a host believes in voters', 2],
   ['hearsay-installed', 'S2: a voter stored', 92],
   ['loss-unnoticed', 'I1: ', 107],
-  ['no-catch-up', 'I1: ', 77],
+  ['no-catch-up', 'I1: ', 733],
   ['no-catch-up', 'I2: ', 62],
   ['witness-ignored', 'I2: ', 17],
 ]
