@@ -102,8 +102,10 @@ export function reconcile(m: ReplacementState, now: Millis): void {
         (m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking') &&
         isSameChange(m.stage.wanted, wanted)
       ) {
-        // When the queue advances, nodes near the front recompute their wait. Those far behind keep theirs.
-        const again = wanted.before < m.stage.wanted.before && wanted.behind < FAR ? null : m.stage.again
+        // When the queue advances, nodes just behind its front recompute their wait. The others keep theirs.
+        const restarts =
+          wanted.before < m.stage.wanted.before && wanted.behind < FAR && placesLate(m, m.stage.wanted) > 0
+        const again = restarts ? null : m.stage.again
         m.stage = { ...m.stage, wanted }
         if (m.stage.at !== 'asking') return
         m.stage = { ...m.stage, again }
@@ -194,13 +196,18 @@ function unmetRequirement({ conditions, beside }: ReplacementState): string | un
 const outOfTurn = ({ plan, random }: ReplacementState): number =>
   OUT_OF_TURN_MS + random.int(OUT_OF_TURN_SPACING_MS * (plan?.body.roster.length ?? 1))
 
-function staggerOf({ value }: ReplacementState, { before, behind }: ReplacementTarget): number {
-  const isBatched = value !== null && takesBatches(value)
-  const late = isBatched ? behind : Math.max(behind, before - QUEUE_FRONT)
-  if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * before)
-  // The permits that seem free may have been taken since the last notice, by this node's whole batch.
-  const unannounced = isBatched ? noticeSpacingMs(Math.max(value.permits.length, before)) : 0
-  return Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late) + unannounced
+const isBatched = ({ value }: ReplacementState): boolean => takesBatches(value ?? undefined)
+
+/** How far a node is behind those that ask at once. */
+const placesLate = (m: ReplacementState, { before, behind }: ReplacementTarget): number =>
+  isBatched(m) ? behind : Math.max(behind, before - QUEUE_FRONT)
+
+function staggerOf(m: ReplacementState, wanted: ReplacementTarget): number {
+  const late = placesLate(m, wanted)
+  if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * wanted.before)
+  // The permits that seem free may have been taken since the last notice, by the nodes before this one.
+  const unannounced = isBatched(m) ? noticeSpacingMs(m.value!.permits.length + wanted.before) : 0
+  return Math.max(Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late), unannounced + STAGGER_MS.each)
 }
 
 /** A maintenance window opens for all nodes at once, so add jitter. */
