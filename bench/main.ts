@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 
 const QUICK = ['cli', 'idle', 'members']
-const ALL = [...QUICK, 'serf', 'rollout', 'fleet', 'scale', 'stream', 'swarm', 'delta', 'deploy', 'oci', 'sim']
+const ALL = [...QUICK, 'serf', 'rollout', 'nomad', 'fleet', 'scale', 'stream', 'swarm', 'delta', 'deploy', 'oci', 'sim']
 
 const [name, ...flags] = process.argv.slice(2)
 if (name !== undefined && !ALL.includes(name)) {

@@ -1,0 +1,39 @@
+// Nomad by default checks for updates, asks each cloud's metadata address, and looks for Consul and Docker. Every start
+// of it goes through this file, which allows none of that.
+import { execFileSync } from 'node:child_process'
+import { networkInterfaces } from 'node:os'
+
+/** No `env_*`: those are the clouds'. */
+const FINGERPRINTS = 'arch,cpu,host,memory,network,nomad,signal,storage'
+
+export const CLIENT_OPTIONS = { 'fingerprint.allowlist': FINGERPRINTS, 'driver.allowlist': 'raw_exec' } as const
+
+/** The part of the configuration that every agent has. */
+export const agentConfig = (consulMock: string): string => `
+disable_update_check = true
+consul {
+  address = "${consulMock}"
+  grpc_address = "${consulMock}"
+  auto_advertise = false
+  server_auto_join = false
+  client_auto_join = false
+}
+`
+
+export function nobody(): { readonly uid: number; readonly gid: number } {
+  const id = (flag: string): number => Number(execFileSync('id', [flag, 'nobody'], { encoding: 'utf8' }))
+  return { uid: id('-u'), gid: id('-g') }
+}
+
+/** The command line that runs Nomad as `nobody` with a clean environment. Throws if this process has a network. */
+export function confined(program: string, home: string, args: readonly string[]): string[] {
+  const others = Object.keys(networkInterfaces()).filter(name => name !== 'lo')
+  if (others.length > 0)
+    throw new Error(`refusing to start Nomad beside ${others.join(', ')}; use "npm run bench -- nomad"`)
+  const { uid, gid } = nobody()
+  return [
+    ...['setpriv', `--reuid=${uid}`, `--regid=${gid}`, '--clear-groups', '--no-new-privs'],
+    ...['env', '-i', `PATH=${process.env.PATH}`, `HOME=${home}`, `TMPDIR=${home}`, 'CHECKPOINT_DISABLE=1'],
+    ...[program, ...args],
+  ]
+}
