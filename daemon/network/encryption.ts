@@ -2,7 +2,9 @@ import { Socket } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'
 import type { ConnectionEncrypter, MultiaddrConnection } from '@libp2p/interface'
 import type { Uint8ArrayList } from 'uint8arraylist'
+import { BEAT, type BeatShortcut, isBeat, setShortcut } from './heartbeat.ts'
 import { noiseCrypto } from './noise-crypto.ts'
+import { readIntoSharedBuffer } from './read-buffer.ts'
 
 /** The session keys from a Noise handshake. `decrypt` may write its plaintext into `room`. */
 interface Keys {
@@ -16,7 +18,10 @@ interface Duplex {
 }
 /** A private method of the Noise library. Every two-node test fails if it disappears. */
 interface NoiseInternals {
-  createSecureConnection(handshake: { unwrap(): Duplex }, keys: Keys): Promise<Duplex>
+  createSecureConnection(
+    handshake: { unwrap(): Duplex & Pick<MultiaddrConnection, 'timeline'> },
+    keys: Keys,
+  ): Promise<Duplex>
 }
 
 /** A noise message (noise specification, section 3): its length in two bytes, then ciphertext and tag. */
@@ -54,7 +59,9 @@ export function directNoise(): (components: Parameters<ReturnType<typeof noise>>
       const wire = wires.get(connection)
       // A relayed connection has no socket.
       if (wire === undefined) return wrapped({ unwrap: () => connection }, keys)
-      return encrypted(await wire.takeOver(connection), keys)
+      const { duplex, shortcut } = encrypted(await wire.takeOver(connection), keys)
+      setShortcut(connection, shortcut)
+      return duplex
     }
     return encrypter
   }
@@ -62,10 +69,17 @@ export function directNoise(): (components: Parameters<ReturnType<typeof noise>>
 
 /** A pull-based wrapper around a socket. */
 interface Wire extends Duplex {
-  /** Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. */
-  read(): Promise<Uint8Array | undefined>
+  /**
+   * Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. While it waits, it
+   * skips the bytes for which `consume` returns true. Those are valid only during that call.
+   */
+  read(consume?: (bytes: Uint8Array) => boolean): Promise<Uint8Array | undefined>
   /** Resolves when more may be written. */
   write(bytes: Uint8Array): Promise<void> | undefined
+  /** Whether the socket is open and has nothing left to write. */
+  isDrained(): boolean
+  /** Writes without waiting for more to join the packet. The socket must be drained. */
+  writeNow(bytes: Uint8Array): void
   end(): void
   /** Takes the socket over from the handshake: flushes its writes and keeps any bytes that it read ahead. */
   takeOver(connection: Duplex): Promise<Wire>
@@ -77,6 +91,7 @@ function createWire(socket: Socket): Wire {
   let taken = false
   let over = false
   let broken: Error | undefined
+  let consumer: ((bytes: Uint8Array) => boolean) | undefined
   let wakeReader = (): void => {}
   let wakeWriter = (): void => {}
   let written = (): void => {}
@@ -84,12 +99,14 @@ function createWire(socket: Socket): Wire {
     written = resolve
   })
 
-  socket.on('data', (bytes: Uint8Array) => {
+  const isConsumed = (bytes: Uint8Array): boolean => waiting.length === 0 && consumer?.(bytes) === true
+  const enqueue = (bytes: Uint8Array): void => {
     waiting.push(bytes)
     waitingBytes += bytes.byteLength
     if (waitingBytes > MAX_UNREAD_BYTES) socket.pause()
     wakeReader()
-  })
+  }
+  socket.on('data', (bytes: Uint8Array) => isConsumed(bytes) || enqueue(bytes))
   const finish = (error?: Error): void => {
     if (!over) broken = error
     over = true
@@ -104,11 +121,13 @@ function createWire(socket: Socket): Wire {
   const uncork = (): void => socket.uncork()
 
   const wire: Wire = {
-    async read() {
+    async read(consume) {
+      consumer = consume
       while (waiting.length === 0 && !over)
         await new Promise<void>(resolve => {
           wakeReader = resolve
         })
+      consumer = undefined
       const bytes = waiting.shift()
       if (bytes === undefined) {
         if (broken !== undefined) throw broken
@@ -130,6 +149,8 @@ function createWire(socket: Socket): Wire {
         wakeWriter = resolve
       })
     },
+    isDrained: () => socket.writable && socket.writableLength === 0,
+    writeNow: bytes => void socket.write(bytes),
     end: () => void socket.end(),
     source: {
       async *[Symbol.asyncIterator]() {
@@ -152,21 +173,58 @@ function createWire(socket: Socket): Wire {
       for await (const piece of connection.source) early.push(piece.subarray())
       waiting.unshift(...early)
       for (const { byteLength } of early) waitingBytes += byteLength
+      readIntoSharedBuffer(socket, bytes => isConsumed(bytes) || enqueue(copyOf(bytes)))
       return wire
     },
   }
   return wire
 }
 
+/** Not from Node.js's pool, of which a stored message would retain a whole slab. */
+function copyOf(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.byteLength)
+  copy.set(bytes)
+  return copy
+}
+
 async function* nothing(): AsyncGenerator<never> {}
 
 /** The plaintext side of a connection. Write boundaries are preserved up to the size of one Noise message. */
-function encrypted(wire: Wire, { encrypt, decrypt }: Keys): Duplex {
+function encrypted(wire: Wire, keys: Keys): { duplex: Duplex; shortcut: BeatShortcut } {
+  const { source, listen } = decrypting(wire, keys)
+  const { sink, send } = encrypting(wire, keys)
+  return { duplex: { source, sink }, shortcut: { listen, send } }
+}
+
+function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pick<BeatShortcut, 'listen'> {
+  let onBeat: (() => void) | undefined
+  /** The next message, if it only had the size of a heartbeat. Its nonce is used, so it cannot be decrypted again. */
+  let opened: Piece | undefined
+
+  const consumeBeat = (bytes: Uint8Array): boolean => {
+    const length = BEAT.byteLength + TAG
+    if (onBeat === undefined || bytes.byteLength !== 2 + length || bytes[0] !== 0 || bytes[1] !== length) return false
+    try {
+      opened = decrypt(bytes.subarray(2), new Uint8Array(BEAT.byteLength))
+    } catch {
+      // The source fails on it too, and ends the connection.
+      return false
+    }
+    if (!isBeat(opened)) return false
+    opened = undefined
+    onBeat()
+    return true
+  }
   return {
+    listen(listener) {
+      onBeat = listener
+    },
     source: {
       async *[Symbol.asyncIterator]() {
         let held: Uint8Array = new Uint8Array()
-        for (let bytes = await wire.read(); bytes !== undefined; bytes = await wire.read()) {
+        for (;;) {
+          const bytes = await wire.read(held.byteLength === 0 ? consumeBeat : undefined)
+          if (bytes === undefined) return
           held = held.byteLength === 0 ? bytes : Buffer.concat([held, bytes])
           let at = 0
           while (held.byteLength - at >= 2) {
@@ -175,22 +233,42 @@ function encrypted(wire: Wire, { encrypt, decrypt }: Keys): Duplex {
             const message = held.subarray(at + 2, at + 2 + length)
             at += 2 + length
             if (length < TAG) throw new Error('Noise message is shorter than its authentication tag')
-            yield decrypt(message, message.subarray(0, length - TAG))
+            const plain = opened ?? decrypt(message, message.subarray(0, length - TAG))
+            opened = undefined
+            yield plain
           }
           held = held.subarray(at)
         }
       },
     },
+  }
+}
+
+function encrypting(wire: Wire, { encrypt }: Keys): Pick<Duplex, 'sink'> & Pick<BeatShortcut, 'send'> {
+  /** A heartbeat must not land inside a frame of the muxer. */
+  let isInsidePiece = false
+
+  const seal = (plain: Uint8Array): Buffer => {
+    const sealed = encrypt(plain)
+    const message = sealed instanceof Uint8Array ? sealed : sealed.subarray()
+    const bytes = Buffer.allocUnsafe(2 + message.byteLength)
+    bytes.writeUInt16BE(message.byteLength)
+    bytes.set(message, 2)
+    return bytes
+  }
+  return {
+    send() {
+      if (isInsidePiece || !wire.isDrained()) return false
+      wire.writeNow(seal(BEAT))
+      return true
+    },
     async sink(source) {
       for await (const piece of source) {
         const plain = piece.subarray()
-        for (let at = 0; at < plain.byteLength; at += MAX_MESSAGE - TAG) {
-          const message = encrypt(plain.subarray(at, at + MAX_MESSAGE - TAG)).subarray()
-          const bytes = Buffer.allocUnsafe(2 + message.byteLength)
-          bytes.writeUInt16BE(message.byteLength)
-          bytes.set(message, 2)
-          await wire.write(bytes)
-        }
+        isInsidePiece = true
+        for (let at = 0; at < plain.byteLength; at += MAX_MESSAGE - TAG)
+          await wire.write(seal(plain.subarray(at, at + MAX_MESSAGE - TAG)))
+        isInsidePiece = false
       }
       wire.end()
     },

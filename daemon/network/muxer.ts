@@ -1,7 +1,7 @@
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { ComponentLogger, Stream, StreamMuxer, StreamMuxerFactory } from '@libp2p/interface'
 import type { Pushable } from 'it-pushable'
-import type { Uint8ArrayList } from 'uint8arraylist'
+import { BEAT, isBeat } from './heartbeat.ts'
 
 /** Controls one connection's muxer. */
 export interface MuxerGuard {
@@ -170,17 +170,4 @@ function windowUpdate(stream: number, bytes: number): Uint8Array {
   view.setUint32(4, stream)
   view.setUint32(8, bytes)
   return frame
-}
-
-/**
- * The heartbeat: a yamux ping with a reserved id that gets no reply. It bypasses the stream machinery, which matters
- * because heartbeats are most of an idle fleet's traffic.
- */
-const BEAT = Uint8Array.of(0, 2, 0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff)
-
-/** The encryption layer preserves write boundaries, so a heartbeat always arrives as its own piece. */
-function isBeat(piece: Uint8Array | Uint8ArrayList): boolean {
-  if (piece.byteLength !== BEAT.byteLength) return false
-  const bytes = piece.subarray()
-  return BEAT.every((byte, index) => byte === bytes[index])
 }

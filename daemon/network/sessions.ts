@@ -14,6 +14,7 @@ import {
   type PeerCredentials,
   RefusedError,
 } from './handshake.ts'
+import { shortcutOf } from './heartbeat.ts'
 import { guardOf, type MuxerGuard } from './muxer.ts'
 import { liftInputLimit } from './unadmitted.ts'
 
@@ -164,6 +165,7 @@ function createSessionTable(log: Logger): SessionTable {
     },
     admit(entry, peer, shown, guard, heardAt) {
       const { connection } = entry
+      const shortcut = shortcutOf(connection)
       let endedByUs = false
       const session: Session = {
         ...shown,
@@ -174,7 +176,9 @@ function createSessionTable(log: Logger): SessionTable {
           return endedByUs
         },
         heardAt,
-        beat: () => guard?.beat(),
+        beat() {
+          if (shortcut?.send() !== true) guard?.beat()
+        },
         retire() {
           endedByUs = true
           forget(session)
@@ -292,10 +296,12 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
     liftInputLimit(entry.connection)
     const guard = guardOf(stream)
     let heardAt = performance.now()
-    guard?.admit(() => {
+    const onBytes = (): void => {
       heardAt = performance.now()
       heard(peer)
-    })
+    }
+    guard?.admit(onBytes)
+    shortcutOf(entry.connection)?.listen(onBytes)
     admitted.admit(entry, peer, shown, guard, () => heardAt)
   }
 

@@ -5,9 +5,12 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
+import { pushable } from 'it-pushable'
 import { afterEach, expect, test } from 'vitest'
 import { directNoise, rawSocketProtector } from '../../../daemon/network/encryption.ts'
+import { BEAT, shortcutOf } from '../../../daemon/network/heartbeat.ts'
 import { silentLogger } from '../../../daemon/network/silent-logger.ts'
+import { eventually } from '../../support/wait.ts'
 import { soon } from './support.ts'
 
 const sockets: Socket[] = []
@@ -44,7 +47,7 @@ async function secured(ours: Noise, theirs: Noise) {
       peerId: peerIdFromPrivateKey(privateKey),
       upgrader: { getStreamMuxers: () => new Map() },
     } as never)
-    const connection = { source: socket, sink: into(socket) } as unknown as MultiaddrConnection
+    const connection = { source: socket, sink: into(socket), timeline: {} } as unknown as MultiaddrConnection
     return { encrypter, connection: create === plain ? connection : await protector.protect(connection) }
   }
   const [near, far] = await wires()
@@ -97,4 +100,59 @@ test('a byte changed on the way ends the connection with an error, and so does a
   const reading = expect(all(cut.there.source as never)).rejects.toThrow()
   cut.near.resetAndDestroy()
   await reading
+})
+
+/** Reads the far end, and listens for heartbeats there. */
+async function listening() {
+  const ends = await secured(directNoise(), directNoise())
+  const seen = { beats: 0, pieces: [] as Buffer[] }
+  shortcutOf(ends.there)!.listen(() => seen.beats++)
+  const reading = (async () => {
+    for await (const piece of ends.there.source) seen.pieces.push(Buffer.from(piece.subarray()))
+  })()
+  const out = pushable<Uint8Array>()
+  void ends.here.sink(out as never).catch(() => {})
+  return { ...ends, seen, reading, out, shortcut: shortcutOf(ends.here)! }
+}
+
+test('takes a lone heartbeat at the socket, and passes on another message of its size', async () => {
+  const { seen, reading, out, shortcut } = await listening()
+  const other = Buffer.alloc(BEAT.byteLength, 7)
+  for (const count of [1, 2]) {
+    expect(shortcut.send()).toBe(true)
+    await eventually('the heartbeat', () => seen.beats === count, { everyMs: 1 })
+    out.push(other)
+    await eventually('the message', () => seen.pieces.length === count, { everyMs: 1 })
+  }
+  out.end()
+  await reading
+  expect(seen).toEqual({ beats: 2, pieces: [other, other] })
+})
+
+test('ends the connection on a forged message of the size of a heartbeat', async () => {
+  const { seen, reading, near } = await listening()
+  near.write(Buffer.from([0, 28, ...Buffer.alloc(28)]))
+  await expect(reading).rejects.toThrow()
+  expect(seen).toEqual({ beats: 0, pieces: [] })
+})
+
+test('sends no heartbeat into the middle of a large write, or after the end', async () => {
+  const { seen, reading, out, shortcut, near, far } = await listening()
+  const large = Buffer.alloc(32 * 2 ** 20, 1)
+  far.pause()
+  out.push(large)
+  await eventually('the socket to fill', () => near.writableLength > 0, { everyMs: 1 })
+  expect(shortcut.send()).toBe(false)
+  far.resume()
+  out.end()
+  await reading
+  expect(Buffer.concat(seen.pieces).equals(large)).toBe(true)
+  expect(shortcut.send()).toBe(false)
+})
+
+test('an unmodified libp2p reads a heartbeat from the shortcut as a yamux ping', async () => {
+  const { here, there, near } = await secured(directNoise(), plain)
+  shortcutOf(here)!.send()
+  near.end()
+  expect(await all(there.source as never)).toEqual(Buffer.from(BEAT))
 })

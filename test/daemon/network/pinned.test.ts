@@ -6,7 +6,7 @@ import { expect, test } from 'vitest'
  * before changing it.
  */
 const PINNED: Record<string, readonly [version: string, users: string]> = {
-  '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-limits.ts, latecomers.ts'],
+  '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts'],
   '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
   '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
   '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts, relay/hop.ts, relay/slots.ts'],
@@ -14,7 +14,7 @@ const PINNED: Record<string, readonly [version: string, users: string]> = {
   '@libp2p/mdns': ['11.0.47', 'mdns.ts'],
   '@libp2p/tcp': ['10.1.19', 'bulk/port-multiplexer.ts, encryption.ts'],
   'dns-packet': ['5.6.1', 'mdns-packets.ts'],
-  libp2p: ['2.10.0', 'node.ts, unadmitted.ts'],
+  libp2p: ['2.10.0', 'heartbeat.ts, node.ts, unadmitted.ts'],
   'multicast-dns': ['7.2.5', 'multicast.ts, mdns-packets.ts'],
 }
 

@@ -1,0 +1,33 @@
+import type { Socket } from 'node:net'
+
+/** As much as Node.js reads at a time. */
+const BUFFER_BYTES = 64 * 1024
+
+interface SocketInternals {
+  readonly _handle?: { useUserBuffer?(buffer: Buffer): void } | null
+}
+
+let shared: Buffer | undefined
+
+/**
+ * Makes a socket read into one buffer that all share, and call `onBytes` in place of its `data` event. The bytes are
+ * valid only during the call. Otherwise Node.js allocates 64 KiB for each read, which the daemon's malloc settings turn
+ * into two system calls and a page fault.
+ *
+ * This is the `onread` option of `net.connect`, which Node.js does not offer for accepted sockets. Returns false and
+ * changes nothing if the socket has unread data, or if its internals are not the expected ones.
+ */
+export function readIntoSharedBuffer(socket: Socket, onBytes: (bytes: Buffer) => void): boolean {
+  const symbols = Object.getOwnPropertySymbols(socket)
+  const [buffer, callback] = ['kBuffer', 'kBufferCb'].map(name => symbols.find(each => each.description === name))
+  const { _handle: handle } = socket as SocketInternals
+  if (buffer === undefined || callback === undefined || handle?.useUserBuffer === undefined) return false
+  if (socket.readableLength > 0) return false
+  shared ??= Buffer.allocUnsafeSlow(BUFFER_BYTES)
+  Object.assign(socket, {
+    [buffer]: shared,
+    [callback]: (length: number, bytes: Buffer): void => onBytes(bytes.subarray(0, length)),
+  })
+  handle.useUserBuffer(shared)
+  return true
+}

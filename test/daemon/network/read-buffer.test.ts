@@ -1,0 +1,39 @@
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { readIntoSharedBuffer } from '../../../daemon/network/read-buffer.ts'
+
+async function connected(): Promise<[dialled: Socket, accepted: Socket]> {
+  const server = createServer().listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const dialled = connect((server.address() as AddressInfo).port, '127.0.0.1')
+  const [accepted] = (await once(server, 'connection')) as [Socket]
+  server.close()
+  onTestFinished(() => void [dialled.destroy(), accepted.destroy()])
+  return [dialled, accepted]
+}
+
+test('delivers every byte and the end of an accepted socket, across pauses', async () => {
+  const [dialled, accepted] = await connected()
+  const sent = randomBytes(1_000_000)
+  const received: Buffer[] = []
+  const isShared = readIntoSharedBuffer(accepted, bytes => {
+    received.push(Buffer.from(bytes))
+    accepted.pause()
+    setImmediate(() => accepted.resume())
+  })
+  expect(isShared).toBe(true)
+  accepted.resume()
+  dialled.end(sent)
+  await once(accepted, 'end')
+  expect(Buffer.concat(received).equals(sent)).toBe(true)
+})
+
+test('leaves a socket alone that has unread data', async () => {
+  const [dialled, accepted] = await connected()
+  dialled.write('early')
+  await once(accepted, 'readable')
+  expect(readIntoSharedBuffer(accepted, () => {})).toBe(false)
+  expect(String(accepted.read())).toBe('early')
+})
