@@ -6,6 +6,7 @@ import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology }
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { backlog, inTurn } from '../base/turns.ts'
+import { restWhileQuiet } from './gossip-heartbeat.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
 import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
 import type { GossipVerdict, Topic } from './network.ts'
@@ -118,6 +119,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
+  restWhileQuiet(pubsub)
   await pubsub.start()
   for (const [name, topic] of names) {
     pubsub.topicValidators.set(name, (from, { data }) => {
