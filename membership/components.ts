@@ -1,5 +1,5 @@
 import type { Millis, NodeId } from '../protocol/index.ts'
-import { type Coordinates, createCoordinates, isPlaced } from './coordinates/vivaldi.ts'
+import { type Coordinates, createCoordinates, isPlaced, rttBetween } from './coordinates/vivaldi.ts'
 import { type Absence, createAbsence } from './detector/absence.ts'
 import { type Awareness, createAwareness } from './detector/awareness.ts'
 import { createDetector, type Detector } from './detector/detector.ts'
@@ -115,6 +115,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     heardAt: node => tracker.members.get(node)?.heardAt,
     directAt: node => directAt.get(node),
     measurements: () => coordinates.observations,
+    predictedRtt: theirs => rttBetween(coordinates.own, theirs),
   }
   const actions: DetectorActions = {
     sendHeartbeat: output.heartbeat,

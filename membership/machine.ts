@@ -4,7 +4,7 @@ import { createInputHandler } from './inputs.ts'
 import { brokenInvariants } from './invariants.ts'
 import { viewOf } from './state/members.ts'
 import { isNews } from './state/statements.ts'
-import type { Membership, MembershipInit, MembershipInput } from './state/types.ts'
+import type { Membership, MembershipEffect, MembershipInit, MembershipInput } from './state/types.ts'
 import { isSuspected } from './sync/responder.ts'
 
 /**
@@ -56,6 +56,15 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       ),
     )
 
+  const arm = (now: Millis, input: MembershipInput, effects: MembershipEffect[]): MembershipEffect[] => {
+    askedToWake = nextWake(now, input)
+    if (askedToWake !== armedAt) {
+      armedAt = askedToWake
+      effects.push({ type: 'wakeAt', at: millis(askedToWake) })
+    }
+    return effects
+  }
+
   author.publishOwn(init.now)
 
   const machine: Membership = {
@@ -66,18 +75,15 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
         // Fast path: all traffic from a peer lands here, and changes no status.
         tracker.heard(now, input.peer)
-        return effects
+        // The last heartbeat of a round makes the check for overdue ones needless.
+        const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake
+        return isPostponed ? arm(now, input, effects) : effects
       }
       if (input.type === 'wake') armedAt = undefined
       handle(now, input)
       author.publishOwn(now)
       tracker.wake(now)
-      askedToWake = nextWake(now, input)
-      if (askedToWake !== armedAt) {
-        armedAt = askedToWake
-        effects.push({ type: 'wakeAt', at: millis(askedToWake) })
-      }
-      return effects
+      return arm(now, input, effects)
     },
     members: () => [...tracker.members.values()].filter(member => !member.reaped).map(viewOf),
     member(node) {

@@ -1,19 +1,15 @@
 import { type Coordinate, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts'
 import { createAttachments } from './attachments.ts'
+import { createRoundTrips } from './round-trips.ts'
 import { createSilences, FRESH_INTERVALS } from './silences.ts'
 import { createTcpProbes } from './tcp-probes.ts'
 import type { DetectorInit } from './types.ts'
 
-/** A subject that is heard regularly is still probed this often, to keep its round-trip time current. */
-const RTT_INTERVALS = 10
-/** Until a node has WARMUP_SAMPLES round-trip times it measures this often, so that its coordinate converges sooner. */
-const WARMUP_RTT_INTERVALS = 2
-const WARMUP_SAMPLES = 20
 /** An observer that was sent any frame this recently gets no heartbeat in this round. */
 const RECENTLY_SENT_INTERVALS = 0.1
 /** Checks for silent subjects per probe interval. */
-const CHECKS_PER_INTERVAL = 8
+const CHECKS_PER_INTERVAL = 32
 
 interface Probe {
   readonly subject: NodeId
@@ -63,16 +59,20 @@ export const MAX_SERIAL = 0x7fff_ffff
 export function createDetector(init: DetectorInit, start: Millis): Detector {
   const { profile, awareness, random, topology, traffic, actions } = init
   const probes = new Map<number, Probe>()
-  const measuredIn = new Map<NodeId, number>()
   const fresh = (now: Millis, subject: NodeId): boolean =>
     now - (traffic.heardAt(subject) ?? 0) < FRESH_INTERVALS * profile.probeInterval
   const tcpProbes = createTcpProbes(init, fresh)
   const silences = createSilences(init)
   const attachments = createAttachments(init)
+  const roundTrips = createRoundTrips(init)
   let serial = random.int(MAX_SERIAL)
-  let round = 0
-  // A random phase, so that nodes started together do not probe together.
-  let nextRound = millis(start + random.int(profile.probeInterval))
+  /**
+   * Rounds begin at multiples of the interval. Where clocks agree, a node then sends and receives a round's heartbeats
+   * together, and waking up costs more than they do.
+   */
+  const roundAfter = (now: Millis): Millis =>
+    millis((Math.floor(now / profile.probeInterval) + 1) * profile.probeInterval)
+  let nextRound = roundAfter(start)
 
   const probe = (now: Millis, subject: NodeId, measureOnly = false): Probe => {
     const stretch = awareness.score + 1
@@ -153,9 +153,14 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     }
   }
 
+  const measure = (now: Millis, subject: NodeId): boolean => {
+    if (!traffic.linked(subject) || underWay(subject) || !topology.subjects().includes(subject)) return false
+    probe(now, subject)
+    return true
+  }
+
   const beginRound = (now: Millis): void => {
-    nextRound = millis(now + profile.probeInterval)
-    round += 1
+    nextRound = roundAfter(now)
     // A heartbeat costs one frame where a probe and its ack cost two. Observers only probe silent subjects.
     for (const observer of topology.observers())
       if (
@@ -165,16 +170,10 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
         actions.sendHeartbeat(observer)
     const subjects = topology.subjects()
     silences.beginRound(subjects)
-    const every = traffic.measurements() < WARMUP_SAMPLES ? WARMUP_RTT_INTERVALS : RTT_INTERVALS
-    for (const subject of subjects) {
-      if (!fresh(now, subject) || !traffic.linked(subject)) continue
-      tcpProbes.learnBaseline(now, subject)
-      if (round - (measuredIn.get(subject) ?? Number.NEGATIVE_INFINITY) < every || underWay(subject)) continue
-      measuredIn.set(subject, round)
-      probe(now, subject)
-    }
+    const heard = subjects.filter(subject => fresh(now, subject) && traffic.linked(subject))
+    for (const subject of heard) tcpProbes.learnBaseline(now, subject)
+    roundTrips.beginRound(now, heard)
     attachments.beginRound(now, peer => probe(now, peer, true))
-    if (measuredIn.size > 4 * (subjects.length + 1)) measuredIn.clear()
     if (tcpProbes.prune(subjects)) silences.pruneBackoffs(subjects)
   }
 
@@ -183,10 +182,11 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       expire(now)
       if (now >= nextRound) beginRound(now)
       watch(now)
+      roundTrips.wake(now, subject => fresh(now, subject) && measure(now, subject))
       expire(now)
     },
     nextAt() {
-      let at: number = nextRound
+      let at = Math.min(nextRound, roundTrips.nextAt())
       for (const { relayAt, tcp, concludeAt, failAt, cleared } of probes.values())
         at = Math.min(at, cleared ? failAt : (relayAt ?? (tcp === undefined ? failAt : Math.min(failAt, concludeAt))))
       for (const subject of topology.subjects()) {
@@ -201,6 +201,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       if (outstanding === undefined || outstanding.subject !== from) return
       answered(id, outstanding)
       awareness.probeAnswered()
+      roundTrips.measured(from, now - outstanding.sentAt, traffic.predictedRtt(coordinate))
       actions.measured(now, from, now - outstanding.sentAt, coordinate)
     },
     relayed(id, from, alive) {
@@ -216,12 +217,18 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       asking.tcp = failure
       expire(now)
     },
-    moved: tcpProbes.forget,
-    networkChanged: attachments.recheck,
+    moved(subject) {
+      tcpProbes.forget(subject)
+      roundTrips.reset()
+    },
+    networkChanged() {
+      attachments.recheck()
+      roundTrips.reset()
+    },
     forget(now) {
       probes.clear()
       silences.clear()
-      nextRound = millis(now + profile.probeInterval)
+      nextRound = roundAfter(now)
     },
   }
 }

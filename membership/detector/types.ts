@@ -28,6 +28,8 @@ export interface DetectorTraffic {
   directAt(node: NodeId): Millis | undefined
   /** The number of round-trip times measured so far. */
   measurements(): number
+  /** The round-trip time to a node with this coordinate, as this node's own predicts it. */
+  predictedRtt(theirs: Coordinate): number
 }
 
 /** The detector's outputs. They are called synchronously: a suspicion can change the topology within one wake. */

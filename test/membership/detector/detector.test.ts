@@ -66,6 +66,7 @@ beforeEach(() => {
         heardAt: () => world.heardAt as Millis,
         directAt: () => world.heardAt as Millis,
         measurements: () => world.measurements,
+        predictedRtt: () => 0,
       },
       actions: {
         sendHeartbeat: say('beat'),
@@ -249,6 +250,60 @@ test('a subject that is heard anyway is measured every tenth round, and every se
   expect(rounds(0, 40)).toBe(20)
 })
 
+describe('a subject that is heard in every round', () => {
+  /** The probes in so many rounds, each of which is answered after `rttMs`. */
+  const probesIn = (rounds: number, rttMs: number): number => {
+    let count = 0
+    for (const end = world.now + rounds * profile.probeInterval; detector.nextAt() <= end; ) {
+      world.now = detector.nextAt()
+      world.heardAt = world.now
+      world.said.length = 0
+      wake()
+      for (const [, , serial] of of('probe')) {
+        count += 1
+        detector.ack(millis(world.now + rttMs), serial as number, SUBJECT, ORIGIN)
+      }
+    }
+    return count
+  }
+  beforeEach(() => {
+    Object.assign(world, { measurements: 20, heardAt: world.now })
+    probesIn(100, 1)
+  })
+
+  test('is measured once a minute while its round-trip time is as predicted', () => {
+    expect(probesIn(600, 1)).toBe(10)
+  })
+
+  test('is measured every tenth round again after two unexpected times', () => {
+    expect(probesIn(120, 50)).toBe(2)
+    expect(probesIn(100, 50)).toBe(10)
+  })
+
+  test('is measured within ten rounds of a network change', () => {
+    probesIn(25, 1)
+    detector.networkChanged()
+    expect(probesIn(10, 1)).toBe(1)
+  })
+
+  test('is measured every tenth round while this node is unhealthy', () => {
+    for (let point = 0; point < 4; point++) awareness.refuted()
+    probesIn(41, 1)
+    expect(awareness.score).toBe(0)
+  })
+})
+
+test('sends heartbeats at multiples of the interval, also after a pause', () => {
+  Object.assign(world, { subjects: [], observers: [nodeNumber(5)] })
+  world.now += 2.3 * profile.probeInterval
+  detector.forget(millis(world.now))
+  expect(detector.nextAt() % profile.probeInterval).toBe(0)
+  world.now = detector.nextAt() + 40
+  wake()
+  expect(of('beat')).toHaveLength(1)
+  expect(detector.nextAt() - world.now).toBe(profile.probeInterval - 40)
+})
+
 test('observers that were sent nothing get a beat in every round, and the others none', () => {
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
@@ -300,8 +355,9 @@ describe('an intermittent node', () => {
 describe('the host of a subject', () => {
   /** Its daemon is heard, and its host has been asked once. */
   const usually = (answer: TcpProbeResult): void => {
-    world.heardAt = world.now + profile.probeInterval
-    pass(profile.probeInterval)
+    world.measurements = 20
+    world.heardAt = world.now + 2 * profile.probeInterval
+    pass(2 * profile.probeInterval)
     expect(of('knock')).toEqual([['knock', SUBJECT]])
     detector.tcpProbed(millis(world.now), SUBJECT, answer)
     world.said.length = 0
