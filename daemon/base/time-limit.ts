@@ -36,16 +36,18 @@ export async function withDeadline<T>(
 }
 
 /** Resolves after `time` milliseconds, or when the signal is aborted. */
-export const pause = (time: number, outer: AbortSignal): Promise<void> =>
-  withDeadline(
-    outer,
-    time,
-    signal =>
-      new Promise(resolve => {
-        if (signal.aborted) resolve()
-        else signal.addEventListener('abort', () => resolve(), { once: true })
-      }),
-  )
+export function pause(time: number, signal: AbortSignal): Promise<void> {
+  return new Promise(resolve => {
+    if (signal.aborted) return resolve()
+    const end = (): void => {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', end)
+      resolve()
+    }
+    const timer = setTimeout(end, time)
+    signal.addEventListener('abort', end)
+  })
+}
 
 /** The result of `work`, or undefined if the signal is aborted first. The work itself continues. */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {

@@ -1,10 +1,11 @@
 import { createSocket } from 'node:dgram'
 import { BlockList, isIPv6 } from 'node:net'
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
+import { everySeconds } from '../base/every.ts'
 import { isLoopback, isWildcard } from './address.ts'
 
 /** Interfaces are polled because Node.js has no change notification. */
-const POLL_MS = 3_000
+const POLL_SECONDS = 3
 /** Reading the routes at every poll would be a tenth of an idle daemon's work. */
 const POLLS_PER_SLOW_CHECK = 3
 const DISCARD_PORT = 9
@@ -55,7 +56,7 @@ export function watchInterfaces(
       .join('\n')
   let known = { addresses: text(interfaceAddresses()), slow: slowCheck() }
   let polls = 0
-  const timer = setInterval(() => {
+  return everySeconds(POLL_SECONDS, () => {
     const now = interfaceAddresses()
     const addresses = text(now)
     if (addresses === known.addresses && ++polls % POLLS_PER_SLOW_CHECK !== 0) return
@@ -63,9 +64,7 @@ export function watchInterfaces(
     if (addresses === known.addresses && slow === known.slow) return
     known = { addresses, slow }
     changed(now)
-  }, POLL_MS)
-  timer.unref()
-  return () => clearInterval(timer)
+  })
 }
 
 /** Whether an IP address is on a directly attached network, so that packets to it pass no router. */

@@ -1,35 +1,64 @@
-import { monitorEventLoopDelay } from 'node:perf_hooks'
+import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 
-/**
- * Sampling interval, half of MIN_STALL_MS. Each sample wakes the CPU: 50 ms costs an idle daemon about 0.07% of a core,
- * and Node's default of 10 ms 0.24%.
- */
+/** Sampling interval, half of MIN_STALL_MS. */
 const SAMPLE_MS = 125
 /** Shorter delays are not reported. */
 const MIN_STALL_MS = 250
+/** This much work between two calls starts the sampling. */
+const BUSY_MS = 100
+/** How long the sampling goes on after that. */
+const SAMPLING_MS = 10_000
 
 /**
- * Measures event loop stalls. `monitorEventLoopDelay` sees every stall, whereas the lateness of an ordinary timer would
- * show only those that overlap its deadline.
+ * Measures event loop stalls. A late timer shows those that overlap its deadline, which are the ones that could make a
+ * probe time out. `monitorEventLoopDelay` shows all, but its samples would be half of an idle daemon's wake-ups, so it
+ * runs only while the loop is busy.
  */
 export interface LoopDelay {
-  /** The longest stall since the last one reported, in milliseconds; 0 if none reached MIN_STALL_MS. */
-  worst(): number
+  /**
+   * The longest stall since the last one reported, in milliseconds; 0 if none reached MIN_STALL_MS. Call it from a
+   * timer, with the time by which that is late.
+   */
+  worst(lateMs: number): number
   stop(): void
 }
 
 export function watchLoopDelay(): LoopDelay {
-  const histogram = monitorEventLoopDelay({ resolution: SAMPLE_MS })
-  histogram.enable()
+  let histogram: ReturnType<typeof monitorEventLoopDelay> | undefined
+  let activeMs = 0
+  let busyAt = 0
+  let isStopped = false
+
+  const stopSampling = (): void => {
+    histogram?.disable()
+    histogram = undefined
+  }
+  const sampleWhileBusy = (): void => {
+    const now = performance.now()
+    const before = activeMs
+    activeMs = now - performance.nodeTiming.idleTime
+    if (activeMs - before >= BUSY_MS) busyAt = now
+    if (isStopped || now - busyAt > SAMPLING_MS) stopSampling()
+    else if (histogram === undefined) {
+      // A new one, since a histogram that is enabled again records the pause as a delay.
+      histogram = monitorEventLoopDelay({ resolution: SAMPLE_MS })
+      histogram.enable()
+    }
+  }
+
   return {
-    worst() {
+    worst(lateMs) {
       // The histogram records the time between two samples, in nanoseconds.
-      const worst = histogram.max / 1e6 - SAMPLE_MS
+      const worst = Math.max(lateMs, histogram === undefined ? 0 : histogram.max / 1e6 - SAMPLE_MS)
+      sampleWhileBusy()
       if (worst < MIN_STALL_MS) return 0
       // Reset only after a stall: the histogram is blind until it has taken two new samples.
-      histogram.reset()
+      histogram?.reset()
       return worst
     },
-    stop: () => void histogram.disable(),
+    stop() {
+      isStopped = true
+      stopSampling()
+    },
   }
 }

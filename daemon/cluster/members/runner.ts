@@ -12,6 +12,9 @@ import { type Millis, type NodeId, toFleetError } from '../../../protocol/index.
 import { DialError, type Network, type NetworkEvents } from '../../network/index.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
+/** A timer can fire a millisecond early, which would cost a second wake-up. */
+const TIMER_SLACK_MS = 1
+
 /** The effects that concern neither links nor the timer. */
 type LocalEffect = Extract<MembershipEffect, { type: 'publish' | 'peers' | 'duplicateIdentity' | 'event' | 'document' }>
 
@@ -49,6 +52,15 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
     for (const effect of machine.step(exactNow(), next)) perform(effect, step)
   }
 
+  const wakeIn = (delayMs: number): void => {
+    // Not by the steady clock, which counts a suspend or a clock change as time.
+    const expectedAt = performance.now() + delayMs
+    timer = setTimeout(() => {
+      timer = undefined
+      input({ type: 'wake', late: loop.worst(performance.now() - expectedAt) })
+    }, delayMs)
+  }
+
   const takeFrame = (peer: NodeId, bytes: Uint8Array): void => {
     let frame: Frame
     try {
@@ -69,13 +81,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
         if (timer !== undefined && effect.at === dueAt) return
         clearTimeout(timer)
         dueAt = effect.at
-        timer = setTimeout(
-          () => {
-            timer = undefined
-            input({ type: 'wake', late: loop.worst() })
-          },
-          Math.max(0, Math.ceil(effect.at - exactNow())),
-        )
+        wakeIn(Math.max(0, Math.ceil(effect.at - exactNow())) + TIMER_SLACK_MS)
         return
       case 'send':
         network.send(effect.peer, encodeFrame(effect.frame))

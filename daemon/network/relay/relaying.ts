@@ -1,6 +1,7 @@
 import type { Connection } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { Address, NodeId } from '../../../protocol/index.ts'
+import { everySeconds } from '../../base/every.ts'
 import type { RequestHandler } from '../network.ts'
 import type { Session } from '../sessions.ts'
 import { isRelayed, needsRelay, type RelayedAddress } from './address.ts'
@@ -12,7 +13,7 @@ import { createReservations } from './reservations.ts'
 import { createRelaySearch } from './search.ts'
 import { createRelaySlots } from './slots.ts'
 
-const TEND_INTERVAL_MS = 3_000
+const TEND_INTERVAL_SECONDS = 3
 
 export interface RelayingInit extends RelayContext {
   readonly self: NodeId
@@ -80,10 +81,10 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
       .connect(relay, [at, ...addressesOf(relay)])
       .catch(error => log.debug({ relay, reason: String(error) }, 'failed to connect to a relay'))
   }
-  const timer = setInterval(() => {
+  const stopTending = everySeconds(TEND_INTERVAL_SECONDS, () => {
     reservations.tend()
     linkToRelay()
-  }, TEND_INTERVAL_MS).unref()
+  })
 
   return {
     addresses: reservations.addresses,
@@ -95,7 +96,7 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
     linkDown: reservations.tend,
     hasReservation: peer => reservations.uses(peer) || (dialled && slots.get(peer) !== undefined),
     async stop() {
-      clearInterval(timer)
+      stopTending()
       reservations.need(false)
       reachability.stop()
       await Promise.all([endCarrying(), circuits.stop()])

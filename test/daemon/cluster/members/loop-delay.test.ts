@@ -13,11 +13,17 @@ const hold = (milliseconds: number): void => {
 test('a loop that was held is told, and told once', async () => {
   loop = watchLoopDelay()
   await eventually('a stall of 400 ms seen', () => {
-    if (loop!.worst() >= 300) return true
+    if (loop!.worst(0) >= 300) return true
     hold(400)
     return false
   })
   loop.stop()
-  loop.worst()
-  expect(loop.worst()).toBe(0)
+  loop.worst(0)
+  expect(loop.worst(0)).toBe(0)
+})
+
+test('reports a late timer as a stall, also while it takes no samples', () => {
+  loop = watchLoopDelay()
+  loop.stop()
+  expect([loop.worst(249), loop.worst(600), loop.worst(0)]).toEqual([0, 600, 0])
 })

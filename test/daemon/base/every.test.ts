@@ -1,0 +1,21 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { everySeconds } from '../../../daemon/base/every.ts'
+
+beforeEach(() => void vi.useFakeTimers({ now: 10_400 }))
+afterEach(() => void vi.useRealTimers())
+
+test('calls just after whole seconds, until it is stopped', () => {
+  const calls: number[] = []
+  const stop = everySeconds(3, () => calls.push(Date.now()))
+  vi.advanceTimersByTime(9_000)
+  stop()
+  vi.advanceTimersByTime(9_000)
+  expect(calls).toEqual([13_001, 16_001, 19_001])
+})
+
+test('can be stopped by its own work', () => {
+  const work = vi.fn(() => stop())
+  const stop = everySeconds(1, work)
+  vi.advanceTimersByTime(5_000)
+  expect(work).toHaveBeenCalledOnce()
+})
