@@ -1,4 +1,4 @@
-import { buildOldRelease, OLD_COMMIT, OLD_FLEETCTL, OLD_FLEETD } from '../test/compat/old-build.ts'
+import { buildRelease, V0_2 } from '../test/compat/old-build.ts'
 import { operator } from '../test/compat/support.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox } from '../test/support/daemons.ts'
 import type { Figure } from './report.ts'
@@ -10,8 +10,8 @@ export interface Build {
 }
 
 export const CURRENT: Build = { name: 'fleetd', fleetd: FLEETD, fleetctl: FLEETCTL }
-export const RELEASED: Build = { name: OLD_COMMIT.slice(0, 7), fleetd: OLD_FLEETD, fleetctl: OLD_FLEETCTL }
-await buildOldRelease()
+export const RELEASED: Build = { name: V0_2.commit.slice(0, 7), fleetd: V0_2.fleetd, fleetctl: V0_2.fleetctl }
+await buildRelease(V0_2)
 
 /** Builds an image of one file with the fleetctl of the daemon's build, and returns its digest. */
 export async function buildImage(build: Build, box: Sandbox, daemon: Daemon, file: string): Promise<string> {

@@ -1,18 +1,23 @@
 // What a daemon costs while nothing happens: resident memory and processor time in a fleet. A fleet of the released
-// build runs at the same time.
+// build runs at the same time. A short run: `--count 3 --settle 5 --window 5`.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { type Sandbox, sandbox } from '../test/support/daemons.ts'
 import { eventually } from '../test/support/wait.ts'
 import { type Build, CURRENT, noWorseThan, RELEASED } from './builds.ts'
 import { type Figure, report } from './report.ts'
-import { cpuSeconds, mean, residentMb } from './usage.ts'
+import { liveCpuSeconds, mean, residentMb, SETTLE_SECONDS } from './usage.ts'
 
-const { values } = parseArgs({ options: { count: { type: 'string', default: '10' } } })
+const { values } = parseArgs({
+  options: {
+    count: { type: 'string', default: '10' },
+    settle: { type: 'string', default: `${SETTLE_SECONDS}` },
+    window: { type: 'string', default: '60' },
+  },
+})
 const COUNT = Number(values.count)
-/** A young fleet is not idle: unwanted connections close after 30 s, and the first collection comes after 60 s. */
-const SETTLE_MS = 70_000
-const WINDOW_MS = 60_000
+const SETTLE_MS = Number(values.settle) * 1_000
+const WINDOW_MS = Number(values.window) * 1_000
 
 const boxes = [await sandbox(), await sandbox()] as const
 try {
@@ -50,11 +55,11 @@ async function startFleet({ fleetd }: Build, box: Sandbox): Promise<number[]> {
 }
 
 async function measure(pids: readonly number[]): Promise<{ memoryMb: number; cpuPercent: number }> {
-  const [before, began] = [cpuSeconds(...pids), performance.now()]
+  const [before, began] = [liveCpuSeconds(...pids), performance.now()]
   await sleep(WINDOW_MS)
   const seconds = (performance.now() - began) / 1_000
   return {
     memoryMb: mean(pids.map(pid => residentMb(pid))),
-    cpuPercent: (100 * (cpuSeconds(...pids) - before)) / pids.length / seconds,
+    cpuPercent: (100 * (liveCpuSeconds(...pids) - before)) / pids.length / seconds,
   }
 }

@@ -1,94 +1,141 @@
-// How soon a fleet of twenty is of one mind: after the last start, after a kill -9, and after a stop of three seconds.
-import { get } from 'node:http'
-import { type Daemon, sandbox } from '../test/support/daemons.ts'
+// How soon all members agree: after the last start, a kill -9, a stop of three seconds, and an event. A fleet of the
+// released build runs at the same time, and the two take turns. A short run: `--count 5 --kills 1 --events 3`.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseArgs } from 'node:util'
+import { type ApiClient, createClient } from '../cli/connection/client.ts'
+import { type Daemon, type Sandbox, sandbox } from '../test/support/daemons.ts'
 import { eventually } from '../test/support/wait.ts'
-import { report } from './report.ts'
+import { type Build, CURRENT, noWorseThan, RELEASED } from './builds.ts'
+import { type Figure, median, report } from './report.ts'
+import { mean } from './usage.ts'
 
-const COUNT = 20
-const KILLS = 5
+const { values } = parseArgs({
+  options: {
+    count: { type: 'string', default: '20' },
+    kills: { type: 'string', default: '5' },
+    events: { type: 'string', default: '20' },
+  },
+})
+const [COUNT, KILLS, EVENTS] = [Number(values.count), Number(values.kills), Number(values.events)]
 const STOP_MS = 3_000
-const TARGET = 3
+const EVENT_PAUSE_MS = 300
+const TARGET_SECONDS = 3
 
 type Statuses = ReadonlyMap<string, string>
 
-const box = await sandbox()
-try {
-  const flags = ['--profile', 'lan', '--log-level', 'info']
-  const daemons = await box.fleet(COUNT - 1, () => ({ flags }))
-  const { token } = await daemons[0]!.json<{ token: string }>('invite', '--ttl', '1h')
-  const lastStart = performance.now()
-  daemons.push(await box.start({ name: `n${COUNT - 1}`, join: [token], flags }))
-  await until('everybody to see twenty', daemons, seen => [...seen.values()].filter(isAlive).length === COUNT)
-  const converged = since(lastStart)
-
-  const detected: number[] = []
-  for (let kill = 0; kill < KILLS; kill++) {
-    const victim = daemons[3 + kill * 3]!
-    const others = daemons.filter(daemon => daemon !== victim)
-    const killed = performance.now()
-    victim.kill('SIGKILL')
-    await until(`${victim.name} to be failed`, others, seen => seen.get(victim.name) === 'failed')
-    detected.push(since(killed))
-    daemons[3 + kill * 3] = await victim.restart()
-    await until(`${victim.name} to be back`, others, seen => seen.get(victim.name) === 'alive')
-  }
-
-  const sleeper = daemons[7]!
-  sleeper.kill('SIGSTOP')
-  await new Promise(resolve => setTimeout(resolve, STOP_MS))
-  sleeper.kill('SIGCONT')
-  const continued = performance.now()
-  await until('the sleeper to be alive', daemons, seen => isAlive(seen.get(sleeper.name)))
-  const refuted = since(continued)
-
-  const worst = Math.max(...detected)
-  report('members', [
-    figure('twenty seen by all, after the last start', converged),
-    { what: `kill -9 detected by every member, mean of ${KILLS}`, value: mean(detected), unit: 's' },
-    figure(`kill -9 detected by every member, longest of ${KILLS}`, worst),
-    { what: 'alive at every member again, after a stop of 3 s', value: refuted, unit: 's' },
-  ])
-} finally {
-  await box.close()
+/** One build's daemons, and the seconds that were measured on them. */
+interface Fleet {
+  readonly daemons: Daemon[]
+  readonly joined: number
+  readonly detections: number[]
+  readonly refutations: number[]
+  readonly deliveries: number[]
 }
 
-function figure(what: string, value: number) {
-  return { what, value, unit: 's', target: `within ${TARGET}`, held: value <= TARGET }
+const finished = new AbortController()
+const boxes = [await sandbox(), await sandbox()] as const
+try {
+  const fleets = [await startFleet(RELEASED, boxes[0]), await startFleet(CURRENT, boxes[1])] as const
+  for (let kill = 0; kill < KILLS; kill++)
+    for (const { daemons, detections } of fleets) detections.push(await detect(daemons, 1 + ((kill * 3) % (COUNT - 1))))
+  for (const { daemons, refutations } of fleets) refutations.push(await refute(daemons))
+  const senders = fleets.map(({ daemons }) => eventSender(daemons))
+  // The first event only shows that every stream is open.
+  for (const send of senders) await send(0)
+  for (let event = 1; event <= EVENTS; event++)
+    for (const [index, send] of senders.entries()) fleets[index]!.deliveries.push(...(await send(event)))
+
+  const row = (what: string, of: (fleet: Fleet) => number, aim?: typeof noWorseThan): Figure[] => {
+    const [released, value] = [of(fleets[0]), of(fleets[1])]
+    return [
+      { what: `${COUNT} daemons: ${RELEASED.name}, ${what}`, value: released, unit: 's' },
+      { what: `${COUNT} daemons: ${CURRENT.name}, ${what}`, value, unit: 's', ...aim?.(released, value) },
+    ]
+  }
+  report('members', [
+    ...row('full membership after the last start', ({ joined }) => joined, withinTarget),
+    ...row('kill -9 detected by every member, mean', ({ detections }) => mean(detections), noWorseThan),
+    ...row('kill -9 detected by every member, longest', ({ detections }) => Math.max(...detections), withinTarget),
+    ...row('alive at every member again, after a stop of 3 s', ({ refutations }) => mean(refutations)),
+    ...row('event delivery, median', ({ deliveries }) => median(deliveries), noWorseThan),
+    ...row('event delivery, longest', ({ deliveries }) => Math.max(...deliveries)),
+  ])
+} finally {
+  finished.abort()
+  for (const box of boxes) await box.close()
+}
+
+function withinTarget(_released: number, value: number): Pick<Figure, 'target' | 'held'> {
+  return { target: `within ${TARGET_SECONDS}`, held: value <= TARGET_SECONDS }
+}
+
+async function startFleet({ fleetd }: Build, box: Sandbox): Promise<Fleet> {
+  const options = { program: fleetd, flags: ['--profile', 'lan', '--log-level', 'info'] }
+  const daemons = await box.fleet(COUNT - 1, () => options)
+  const { token } = await daemons[0]!.json<{ token: string }>('invite', '--ttl', '1h')
+  const lastStart = performance.now()
+  daemons.push(await box.start({ name: `n${COUNT - 1}`, join: [token], ...options }))
+  await until(`${COUNT} alive`, daemons, seen => [...seen.values()].filter(each => each === 'alive').length === COUNT)
+  return { daemons, joined: since(lastStart), detections: [], refutations: [], deliveries: [] }
+}
+
+/** Kills a daemon and starts it again. Returns the time until every other had it as failed. */
+async function detect(daemons: Daemon[], index: number): Promise<number> {
+  const victim = daemons[index]!
+  const others = daemons.filter(daemon => daemon !== victim)
+  const killed = performance.now()
+  victim.kill('SIGKILL')
+  await until(`${victim.name} to be failed`, others, seen => seen.get(victim.name) === 'failed')
+  const seconds = since(killed)
+  daemons[index] = await victim.restart()
+  await until(`${victim.name} to be back`, others, seen => seen.get(victim.name) === 'alive')
+  return seconds
+}
+
+async function refute(daemons: readonly Daemon[]): Promise<number> {
+  const sleeper = daemons[COUNT >> 1]!
+  sleeper.kill('SIGSTOP')
+  await sleep(STOP_MS)
+  sleeper.kill('SIGCONT')
+  const continued = performance.now()
+  await until(`${sleeper.name} to be alive`, daemons, seen => seen.get(sleeper.name) === 'alive')
+  return since(continued)
+}
+
+/** Follows every daemon's events. The result sends one, and returns the time until each daemon delivered it. */
+function eventSender(daemons: readonly Daemon[]): (serial: number) => Promise<number[]> {
+  const arrivals = new Map<string, number[]>()
+  const follow = async (daemon: Daemon): Promise<void> => {
+    for await (const { name } of clientOf(daemon).updates('GET /v1/events', { query: { since: '0', follow: 'true' } }))
+      arrivals.get(name)?.push(performance.now())
+  }
+  for (const daemon of daemons) follow(daemon).catch(error => finished.signal.aborted || Promise.reject(error))
+  return async serial => {
+    const [name, times] = [`bench-${serial}`, [] as number[]]
+    arrivals.set(name, times)
+    const sent = performance.now()
+    await clientOf(daemons[serial % COUNT]!).call('POST /v1/events', { body: { name } })
+    await eventually(`${name} to be delivered everywhere`, () => times.length >= COUNT)
+    await sleep(EVENT_PAUSE_MS)
+    return times.map(at => (at - sent) / 1_000)
+  }
 }
 
 function since(began: number): number {
-  return (performance.now() - began) / 1000
+  return (performance.now() - began) / 1_000
 }
 
-function mean(values: readonly number[]): number {
-  return values.reduce((sum, value) => sum + value, 0) / values.length
-}
-
-function isAlive(status: string | undefined): boolean {
-  return status === 'alive'
-}
-
-/** Asks each daemon until it says so, and then asks it no more: what it costs to ask is kept off what is measured. */
+/** Stops asking a daemon once it agrees, so that asking adds little load to what is measured. */
 async function until(what: string, daemons: readonly Daemon[], holds: (seen: Statuses) => boolean): Promise<void> {
+  const isHeld = async (daemon: Daemon): Promise<boolean> => {
+    const { members } = await clientOf(daemon).call('GET /v1/members')
+    return holds(new Map(members.map(({ name, status }) => [name, status])))
+  }
   await Promise.all(
-    daemons.map(daemon =>
-      eventually(`${what} at ${daemon.name}`, async () => holds(await statuses(daemon)), { seconds: 60, everyMs: 50 }),
-    ),
+    daemons.map(daemon => eventually(`${what} at ${daemon.name}`, () => isHeld(daemon), { seconds: 60 })),
   )
 }
 
-function statuses(daemon: Daemon): Promise<Statuses> {
-  return new Promise((done, fail) => {
-    get({ socketPath: daemon.socket, path: '/v1/members' }, response => {
-      let text = ''
-      response.setEncoding('utf8')
-      response.on('data', part => {
-        text += part
-      })
-      response.on('end', () => {
-        const { members } = JSON.parse(text) as { members: { name: string; status: string }[] }
-        done(new Map(members.map(member => [member.name, member.status])))
-      })
-    }).on('error', fail)
-  })
+function clientOf({ socket }: Daemon): ApiClient {
+  return createClient({ endpoint: { address: `unix:${socket}` }, timeout: 600_000, signal: finished.signal })
 }

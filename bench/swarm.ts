@@ -1,5 +1,5 @@
 // One image from one seed to many receivers behind slow links: fleetd's swarm and BitTorrent beside the physical limit.
-// `npm run bench:swarm [-- --receivers 16 --mbit 8 --mib 64 --only links,fleetd,36cb64e,aria2,http]`.
+// `npm run bench:swarm [-- --receivers 16 --mbit 8 --mib 64 --only links,fleetd,b4a3b74,aria2,http]`.
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { cpus, tmpdir } from 'node:os'
