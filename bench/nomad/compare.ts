@@ -1,5 +1,4 @@
 // One comparison on one fleet size. bench/nomad.ts starts it in its namespaces.
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { sandbox } from '../../test/support/daemons.ts'
 import { type Figure, report } from '../report.ts'
@@ -30,27 +29,30 @@ const {
   nomad: string
   cgroups: string
 }
+const hostPercent = ({ hostCpuSeconds, seconds }: Usage): number => (100 * hostCpuSeconds) / seconds
+const serverPercent = ({ serverCpuSeconds, seconds }: Usage): number => (100 * serverCpuSeconds) / seconds
+const say = (text: string): void => void process.stderr.write(`${new Date().toISOString()} ${text}\n`)
+
 const box = await sandbox()
-process.env.XDG_CACHE_HOME = join(box.dir, 'cache')
 try {
   const nomad = await startNomad(installed, box.dir, cgroups, setting)
   const fleetd = await startFleetd(box, cgroups, setting)
   const atRest = (seconds: number): Promise<Pair> =>
     Promise.all([measure(fleetd, () => sleep(seconds * 1_000)), measure(nomad, () => sleep(seconds * 1_000))])
 
+  say(`${setting.hosts} hosts each of ${fleetd.name} and ${nomad.name} are ready`)
   await sleep(setting.settleSeconds * 1_000)
   const idle = await atRest(setting.windowSeconds)
+  say(`idle: ${idle.map(usage => hostPercent(usage).toFixed(3)).join(' and ')} % of a core; deploying`)
   await Promise.all([fleetd.deploy('v1'), nomad.deploy('v1')])
   await sleep(AFTERMATH_MS)
   const updates: Pair = [await update(fleetd, 'v2'), await update(nomad, 'v2')]
-  const serving = await atRest(setting.windowSeconds / 2)
+  const serving = await atRest(setting.windowSeconds / 4)
 
   const row = (what: string, unit: string, pair: Pair, of: (usage: Usage) => number, aim?: Aim): Figure[] => [
     { what: `${what}: ${fleetd.name}`, value: of(pair[0]), unit, ...aim?.(of(pair[0]), of(pair[1])) },
     { what: `${what}: ${nomad.name}`, value: of(pair[1]), unit },
   ]
-  const hostPercent = ({ hostCpuSeconds, seconds }: Usage): number => (100 * hostCpuSeconds) / seconds
-  const serverPercent = ({ serverCpuSeconds, seconds }: Usage): number => (100 * serverCpuSeconds) / seconds
   report(`nomad-${setting.hosts}`, [
     ...row('update, time', 's', updates, ({ seconds }) => seconds, sooner),
     ...row('update, CPU time of a host', 's', updates, ({ hostCpuSeconds }) => hostCpuSeconds, atMost(MAX_CPU_RATIO)),

@@ -46,6 +46,6 @@ function appFile(cgroups: string, { parallel, checkIntervalSeconds, minHealthySe
       env: { HOST: `\${FLEET_ADDRESS}`, PORT: `${APP_PORT}` },
       checks: [{ http: `http://\${FLEET_ADDRESS}:${APP_PORT}/`, interval: `${checkIntervalSeconds}s`, timeout: '1s' }],
     },
-    rollout: { maxUnavailable: parallel, minHealthy: `${minHealthySeconds}s`, deadline: '1m' },
+    rollout: { maxUnavailable: parallel, minHealthy: `${minHealthySeconds}s`, deadline: '5m' },
   }
 }

@@ -64,8 +64,6 @@ job "shop" {
       max_parallel = ${setting.parallel}
       min_healthy_time = "${setting.minHealthySeconds}s"
       health_check = "checks"
-      healthy_deadline = "1m"
-      progress_deadline = "2m"
     }
     network {
       port "http" {}

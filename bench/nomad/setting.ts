@@ -1,4 +1,5 @@
 import { parseArgs } from 'node:util'
+import { SETTLE_SECONDS } from '../usage.ts'
 import { appCgroup, enter } from './cgroups.ts'
 import type { Host } from './hosts.ts'
 
@@ -33,8 +34,7 @@ export function parseSettings(args: string[]): Setting[] {
       hosts: { type: 'string', default: '3,10' },
       interval: { type: 'string', default: '1' },
       'min-healthy': { type: 'string', default: '2' },
-      // A young fleet is not idle: unwanted connections close after 30 s, and the first collection comes after 60 s.
-      settle: { type: 'string', default: '70' },
+      settle: { type: 'string', default: `${SETTLE_SECONDS}` },
       window: { type: 'string', default: '60' },
     },
   })
