@@ -1,5 +1,5 @@
 // Writes docs/benchmarks.md from bench/results. With --check it fails if the page is out of date instead.
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Figure } from '../bench/report.ts'
 import type { Run } from '../bench/sim/plot.ts'
 
@@ -15,7 +15,7 @@ interface Section {
   readonly title: string
   readonly command: string
   readonly method: string
-  /** Result files, each with the heading of its column. They are shown side by side. */
+  /** Result files, each with the heading of its column. Those that have been recorded are shown side by side. */
   readonly files: Readonly<Record<string, string>>
   /** Splits a figure's name into its row and its column, where one file holds several contenders. */
   readonly split?: RegExp
@@ -54,6 +54,20 @@ const SECTIONS: readonly Section[] = [
     files: { 'rollout-largest': 'simulated' },
   },
   {
+    title: 'Rolling updates beside Nomad',
+    command: 'nomad',
+    method:
+      'Both update a small web server, a quarter of the hosts at a time (rounded up), with an HTTP check every second ' +
+      'and 2 s of minimum healthy time. The time is that of `fleetctl deploy` and of `nomad job run`. Nomad has one ' +
+      'server, uses `raw_exec`, and downloads the program as an artifact. A host’s CPU time is that of its cgroup, with ' +
+      'the agent and all its helpers but not the app, until 3 s after the command. fleetd’s hosts also take the upload ' +
+      'and vote. Idle hosts have no app, and are measured from two minutes after their start, which leaves out fleetd’s ' +
+      '[timed garbage collection](internals/runtime.md#memory). The benchmark needs root and cgroup2, and installs Nomad ' +
+      'from conda-forge with `micromamba`. Nomad runs as `nobody` in a network namespace with only loopback.',
+    files: { 'nomad-3': '3 hosts,', 'nomad-10': '10 hosts,' },
+    split: /^(?<row>.*): (?<column>.*)$/,
+  },
+  {
     title: 'One fleet, one deploy',
     command: 'fleet',
     method:
@@ -73,7 +87,8 @@ const SECTIONS: readonly Section[] = [
   {
     title: 'One sender, one receiver',
     command: 'stream --mib 256 --rounds 3',
-    method: 'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and 36cb64e is release 0.1.',
+    method:
+      'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and a commit id is an earlier release: 36cb64e is 0.1, and b4a3b74 is 0.2.',
     files: { stream: 'measured' },
   },
   {
@@ -133,7 +148,8 @@ const SECTIONS: readonly Section[] = [
   { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
 ]
 
-const read = <T>(name: string): T => JSON.parse(readFileSync(`bench/results/${name}.json`, 'utf8')) as T
+const pathOf = (name: string): string => `bench/results/${name}.json`
+const read = <T>(name: string): T => JSON.parse(readFileSync(pathOf(name), 'utf8')) as T
 
 const format = ({ value, unit }: Pick<Figure, 'value' | 'unit'>): string =>
   `${Number(value >= 100 ? value.toFixed(0) : value.toPrecision(3))} ${unit.replace(/ \(.*\)$/, '')}`.trim()
@@ -150,7 +166,9 @@ function table(cells: readonly Cell[]): string {
 }
 
 function section({ title, command, method, files, split }: Section): string {
-  const results = Object.entries(files).map(([file, heading]) => ({ heading, ...read<Results>(file) }))
+  const results = Object.entries(files)
+    .filter(([file]) => existsSync(pathOf(file)))
+    .map(([file, heading]) => ({ heading, ...read<Results>(file) }))
   const cells = results.flatMap(({ heading, figures }) =>
     figures.flatMap((figure): Cell[] => {
       const parts = split === undefined ? { row: figure.what } : split.exec(figure.what)?.groups
