@@ -23,7 +23,7 @@ const TARGET_SECONDS = 3
 
 type Statuses = ReadonlyMap<string, string>
 
-/** One build's daemons, and the seconds that were measured on them. */
+/** One build's daemons, and what was measured on them. Deliveries are in milliseconds, the rest in seconds. */
 interface Fleet {
   readonly daemons: Daemon[]
   readonly joined: number
@@ -45,20 +45,20 @@ try {
   for (let event = 1; event <= EVENTS; event++)
     for (const [index, send] of senders.entries()) fleets[index]!.deliveries.push(...(await send(event)))
 
-  const row = (what: string, of: (fleet: Fleet) => number, aim?: typeof noWorseThan): Figure[] => {
+  const row = (what: string, unit: string, of: (fleet: Fleet) => number, aim?: typeof noWorseThan): Figure[] => {
     const [released, value] = [of(fleets[0]), of(fleets[1])]
     return [
-      { what: `${COUNT} daemons: ${RELEASED.name}, ${what}`, value: released, unit: 's' },
-      { what: `${COUNT} daemons: ${CURRENT.name}, ${what}`, value, unit: 's', ...aim?.(released, value) },
+      { what: `${COUNT} daemons: ${RELEASED.name}, ${what}`, value: released, unit },
+      { what: `${COUNT} daemons: ${CURRENT.name}, ${what}`, value, unit, ...aim?.(released, value) },
     ]
   }
   report('members', [
-    ...row('full membership after the last start', ({ joined }) => joined, withinTarget),
-    ...row('kill -9 detected by every member, mean', ({ detections }) => mean(detections), noWorseThan),
-    ...row('kill -9 detected by every member, longest', ({ detections }) => Math.max(...detections), withinTarget),
-    ...row('alive at every member again, after a stop of 3 s', ({ refutations }) => mean(refutations)),
-    ...row('event delivery, median', ({ deliveries }) => median(deliveries), noWorseThan),
-    ...row('event delivery, longest', ({ deliveries }) => Math.max(...deliveries)),
+    ...row('full membership after the last start', 's', ({ joined }) => joined, withinTarget),
+    ...row('kill -9 detected by every member, mean', 's', ({ detections }) => mean(detections), noWorseThan),
+    ...row('kill -9 detected by every member, longest', 's', ({ detections }) => Math.max(...detections), withinTarget),
+    ...row('alive at every member again, after a stop of 3 s', 's', ({ refutations }) => mean(refutations)),
+    ...row('event delivery, median', 'ms', ({ deliveries }) => median(deliveries), noWorseThan),
+    ...row('event delivery, longest', 'ms', ({ deliveries }) => Math.max(...deliveries)),
   ])
 } finally {
   finished.abort()
@@ -117,7 +117,7 @@ function eventSender(daemons: readonly Daemon[]): (serial: number) => Promise<nu
     await clientOf(daemons[serial % COUNT]!).call('POST /v1/events', { body: { name } })
     await eventually(`${name} to be delivered everywhere`, () => times.length >= COUNT)
     await sleep(EVENT_PAUSE_MS)
-    return times.map(at => (at - sent) / 1_000)
+    return times.map(at => at - sent)
   }
 }
 
