@@ -11,7 +11,7 @@ import type { Replicator } from '../images/replicas/index.ts'
 import type { LayerView } from './layer/layer.ts'
 import type { Drains } from './maintenance/drains.ts'
 import type { Evacuation } from './placement/evacuation.ts'
-import { differsOnlyInSteps, stepDelayMs } from './report-steps.ts'
+import { differsOnlyInSteps, type Incoming, stepDelayMs } from './report-steps.ts'
 
 /** The sources of this node's health report. */
 export interface HealthSources {
@@ -61,12 +61,12 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
           members.changeRecord({ services })
         const vitals = vitalsOf(sources)
         const delayMs = stepDelayMs(members?.stats().alive ?? 0)
-        const incoming = incomingImages(sources)
+        const incoming = incomingOf(sources, vitals)
         if (reported === undefined || delayMs === 0 || !differsOnlyInSteps(reported, vitals, incoming))
           return send(vitals)
         if (isDeepStrictEqual(reported, vitals)) return
         const whole = reported.images.slice(0, reported.whole)
-        for (const image of incoming)
+        for (const image of incoming.images)
           if (!whole.includes(image) && sources.replicator.isWhole(image)) sources.hints.tell(image)
         later ??= setTimeout(() => send(vitalsOf(sources!)), delayMs).unref()
       })
@@ -77,15 +77,24 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   }
 }
 
-/** The images that layers are moving to, except those of which much is still to be downloaded. */
-function incomingImages({ layers, images }: HealthSources): Digest[] {
-  return layers.flatMap(layer => {
-    const wanted = layer.wanted()
-    if (wanted === null) return []
+function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals): Incoming {
+  const moving = layers.filter(layer => layer.wanted() !== null)
+  const hasMuchToFetch = (layer: LayerView): boolean => {
     const { progress } = layer.status()
-    const size = images.get(wanted)?.manifest.size ?? 0
-    return progress > 0 && (1 - progress) * size >= LARGE_DOWNLOAD_BYTES ? [] : [wanted]
-  })
+    return progress > 0 && (1 - progress) * (images.get(layer.wanted()!)?.manifest.size ?? 0) >= LARGE_DOWNLOAD_BYTES
+  }
+  const wanted = moving.map(layer => layer.wanted()!)
+  // The manifest of a new app's release comes before the layer that is made from it.
+  const isUnclaimed = (image: Digest): boolean =>
+    images.get(image)?.manifest.release !== undefined && !wanted.includes(image) && !replicator.kept().includes(image)
+  return {
+    layers: moving.map(({ name }) => name),
+    permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
+    images: [
+      ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
+      ...vitals.images.slice(vitals.whole).filter(isUnclaimed),
+    ],
+  }
 }
 
 /** A layer counts as running before it releases its permit, so that members have its result when the rollout ends. */

@@ -13,6 +13,7 @@ const RUNNING = {
   progress: 1,
   held: ['v1'],
   weight: 1,
+  lacks: '',
 }
 const TO_V2 = { wanted: 'v2', held: ['v1', 'v2'] }
 const STEPS = [
@@ -43,19 +44,21 @@ async function host(alive: number, imageBytes = 1_000) {
   reporter.setSources({
     layers: [
       {
+        name: 'app',
         status,
         health: () => ({ health: now.health }),
         wanted: () => now.wanted,
         isGone: () => false,
+        holdsPermit: () => ['draining', 'starting', 'verifying'].includes(now.state),
         isReleasing: () => now.wanted === null,
       },
     ],
-    images: { get: () => ({ manifest: { size: imageBytes } }), servable: () => now.held },
+    images: { get: () => ({ manifest: { size: imageBytes, release: {} } }), servable: () => now.held },
     hints: { tell: (image: string) => hinted.add(image) },
     replicator: {
       kept: () => [],
       inventory: () => undefined,
-      isWhole: (image: string) => image !== now.wanted || now.progress === 1,
+      isWhole: (image: string) => image !== now.lacks && (image !== now.wanted || now.progress === 1),
       isFull: () => false,
     },
     services: { states: () => [{ name: 'web', weight: now.weight }], offered: () => undefined },
@@ -98,10 +101,18 @@ test('a host that stays in a step reports it', async () => {
   expect(reports).toEqual(['waiting v1 passing'])
 })
 
-test('a host reports at once that a layer has started or stopped failing in a step', async () => {
+test('a host reports at once that a layer fails while it waits, and that it has recovered', async () => {
   const { reports, change } = await host(100)
-  await change(STEPS[3]!, { ...STEPS[4], health: 'failing' }, STEPS[4]!)
-  expect(reports).toEqual(['verifying v2 failing', 'verifying v2 passing'])
+  await change(STEPS[1]!, { ...STEPS[1], health: 'failing' }, STEPS[4]!)
+  expect(reports).toEqual(['waiting v1 failing', 'verifying v2 passing'])
+})
+
+test('a layer that fails under its permit is reported when it goes back', async () => {
+  const { reports, change } = await host(100)
+  await change({ ...STEPS[3], health: 'failing' }, { ...STEPS[4], health: 'failing' })
+  expect(reports).toEqual([])
+  await change({ ...STEPS[4], state: 'reverting', health: 'failing' })
+  expect(reports).toEqual(['reverting v2 failing'])
 })
 
 test('a host reports at once that it has withdrawn a service', async () => {
@@ -122,4 +133,10 @@ test('a host tells the whole fleet once of a large download', async () => {
   const { reports, change } = await host(100, 2 ** 30)
   await change(STEPS[0]!, { ...STEPS[0], progress: 0.6 }, STEPS[1]!)
   expect(reports).toEqual(['fetching v1 passing'])
+})
+
+test('a host does not report that it has the manifest of a release, or waits to fetch it', async () => {
+  const { reports, change } = await host(100)
+  await change({ held: TO_V2.held, lacks: 'v2' }, { ...TO_V2, state: 'empty', health: 'unknown', lacks: 'v2' })
+  expect(reports).toEqual([])
 })
