@@ -72,7 +72,7 @@ const SECTIONS: readonly Section[] = [
     command: 'fleet',
     method:
       '100 real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the ' +
-      'deploy, so relays are off, and the probe timeout and the health report interval are 20 s.',
+      'deploy, so relays are off, and the probe timeout is 20 s. These figures are from release 0.2.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
