@@ -23,6 +23,7 @@ const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
 const REQUEST_TIMEOUT_MS = 5_000
+// Both limits apply to voters and to other signers separately, so that the others cannot displace a voter's notice.
 /** Notices that are kept for each group, as bases and for neighbours that are behind. Several voters may publish. */
 const MAX_KEPT = 6
 /** Each is a request to a neighbour, which any member can cause at a node that does not follow the group. */
@@ -74,7 +75,7 @@ export class Announcements {
   readonly #kept = new Map<string, Entry>()
   /** The newest notice of a voter that is no longer kept. Anything up to it is a replay. */
   #floor: Position = { epoch: 0, version: 0 }
-  #unresolved = 0
+  readonly #unresolved = { voters: 0, others: 0 }
 
   constructor(group: string, deps: AnnouncementsDeps) {
     this.#group = group
@@ -100,13 +101,16 @@ export class Announcements {
    */
   take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
     const { epoch, version, notice } = announcement
-    if (this.#kept.has(keyOf(notice)) || !isNewer(announcement, this.#floor)) return undefined
-    if (this.#unresolved >= MAX_UNRESOLVED) return undefined
-    this.#unresolved += 1
+    const known = this.#kept.get(keyOf(notice))
+    const isRepeated = known !== undefined && (known.isFromVoter || !isFromVoter)
+    if (isRepeated || !isNewer(announcement, this.#floor)) return undefined
+    const signers = isFromVoter ? 'voters' : 'others'
+    if (this.#unresolved[signers] >= MAX_UNRESOLVED) return undefined
+    this.#unresolved[signers] += 1
     const entry: Entry = { id: notice, epoch, version, isFromVoter, resolved: this.#resolve(announcement, from) }
     this.#keep(entry)
     return entry.resolved.then(resolved => {
-      this.#unresolved -= 1
+      this.#unresolved[signers] -= 1
       entry.bytes = resolved?.bytes
       return entry.bytes
     })
@@ -128,10 +132,12 @@ export class Announcements {
   }
 
   #keep(entry: Entry): void {
+    this.#kept.delete(keyOf(entry.id))
     this.#kept.set(keyOf(entry.id), entry)
-    if (this.#kept.size <= MAX_KEPT) return
-    const [key, oldest] = this.#kept.entries().next().value!
-    this.#kept.delete(key)
+    const alike = [...this.#kept.values()].filter(({ isFromVoter }) => isFromVoter === entry.isFromVoter)
+    if (alike.length <= MAX_KEPT) return
+    const oldest = alike[0]!
+    this.#kept.delete(keyOf(oldest.id))
     if (oldest.isFromVoter && isNewer(oldest, this.#floor))
       this.#floor = { epoch: oldest.epoch, version: oldest.version }
   }

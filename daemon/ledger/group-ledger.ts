@@ -95,9 +95,10 @@ export class GroupLedger {
       void this.news.discover(stopping)
       return answer
     }
-    // A newer voter gossips what it commits for others. Anything else may have been written from here.
+    // A newer voter gossips what it commits for others. Anything else may have been written from here, even the value of
+    // a refusal, which holds the other actions of its batch.
     const wasWrittenHere =
-      answer.type === 'committed' && (mayHaveWritten || needsMemberProposers(members, answer.value.voters))
+      mayHaveWritten || (answer.type === 'committed' && needsMemberProposers(members, answer.value.voters))
     if (wasWrittenHere) this.#announce(answer.value)
     else this.#learn(answer.value)
     if (this.#isFollowed) this.#schedulePoll()

@@ -19,7 +19,7 @@ export const MAX_BATCH = 32
 
 /** What every host of a rollout asks of a voter. Null is a read, which any later commit answers. */
 export const isRoutine = (action: LedgerAction | null): boolean =>
-  action === null || action.type === 'grant' || action.type === 'release' || action.type === 'already'
+  action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
 
 /** Voters of 0.1 and 0.2 would store a batch unchecked. A ledger that keeps its state per app has none. */
 export const takesBatches = (value: LedgerValue | undefined): boolean => value !== undefined && isPerApp(value)

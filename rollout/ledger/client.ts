@@ -47,7 +47,9 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
     running = { requests, cancel }
     startedAt = init.now()
     for (const request of requests) waiting.delete(request)
-    const result = await runProposer(init, { action: changeFor(requests), prepared }, cancel.signal)
+    const isWithdrawn = (action: LedgerAction): boolean =>
+      requests.every(request => request.action !== action || request.signal.aborted)
+    const result = await runProposer(init, { action: changeFor(requests), prepared, isWithdrawn }, cancel.signal)
     prepared = result.prepared
     running = undefined
     const [first] = result.outcomes

@@ -15,16 +15,27 @@ export interface Decision {
 
 export const unchanged = (value: LedgerValue): Decision => ({ value, applied: null, refusals: [] })
 
+export interface DecisionContext {
+  readonly plan: PlanLookup
+  readonly rules?: GroupRules | undefined
+  /** Its caller has given up and may have asked another voter, so it is skipped. Its outcome means nothing. */
+  readonly isWithdrawn?: ((action: LedgerAction) => boolean) | undefined
+}
+
 /** Runs the reducer on each action. Undefined if this node lacks a plan that one needs. */
 export function decide(
   from: LedgerValue,
   change: Change,
-  { plan, rules }: { readonly plan: PlanLookup; readonly rules?: GroupRules | undefined },
+  { plan, rules, isWithdrawn }: DecisionContext,
 ): Decision | undefined {
   let value = from
   const actions: LedgerAction[] = []
   const refusals: (Refusal | undefined)[] = []
   for (const asked of actionsOf(change)) {
+    if (isWithdrawn?.(asked) === true) {
+      refusals.push(undefined)
+      continue
+    }
     if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
     const action = withRules(value, asked, rules, plan)
     const result = apply(value, action, plan)

@@ -1,7 +1,7 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import { type GroupRules, successor } from './apply.ts'
 import { type Change, takesBatches } from './batch.ts'
-import { type Decision, decide, outcomesOf, unchanged } from './decide.ts'
+import { type Decision, type DecisionContext, decide, outcomesOf, unchanged } from './decide.ts'
 import { withoutDenial } from './legacy/avoid-denial.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
@@ -32,6 +32,7 @@ export interface ProposerInit {
   readonly prepared?: Prepared | undefined
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
+  readonly isWithdrawn?: DecisionContext['isWithdrawn']
   readonly random: Random
 }
 
@@ -233,7 +234,8 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   const decision = action === null ? unchanged(value) : decide(value, action, init)
   if (decision === undefined) {
     state.lastError = 'a plan has not reached this node yet'
-    return backOff(state, now)
+    // The other actions of a batch must not wait for it.
+    return action?.type === 'batch' ? giveUp(state) : backOff(state, now)
   }
   return write(state, now, { ballot, value }, decision)
 }

@@ -42,7 +42,7 @@ interface Result {
 /** Runs `createProposer` with real timers and promises. */
 export function runProposer(
   host: ProposerHost,
-  task: Pick<ProposerInit, 'action' | 'prepared'>,
+  task: Pick<ProposerInit, 'action' | 'prepared' | 'isWithdrawn'>,
   signal: AbortSignal,
 ): Promise<Result> {
   return new Promise(resolve => {

@@ -76,3 +76,17 @@ test('gives no notice if the delta leads to other bytes, or the neighbour lacks 
   const delta = encodeDelta(new Uint8Array(), randomBytes(20))
   expect(await near.take({ ...announcement, delta }, NODES[0]!, true)).toBeUndefined()
 })
+
+test("announcements of other members do not displace a voter's", async () => {
+  const { write } = nodes()
+  const network = { request: () => new Promise(() => {}) }
+  const node = new Announcements('web', { network } as never)
+  const [first, second] = [write(0), write(100)]
+  const delta = encodeDelta(new Uint8Array(), first.bytes)
+  await node.take({ ...first.announcement, delta }, NODES[0]!, true)
+  const unanswered = { ...second.announcement, delta: null }
+  void node.take(unanswered, NODES[1]!, false)
+  for (let count = 0; count < 50; count++)
+    void node.take({ ...unanswered, notice: randomBytes(unanswered.notice.byteLength) }, NODES[1]!, false)
+  expect(await node.take(second.announcement, NODES[0]!, true)).toSatisfy(same(second.bytes))
+})

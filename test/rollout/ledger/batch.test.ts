@@ -46,9 +46,11 @@ const release = (at: number, token: number): LedgerAction => ({
 function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
   const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
   const rounds: string[] = []
+  const link = { onRequest: (_type: string) => {} }
   async function send(self: NodeId, sent: VoterRequest) {
     const request = decodeRequest(encodeRequest(sent), () => rollout)
     if (self === VOTERS[0]) rounds.push(request.type)
+    link.onRequest(request.type)
     const context = {
       self,
       plan: knownPlans,
@@ -64,12 +66,12 @@ function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
     states.set(self, state!)
     return decodeReply(encodeReply(reply))
   }
-  const clientAt = (at: number) =>
+  const clientAt = (at: number, plan = knownPlans) =>
     createLedgerClient({
-      ...{ self: VOTERS[at]!, epoch: new KnownEpoch(first), known: () => first, plan: knownPlans, send },
+      ...{ self: VOTERS[at]!, epoch: new KnownEpoch(first), known: () => first, plan, send },
       ...{ mayWrite: () => true, random: seededRandom(at), now: () => millis(Date.now()) },
     })
-  return { rounds, clientAt }
+  return { rounds, clientAt, link }
 }
 
 const holders = (outcome: object) =>
@@ -139,6 +141,43 @@ test('a caller that gives up does not cancel the rest of its batch', async () =>
   setImmediate(() => impatient.abort())
   expect(await third).toMatchObject({ type: 'committed' })
   await second
+})
+
+test('a batch that is tried again leaves out the action of a caller that has given up', async () => {
+  const impatient = new AbortController()
+  const { clientAt, link } = register(started())
+  const client = clientAt(0)
+  const [first, second, third] = [
+    client.propose(grant(0), signal),
+    client.propose(grant(1), impatient.signal),
+    client.propose(grant(2), signal),
+  ]
+  await first
+  let lost = 0
+  link.onRequest = type => {
+    if (type !== 'accept' || ++lost > VOTERS.length) return
+    impatient.abort()
+    throw new Error('the link is down')
+  }
+  expect(await second).toMatchObject({ type: 'no-quorum' })
+  expect(holders(await third)).toEqual([0, 2])
+})
+
+test('a batch that needs a missing plan is split at once', async () => {
+  const { clientAt, rounds } = register(started())
+  const client = clientAt(0, () => undefined)
+  const done = new AbortController()
+  const [, read] = [null, null, grant(1), grant(2)].map(action => client.propose(action, done.signal))
+  expect(await read).toMatchObject({ type: 'committed' })
+  expect(rounds.filter(type => type === 'prepare')).toHaveLength(1)
+  done.abort()
+})
+
+test('reports of unhealthy hosts share a write, and an order goes before them', () => {
+  const reports = NODES.slice(0, 3).map(node => ({ action: { type: 'unwell', node } as LedgerAction }))
+  const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
+  expect(nextWrite(reports, started())).toEqual(reports)
+  expect(nextWrite([...reports, pause], started())).toEqual([pause])
 })
 
 test('an order goes before the waiting hosts, and alone', () => {
