@@ -6,6 +6,7 @@ import type { Digest, LayerState, LayerStatus } from '../../protocol/index.ts'
 // follow a rollout get the steps from the host itself.
 
 const STEPS: ReadonlySet<LayerState> = new Set(['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying'])
+const REBOOT_STEPS: ReadonlySet<LayerState> = new Set(['draining', 'starting'])
 
 /** Steps are reported once they have lasted this long for each member, so a whole group adds one message a second. */
 const DELAY_PER_MEMBER_MS = 1_000
@@ -29,13 +30,14 @@ export interface Incoming {
 /**
  * Whether two reports differ only in how far replacements have come. A layer that fails is a result, because it counts
  * against its app's budget, unless its permit does so already. So is every step of a layer that was reported as failing,
- * and the drain of a host that has handed over to its successor.
+ * and the drain of a host that has handed over to its successor or is about to reboot. A new layer is a result too: a
+ * predecessor must not take the host for ready, and `logs` finds an app's hosts by their layers.
  */
 export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming: Incoming): boolean {
-  const isInStep = ({ layer, state, surges }: LayerStatus): boolean =>
+  const isInStep = ({ layer, state, surges, wholeHost }: LayerStatus): boolean =>
     state === 'running' || state === 'empty'
       ? incoming.layers.includes(layer)
-      : STEPS.has(state) && !(surges && state === 'draining')
+      : STEPS.has(state) && !(surges && state === 'draining') && !(wholeHost && REBOOT_STEPS.has(state))
   const replaced = next.layers.filter(isInStep)
   if (replaced.length === 0 && incoming.images.length === 0) return isDeepStrictEqual(last, next)
   const names = new Set(replaced.map(({ layer }) => layer))
@@ -53,7 +55,7 @@ export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming:
     ...rest,
     failing: failingIn(layers),
     failure: failingIn(layers).length > 0 ? reason : null,
-    layers: layers.filter(({ layer }) => !names.has(layer)),
+    layers: layers.map(status => (names.has(status.layer) ? status.layer : status)),
     images: shown(images),
     whole: shown(images.slice(0, whole)),
   })

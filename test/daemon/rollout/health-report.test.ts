@@ -14,6 +14,8 @@ const RUNNING = {
   held: ['v1'],
   weight: 1,
   lacks: '',
+  wholeHost: false,
+  layer: 'app',
 }
 const TO_V2 = { wanted: 'v2', held: ['v1', 'v2'] }
 const STEPS = [
@@ -25,17 +27,18 @@ const STEPS = [
 ]
 
 /** A host with one layer that has sent its first report. */
-async function host(alive: number, imageBytes = 1_000) {
+async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUNNING> = {}) {
   const reports: string[] = []
   const hinted = new Set<string>()
   let now = RUNNING
   const setVitals = ({ layers: [layer] }: SelfVitals) =>
-    reports.push(`${layer!.state} ${layer!.digest} ${layer!.health}`)
+    reports.push(`${layer?.state} ${layer?.digest} ${layer?.health}`)
   const reporter = createHealthReporter({
     members: () => ({ stats: () => ({ alive }), record: () => ({}), setVitals }),
   } as never)
   const status = () => ({
-    layer: 'app',
+    layer: now.layer,
+    ...(now.wholeHost && { wholeHost: true }),
     state: now.state,
     digest: now.digest,
     health: now.health,
@@ -48,7 +51,7 @@ async function host(alive: number, imageBytes = 1_000) {
         status,
         health: () => ({ health: now.health }),
         wanted: () => now.wanted,
-        isGone: () => false,
+        isGone: () => now.layer === '',
         holdsPermit: () => ['draining', 'starting', 'verifying'].includes(now.state),
         isReleasing: () => now.wanted === null,
       },
@@ -74,7 +77,7 @@ async function host(alive: number, imageBytes = 1_000) {
       await vi.advanceTimersByTimeAsync(1_000)
     }
   }
-  await change({})
+  await change(first)
   reports.length = 0
   return { reports, hinted, change }
 }
@@ -139,4 +142,16 @@ test('a host does not report that it has the manifest of a release, or waits to 
   const { reports, change } = await host(100)
   await change({ held: TO_V2.held, lacks: 'v2' }, { ...TO_V2, state: 'empty', health: 'unknown', lacks: 'v2' })
   expect(reports).toEqual([])
+})
+
+test('a host reports a new layer at once, so that nobody takes it for ready', async () => {
+  const { reports, change } = await host(100, 1_000, { layer: '' })
+  await change({ ...STEPS[0], health: 'unknown' }, STEPS[3]!)
+  expect(reports).toEqual(['fetching v1 unknown'])
+})
+
+test('a host reports that it is replacing its system before it reboots', async () => {
+  const { reports, change } = await host(100, 1_000, { wholeHost: true })
+  await change(...STEPS.slice(0, 3).map(step => ({ ...step, wholeHost: true })))
+  expect(reports).toEqual(['draining v1 passing'])
 })
