@@ -12,6 +12,8 @@ export interface HoldersInit {
   readonly isWhole: (image: Digest) => boolean
   /** The members with a complete replica. They may keep more images than their health report lists. */
   readonly replicas: (image: Digest) => readonly NodeId[]
+  /** The neighbours that had it a moment ago. They may have removed it since, so they count as no copy. */
+  readonly hinted: (image: Digest) => readonly NodeId[]
 }
 
 /** Who has the whole of an image. */
@@ -21,17 +23,13 @@ export interface Holders {
   missing(image: Digest, label: string | null): MissingImage | undefined
 }
 
-export function createHolders({ self, members, isWhole, replicas }: HoldersInit): Holders {
-  const all = (image: Digest): Holder[] => {
-    const holders = replicas(image)
-    return members().filter(({ id, whole }) =>
-      id === self ? isWhole(image) : whole.includes(image) || holders.includes(id),
-    )
-  }
+export function createHolders({ self, members, isWhole, replicas, hinted }: HoldersInit): Holders {
+  const all = (image: Digest, holders: readonly NodeId[]): Holder[] =>
+    members().filter(({ id, whole }) => (id === self ? isWhole(image) : whole.includes(image) || holders.includes(id)))
   return {
-    live: image => all(image).filter(isReachable),
+    live: image => all(image, replicas(image)).filter(isReachable),
     missing(image, label) {
-      const holders = all(image)
+      const holders = all(image, [...replicas(image), ...hinted(image)])
       if (holders.some(isReachable)) return undefined
       const named = holders.slice(0, MAX_NAMED).map(({ name, status }) => ({ name, status }))
       return { image: label ?? image.slice(0, 12), holders: named }

@@ -123,10 +123,8 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     self: network.self,
     members: directory.all,
     isWhole: replicator.isWhole,
-    replicas: image => [
-      ...(replicator.status(image)?.holders.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? []),
-      ...hints.holders(image),
-    ],
+    replicas: image => replicator.status(image)?.holders.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? [],
+    hinted: hints.holders,
   })
   const spareCopies: SpareCopies = createSpareCopies({
     ...{ network: context.memberNetwork, members: directory.all, holders, images },
