@@ -35,9 +35,6 @@ function share(): void {
   })
 }
 
-/** How many pieces of work wait for `inTurn`. */
-export const backlog = (): number => queued.length
-
 /** Does a small piece of work at once, unless others have used up this round of the event loop. Keeps their order. */
 export function inTurn<T>(work: () => T): T | Promise<T> {
   if (shared === undefined) share()

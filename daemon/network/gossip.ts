@@ -5,7 +5,7 @@ import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
-import { backlog, inTurn } from '../base/turns.ts'
+import { createGossipBacklog } from './gossip-backlog.ts'
 import { restWhileQuiet } from './gossip-heartbeat.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
 import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
@@ -33,8 +33,6 @@ export function topicName(fleet: string, topic: Topic): string {
 
 /** A gossipsub frame holds several messages when a peer asks for those it missed. */
 const MAX_RPC_BYTES = 4 * 1024 * 1024
-/** Messages that may wait to be verified. Anti-entropy repairs the loss of more. */
-const MAX_UNVALIDATED = 4_096
 /** How long a gossip stream waits for its peer's link to come up. */
 const JOIN_TIMEOUT_MS = 5_000
 /** Grace period for a connection to close after its gossip stream has ended. */
@@ -121,11 +119,12 @@ export async function createGossip(
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
   restWhileQuiet(pubsub)
   await pubsub.start()
+  const admit = createGossipBacklog()
   for (const [name, topic] of names) {
     pubsub.topicValidators.set(name, (from, { data }) => {
       if (data.byteLength === 0 || data.byteLength > LIMITS.gossip) return TopicValidatorResult.Reject
-      if (backlog() > MAX_UNVALIDATED) return TopicValidatorResult.Ignore
-      return inTurn(() => resultOf(deliver(topic, data, from.toString() as NodeId)))
+      const peer = from.toString() as NodeId
+      return admit(peer, data.byteLength, () => resultOf(deliver(topic, data, peer))) ?? TopicValidatorResult.Ignore
     })
     pubsub.subscribe(name)
   }
