@@ -16,7 +16,7 @@ import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { type NewsDeps, serveNews } from './news.ts'
 import { openAnnouncement, openNotice } from './notices.ts'
 import type { PlanValidator } from './plan-validator.ts'
-import type { LedgerStats } from './stats.ts'
+import { createLedgerStats, type LedgerStats } from './stats.ts'
 import { createVoterStore } from './voter-store.ts'
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
@@ -82,7 +82,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     ...init,
     store,
     mayWrite,
-    stats: { rounds: new Map(), notices: 0, largestNoticeBytes: 0 },
+    stats: createLedgerStats(),
     voter: createVoter(context, store, openStoredPlan),
     forward: createForwarder({ network, members, mayWrite, baseOf: group => of(group).announcements.newest(), now }),
     startedAt: performance.now(),

@@ -8,3 +8,9 @@ export interface LedgerStats {
   notices: number
   largestNoticeBytes: number
 }
+
+export const createLedgerStats = (): LedgerStats => ({
+  rounds: new Map((['read', 'prepare', 'accept', 'install'] as const).map(type => [type, 0])),
+  notices: 0,
+  largestNoticeBytes: 0,
+})

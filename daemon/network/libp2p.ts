@@ -78,7 +78,10 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   const endpointsOf: FindEndpoints = at => findEndpoints(at, running?.own.bound() ?? [], lanOnly)
   const direct = (): readonly Address[] => running?.own.direct() ?? []
   const addresses = (): readonly Address[] => running?.own.withRelayed(running.relaying?.addresses() ?? []) ?? []
-  const serve = (service: string, handler: SessionRequestHandler): void => void requestHandlers.set(service, handler)
+  const serve = (service: string, handler: SessionRequestHandler): void => {
+    requestHandlers.set(service, handler)
+    meter.addService(service)
+  }
 
   async function start(given: NetworkEvents): Promise<void> {
     if (state !== 'new') throw new FleetError('internal', 'the network was already started')

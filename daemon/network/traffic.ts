@@ -1,5 +1,6 @@
 import { Socket } from 'node:net'
 import type { MultiaddrConnection } from '@libp2p/interface'
+import { TOPICS } from './gossip.ts'
 import type { NetworkTraffic, Topic } from './network.ts'
 
 /** Counts what passes through a network. */
@@ -7,7 +8,7 @@ export class TrafficMeter {
   readonly #open = new Set<Socket>()
   /** The bytes of the sockets that have closed. */
   readonly #closed = { sentBytes: 0, receivedBytes: 0 }
-  readonly #heard = new Map<Topic, number>()
+  readonly #heard = new Map<Topic, number>(TOPICS.map(topic => [topic, 0]))
   readonly #requests = new Map<string, number>()
   #connections = 0
 
@@ -25,6 +26,11 @@ export class TrafficMeter {
 
   heard(topic: Topic): void {
     this.#heard.set(topic, (this.#heard.get(topic) ?? 0) + 1)
+  }
+
+  /** Peers serve what this node serves. A counter must start at zero, or Prometheus misses its first increase. */
+  addService(service: string): void {
+    if (!this.#requests.has(service)) this.#requests.set(service, 0)
   }
 
   requested(service: string): void {
