@@ -47,8 +47,11 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
     running = { requests, cancel }
     startedAt = init.now()
     for (const request of requests) waiting.delete(request)
-    const isWithdrawn = (action: LedgerAction): boolean =>
-      requests.every(request => request.action !== action || request.signal.aborted)
+    const isWithdrawn = (action: LedgerAction): boolean => {
+      // The proposer's own preparing action has no caller.
+      const callers = requests.filter(request => request.action === action)
+      return callers.length > 0 && callers.every(({ signal }) => signal.aborted)
+    }
     const result = await runProposer(init, { action: changeFor(requests), prepared, isWithdrawn }, cancel.signal)
     prepared = result.prepared
     running = undefined
