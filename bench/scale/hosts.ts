@@ -82,7 +82,7 @@ export class MockHost {
     return sign(VITALS, this.#token.fleet, wallClock(), body, [this.key])
   }
 
-  /** Old enough that whoever receives it lists the subject as failed at once. */
+  /** Old enough that a receiver lists the subject as failed at once. */
   suspicionOf({ body: { node, epoch, seq } }: Statement<NodeRecord>): Statement<Suspicion> {
     const since = millis(wallClock() - FAILED_FOR_MS)
     return sign(SUSPICION, this.#token.fleet, since, { subject: node, epoch, seq, evidence: 'refused', since }, [

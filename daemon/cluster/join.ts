@@ -252,7 +252,7 @@ const indexOf = (members: Members): (() => MemberIndex) =>
     },
   })
 
-/** Membership whose members are read from the index, and which follows the names that it is told to join. */
+/** Membership that reads its members from the index, and keeps resolving the names that it joined by. */
 function withIndexAndNames(members: Members, index: () => MemberIndex, names: JoinNames): Members {
   return {
     ...members,

@@ -222,7 +222,7 @@ export interface World {
   learn(value: LedgerValue): void
   /** For benchmarks: a host asks for a permit, goes out of service, or returns to it. */
   onTurn: ((host: Host, what: 'asks' | 'down' | 'up') => void) | undefined
-  /** Is told of each message about the ledger, to count its bytes. */
+  /** Called with each message about the ledger, to count its bytes. */
   onMessage?: (from: Host, to: Host, message: LedgerMessage) => void
 }
 
