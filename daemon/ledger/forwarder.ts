@@ -2,10 +2,12 @@ import { type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import {
   encodeProposal,
   isForwardableToAll,
+  isRoutine,
   type LedgerAction,
   type LedgerValue,
   type Proposal,
   type ProposerOutcome,
+  takesBatches,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
@@ -40,6 +42,7 @@ export function createForwarder(init: {
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
   /** The group's newest notice, so that the answer can be a delta. */
   readonly baseOf?: (group: string) => Base | undefined
+  readonly known?: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
 }): Forward {
   const { network, members, now } = init
@@ -48,9 +51,10 @@ export function createForwarder(init: {
     members.isAlive(voter) && now() - (skippedAt.get(voter) ?? Number.NEGATIVE_INFINITY) > SKIP_VOTER_MS
 
   /** The voters to ask, in order. A node that may write does so itself before it turns to doubtful ones. */
-  function candidates(voters: readonly NodeId[], action: LedgerAction | null): NodeId[] {
+  function candidates({ group, voters }: LedgerValue, action: LedgerAction | null): NodeId[] {
     const own = voters.indexOf(network.self)
-    if (own >= 0 && !isForwardableToAll(action)) return []
+    const joinsBatch = action !== null && isRoutine(action) && takesBatches(init.known?.(group))
+    if (own >= 0 && !joinsBatch && !isForwardableToAll(action)) return []
     const able = (own < 0 ? voters : voters.slice(0, own)).filter(
       voter => isForwardableToAll(action) || !members.isOldRelease(voter),
     )
@@ -76,9 +80,10 @@ export function createForwarder(init: {
     }
   }
 
-  return async ({ group, voters }, action, signal) => {
+  return async (value, action, signal) => {
+    const { group } = value
     let failure: Forwarded = {}
-    for (const voter of candidates(voters, action)) {
+    for (const voter of candidates(value, action)) {
       try {
         return { outcome: await ask(voter, { group, action }, signal) }
       } catch (error) {

@@ -4,6 +4,7 @@ import {
   isTrustedNotice,
   type LedgerAction,
   type LedgerValue,
+  noticeSpacingMs,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -113,7 +114,7 @@ export class GroupLedger {
   }
 
   /** Returns whether to pass the notice on. */
-  receive(notice: SignedValue): boolean {
+  receive(notice: SignedValue, source: 'gossip' | 'poll' = 'gossip'): boolean {
     const { view } = this
     const { value, signer } = notice
     if (!view.isKnownEra(value)) return false
@@ -121,6 +122,7 @@ export class GroupLedger {
     const context = { voters, epoch, cached: view.value, isOldRelease: this.#deps.members.isOldRelease }
     if (isTrustedNotice({ from: signer, value }, context)) {
       this.news.keep(notice)
+      if (source === 'gossip') this.#publisher.heard(value)
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
@@ -191,7 +193,7 @@ export class GroupLedger {
     const { members, stopping } = this.#deps
     const { value } = this.view
     const notice = value && (await this.news.askNeighbour(value, stopping, peer))
-    if (notice !== undefined && members.isGroup(this.view.group)) this.receive(notice)
+    if (notice !== undefined && members.isGroup(this.view.group)) this.receive(notice, 'poll')
   }
 
   /** Follows the ledger, and has its next poll soon and by quorum. */
@@ -224,7 +226,10 @@ export class GroupLedger {
   }
 
   #announce(value: LedgerValue): void {
-    if (this.#learn(value)) this.#publisher.publish(value)
+    const isNew = this.#learn(value)
+    // A concurrent read may have seen this node's write first.
+    if (this.quorum.hasProposed(value) && (isNew || this.#publisher.isPending(value))) this.#publisher.publish(value)
+    else if (isNew) this.#publisher.backUp(value)
   }
 
   /**
@@ -246,12 +251,13 @@ export class GroupLedger {
   }
 
   #pollDelayMs(): number {
-    const { random } = this.#deps
+    const { random, plans } = this.#deps
     const { value } = this.view
     if (value === undefined) return random.int(1_000)
     if (this.#needsQuorumRead) return random.int(VERIFY_JITTER_MS)
     const intervalMs = !isActive(value) ? IDLE_POLL_MS : ACTIVE_POLL_MS
-    return intervalMs / 2 + random.int(intervalMs)
+    const budget = value.plan === null ? 0 : (plans.get(value.plan)?.body.maxUnavailable ?? 0)
+    return noticeSpacingMs(budget) + intervalMs / 2 + random.int(intervalMs)
   }
 
   #schedulePoll(): void {

@@ -64,6 +64,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const { network, trust, members, plans, validator, now, log } = init
   const { self } = network
   const ledgers = new Map<string, GroupLedger>()
+  const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
   const stopping = new AbortController()
   const mayWrite = (voters: readonly NodeId[]): boolean =>
     voters.includes(self) || needsMemberProposers(members, voters)
@@ -84,7 +85,14 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     mayWrite,
     stats: createLedgerStats(),
     voter: createVoter(context, store, openStoredPlan),
-    forward: createForwarder({ network, members, mayWrite, baseOf: group => of(group).announcements.newest(), now }),
+    forward: createForwarder({
+      network,
+      members,
+      mayWrite,
+      known,
+      baseOf: group => of(group).announcements.newest(),
+      now,
+    }),
     startedAt: performance.now(),
     stopping: stopping.signal,
   }
@@ -93,7 +101,6 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
     if (!ledgers.has(group)) ledgers.set(group, new GroupLedger(group, deps))
     return ledgers.get(group)!
   }
-  const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
   const used = (): string[] => [...ledgers.keys()].filter(group => of(group).view.isUsed)
 
   serveNews(network, group => ledgers.get(group)?.news)

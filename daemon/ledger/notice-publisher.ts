@@ -1,5 +1,5 @@
 import { ANNOUNCEMENT } from '../../protocol/index.ts'
-import { type LedgerValue, noticeDelayMs } from '../../rollout/index.ts'
+import { isNewer, type LedgerValue, noticeDelayMs, takesBatches } from '../../rollout/index.ts'
 import { encodeDeltaMessage } from '../network/deltas-topic.ts'
 import type { Announcements } from './announcements.ts'
 import type { GroupNews } from './news.ts'
@@ -12,13 +12,16 @@ export interface NoticePublisherDeps extends NoticeDeps {
   readonly stats: LedgerStats
 }
 
+/** How long a voter waits for the writer's notice to arrive, after that was due. */
+const BACKUP_MS = 1_500
+
 /** Gossips the values that this node has written to one ledger. While that is busy, one notice covers several. */
 export class NoticePublisher {
   readonly #news: GroupNews
   readonly #announcements: Announcements
   readonly #deps: NoticePublisherDeps
   #last: { readonly value: LedgerValue; readonly at: number } | undefined
-  #pending: LedgerValue | undefined
+  #pending: { readonly value: LedgerValue; readonly at: number } | undefined
   #timer: NodeJS.Timeout | undefined
 
   constructor(news: GroupNews, announcements: Announcements, deps: NoticePublisherDeps) {
@@ -28,18 +31,40 @@ export class NoticePublisher {
   }
 
   publish(value: LedgerValue): void {
-    const last = this.#last
-    const waitMs = last === undefined ? 0 : last.at + noticeDelayMs(last.value, value) - performance.now()
-    this.#pending = value
+    this.#schedule(value, 0)
+  }
+
+  isPending(value: LedgerValue): boolean {
+    return this.#pending !== undefined && !isNewer(this.#pending.value, value)
+  }
+
+  /** Gossips another voter's write unless that voter does, which may have crashed. Voters of 0.1 leave it to others. */
+  backUp(value: LedgerValue): void {
+    this.#schedule(value, takesBatches(value) ? BACKUP_MS : 0)
+  }
+
+  /** Another voter has gossiped this value. */
+  heard(value: LedgerValue): void {
+    if (this.#last === undefined || isNewer(value, this.#last.value)) this.#last = { value, at: performance.now() }
+    if (this.#pending === undefined || isNewer(this.#pending.value, value)) return
     clearTimeout(this.#timer)
-    if (waitMs > 0) this.#timer = setTimeout(() => this.flush(), waitMs).unref()
+    this.#pending = undefined
+  }
+
+  #schedule(value: LedgerValue, graceMs: number): void {
+    const [last, pending, now] = [this.#last, this.#pending, performance.now()]
+    const dueAt = last === undefined ? now : Math.max(now, last.at + noticeDelayMs(last.value, value))
+    const at = Math.min(dueAt + graceMs, graceMs > 0 && pending !== undefined ? pending.at : Number.POSITIVE_INFINITY)
+    this.#pending = { value, at }
+    clearTimeout(this.#timer)
+    if (at > now) this.#timer = setTimeout(() => this.flush(), at - now).unref()
     else this.flush()
   }
 
   /** Gossips the value that is waiting, if there is one. */
   flush(): void {
     const { network, trust, stats, takesDeltas } = this.#deps
-    const value = this.#pending
+    const value = this.#pending?.value
     clearTimeout(this.#timer)
     if (value === undefined) return
     this.#pending = undefined

@@ -25,7 +25,7 @@ import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 /** How often a proposal follows the ledger to other voters. */
 const MAX_MOVES = 3
 /** How long a read waits for the proposing voter before it asks all. It covers that voter's wait for a batch. */
-const HEDGE_MS = 2_000
+const HEDGE_MS = 3_000
 
 export interface QuorumDeps extends Peers {
   readonly plans: Pick<Plans, 'get'>
@@ -44,6 +44,7 @@ export class Quorum {
   readonly #view: GroupView
   readonly #voter: OwnVoter
   readonly #deps: QuorumDeps
+  readonly #ownValues = new WeakSet<LedgerValue>()
   #client: LedgerClient | undefined
 
   constructor(view: GroupView, voter: OwnVoter, deps: QuorumDeps) {
@@ -100,12 +101,23 @@ export class Quorum {
 
   /** Like `run`, without forwarding. */
   runHere(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
-    return action === null ? this.#ownClient().read(signal) : this.#ownClient().propose(action, signal)
+    return action === null ? this.#ownClient().read(signal) : this.#propose(action, signal)
   }
 
   /** Like `runHere`, for another member. Its read shares the next write, if there is one. */
   runFor(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
-    return takesBatches(this.#view.value) ? this.#ownClient().propose(action, signal) : this.runHere(action, signal)
+    return takesBatches(this.#view.value) ? this.#propose(action, signal) : this.runHere(action, signal)
+  }
+
+  /** Whether this value came from a proposal that was made here, and not forwarded. */
+  hasProposed(value: LedgerValue): boolean {
+    return this.#ownValues.has(value)
+  }
+
+  async #propose(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    const outcome = await this.#ownClient().propose(action, signal)
+    if (outcome.type !== 'no-quorum') this.#ownValues.add(outcome.value)
+    return outcome
   }
 
   #ownClient(): LedgerClient {

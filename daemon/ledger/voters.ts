@@ -1,5 +1,6 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../rollout/index.ts'
+import { everySeconds } from '../base/every.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { mapInTurns } from '../base/turns.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -13,7 +14,7 @@ import { type HandOffInit, handOffVote } from './voter-handoff.ts'
 import { CHANGE_TIMEOUT_MS, createVoterOffers, type Declined } from './voter-offers.ts'
 import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
-const RECONCILE_INTERVAL_MS = 2_000
+const RECONCILE_SECONDS = 2
 /** Each voter gives the one before it this long to make a change. That one may run fleetd 0.1, or have a bad disk. */
 const TURN_MS = 4_000
 /** How long to wait after a change that was due could not be made. */
@@ -82,7 +83,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     unableSince: new Map(),
     stopped: stopping.signal,
   }
-  let timer: NodeJS.Timeout | undefined
+  let stopReviewing: (() => void) | undefined
   let left: Promise<readonly KeptVote[]> | undefined
 
   async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
@@ -114,16 +115,16 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   return {
     start() {
-      timer = setInterval(() => {
+      stopReviewing = everySeconds(RECONCILE_SECONDS, () => {
         void succession.spread()
         forgetSettledOffers(upkeep, accepted)
         mapInTurns(registers.votedGroups(groupsOf(node)), group => {
           if (!offers.isLeaving() && !stopping.signal.aborted) reconcile(upkeep, group)
         }).catch(error => log.error({ err: error }, 'failed to review the voters'))
-      }, RECONCILE_INTERVAL_MS)
+      })
     },
     stop() {
-      clearInterval(timer)
+      stopReviewing?.()
       stopping.abort()
     },
     async handOff(successor, signal) {
@@ -167,9 +168,9 @@ function reconcile(upkeep: Upkeep, group: string): void {
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
 }
 
-function checkOwnVote({ self, registers, unableSince, now }: Upkeep, value: LedgerValue): void {
+function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, value: LedgerValue): void {
   const { group } = value
-  registers.probe(self, group, timeLimit(RECONCILE_INTERVAL_MS)).then(
+  registers.probe(self, group, stopped).then(
     () => unableSince.delete(group),
     () => {
       unableSince.set(group, unableSince.get(group) ?? now())

@@ -1,7 +1,7 @@
 import { LIMITS } from '../../protocol/index.ts'
 import { isPerApp, type LedgerAction, type LedgerValue } from './value.ts'
 
-// How many hosts' requests share one write, and how often a busy ledger is written and gossiped.
+// How many hosts' requests share one write, and how long they wait for each other.
 
 /** Actions that are applied in order, in one write. Each is committed or refused by itself. */
 export interface Batch {
@@ -57,15 +57,17 @@ export function changeFor(requests: readonly Waiting[]): Change | null {
   return actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null)
 }
 
-/**
- * The least time between two routine writes, and between two notices of them. The more hosts are at work, the less one
- * of them matters, so the delay grows with the permits. A ledger with one permit is not delayed.
- */
-const writeSpacingMs = (permits: number): number => Math.min(500, 25 * Math.max(0, permits - 1))
-export const noticeSpacingMs = (permits: number): number => 4 * writeSpacingMs(permits)
+const LINGER_MS = { perPermit: 60, most: 1_200 }
+/** A write is worth making once it has this many requests for each permit that is held. */
+const FULL_SHARE = 1 / 3
 
-/** How long to wait after the last write before this one. A backlog is worked off at once. */
-export function delayOf(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
-  const isOpen = write.length === waiting && write.every(({ action }) => isRoutine(action))
-  return isOpen && takesBatches(value) ? writeSpacingMs(value!.permits.length) : 0
+/**
+ * How long the oldest request of a write waits for more. The more hosts are at work, the less one of them matters, so
+ * that grows with the permits. Up to three permits cause no wait, and a backlog is worked off at once.
+ */
+export function lingerMs(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
+  const permits = takesBatches(value) ? value!.permits.length : 0
+  const isFull = write.length < waiting || write.length >= Math.min(MAX_BATCH, FULL_SHARE * permits)
+  const mayWait = write.every(({ action, isSuspect }) => isRoutine(action) && isSuspect !== true)
+  return mayWait && !isFull ? Math.min(LINGER_MS.most, LINGER_MS.perPermit * permits) : 0
 }

@@ -1,4 +1,4 @@
-import { changeFor, delayOf, nextWrite, type Waiting } from './batch.ts'
+import { changeFor, lingerMs, nextWrite, type Waiting } from './batch.ts'
 import type { ProposerOutcome } from './messages.ts'
 import type { Prepared } from './proposer-phases.ts'
 import { CANCELLED, type ProposerHost, runProposer } from './run-proposer.ts'
@@ -21,6 +21,7 @@ export interface LedgerClientInit extends ProposerHost {
 
 interface Request extends Waiting {
   isSuspect?: boolean
+  readonly since: number
   readonly signal: AbortSignal
   finish(outcome: ProposerOutcome): void
 }
@@ -31,13 +32,13 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   let running: { readonly requests: readonly Request[]; readonly cancel: AbortController } | undefined
   let prepared: Prepared | undefined
   let timer: NodeJS.Timeout | undefined
-  let startedAt = Number.NEGATIVE_INFINITY
 
   function advance(): void {
     clearTimeout(timer)
     if (running !== undefined || waiting.size === 0) return
     const requests = nextWrite([...waiting], init.known())
-    const waitMs = startedAt + delayOf(requests, waiting.size, init.known()) - init.now()
+    const [oldest] = waiting
+    const waitMs = oldest!.since + lingerMs(requests, waiting.size, init.known()) - init.now()
     if (waitMs > 0) timer = setTimeout(advance, waitMs)
     else void write(requests)
   }
@@ -45,7 +46,6 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   async function write(requests: readonly Request[]): Promise<void> {
     const cancel = new AbortController()
     running = { requests, cancel }
-    startedAt = init.now()
     for (const request of requests) waiting.delete(request)
     const isWithdrawn = (action: LedgerAction): boolean => {
       // The proposer's own preparing action has no caller.
@@ -83,7 +83,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
           signal.removeEventListener('abort', giveUp)
           resolve(outcome)
         }
-        const request: Request = { action, signal, finish }
+        const request: Request = { action, since: init.now(), signal, finish }
         signal.addEventListener('abort', giveUp, { once: true })
         waiting.add(request)
         advance()

@@ -12,8 +12,8 @@ export {
   type Batch,
   type Change,
   changeFor,
-  delayOf,
   isRoutine,
+  lingerMs,
   nextWrite,
   takesBatches,
 } from './batch.ts'
@@ -47,7 +47,7 @@ export {
   type VoterReply,
   type VoterRequest,
 } from './messages.ts'
-export { noticeDelayMs } from './notice-pacing.ts'
+export { noticeDelayMs, noticeSpacingMs } from './notice-pacing.ts'
 export { isNewer, type Position } from './position.ts'
 export {
   createProposer,

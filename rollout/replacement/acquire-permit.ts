@@ -1,5 +1,6 @@
 import { type Digest, INSTALLED_SYSTEM, type Millis, millis } from '../../protocol/index.ts'
-import { noticeSpacingMs, takesBatches } from '../ledger/batch.ts'
+import { takesBatches } from '../ledger/batch.ts'
+import { noticeSpacingMs } from '../ledger/notice-pacing.ts'
 import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
 import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { strikesAgainst } from './cut-off.ts'

@@ -10,6 +10,7 @@ import {
   type LedgerAction,
   type ProposerOutcome,
 } from '../../../rollout/index.ts'
+import { ledgerWith } from '../../rollout/ledger/formats.ts'
 import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, soon } from '../network/support.ts'
 
@@ -64,6 +65,7 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
         isOldRelease: node => oldReleases.has(node),
         addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
       },
+      known: () => cached,
       mayWrite: voters => voters.includes(network.self),
       now: () => clock as Millis,
     }),
@@ -204,6 +206,14 @@ test('a voter of fleetd 0.1 is not asked for what it does not propose for others
   for (const action of [report, release, { type: 'pause', reason: '', now: 1 as Millis } as const])
     await propose(3, action)
   expect(counts()).toEqual([1, 2, 0, 0])
+})
+
+test("a voter's release joins the first voter's batch, if the ledger takes batches", async () => {
+  const release = { type: 'release', node: ids[1]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
+  expect(await propose(1, release)).toBeUndefined()
+  cached = ledgerWith({}, 'per-app')
+  await propose(1, release)
+  expect(counts()).toEqual([1, 0, 0, 0])
 })
 
 test('a host that may not write asks a voter again that it has passed over', async () => {

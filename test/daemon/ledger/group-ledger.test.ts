@@ -22,6 +22,7 @@ test('a voter gossips the value of a batch even if it first sees it in a refusal
       },
     },
     quorum: {
+      hasProposed: () => true,
       run: vi.fn().mockResolvedValueOnce({ type: 'refused', value }).mockResolvedValue({ type: 'committed', value }),
     },
   })

@@ -11,6 +11,7 @@ import {
   KnownEpoch,
   type LedgerAction,
   type LedgerValue,
+  lingerMs,
   nextWrite,
   noticeDelayMs,
   type VoterRequest,
@@ -212,8 +213,30 @@ test('a notice waits while several hosts are at work, unless the rollout changes
   expect(noticeDelayMs(one, applied(three, { type: 'pause', reason: '', now: NOW }))).toBe(0)
 })
 
-test.each([0, 15, 16, 300])('the size of a value with %i permits is that of its encoding', count => {
+const withPermits = (count: number) => {
   const one = applied(started(), grant(0))
-  const value = { ...one, permits: Array.from({ length: count }, (_, token) => ({ ...one.permits[0]!, token })) }
+  return { ...one, permits: Array.from({ length: count }, (_, token) => ({ ...one.permits[0]!, token })) }
+}
+
+test('a notice does not wait once a quarter of the permits have been released', () => {
+  expect(noticeDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
+  expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
+})
+
+test('a write waits for more requests until it has one for every three permits', () => {
+  const waitOf = (requests: number, permits: number) =>
+    lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
+  expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
+})
+
+test('an order, a retried action and a backlog do not wait for more requests', () => {
+  const busy = withPermits(12)
+  expect(lingerMs([{ action: { type: 'pause', reason: '', now: NOW } }], 1, busy)).toBe(0)
+  expect(lingerMs([{ action: grant(0), isSuspect: true }], 1, busy)).toBe(0)
+  expect(lingerMs([{ action: grant(0) }], 2, busy)).toBe(0)
+})
+
+test.each([0, 15, 16, 300])('the size of a value with %i permits is that of its encoding', count => {
+  const value = withPermits(count)
   expect(encodedBytes(value as never)).toBe(encodeValue(value).byteLength)
 })

@@ -4,10 +4,11 @@ import {
   type Change,
   changeFor,
   createProposer,
-  delayOf,
   fastReject,
   isForwardableToAll,
+  isRoutine,
   type LedgerAction,
+  lingerMs,
   nextWrite,
   type ProposerInput,
   type ProposerOutcome,
@@ -70,7 +71,8 @@ export function propose(
 function delegatesOf(world: World, host: Host, action: LedgerAction | null): Host[] {
   const { voters } = believedBy(host)
   const own = voters.indexOf(host.node)
-  if (own >= 0 && !(world.schedule.delegates && isForwardableToAll(action))) return []
+  const joinsBatch = action !== null && isRoutine(action) && takesBatches(host.heard)
+  if (own >= 0 && !(world.schedule.delegates && (joinsBatch || isForwardableToAll(action)))) return []
   const nodes = own >= 0 ? voters.slice(0, own) : world.schedule.delegates ? voters : world.random.shuffle(voters)
   const alive = nodes.flatMap(node => world.hosts.get(node) ?? []).filter(voter => voter.alive)
   const isPreferred = ({ node }: Host): boolean => world.now >= (host.passedOver.get(node) ?? 0)
@@ -195,18 +197,17 @@ export function drive(
 ): void {
   const judged = action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action
   if (!inTurn) return runProposer(world, host, judged, false, ([outcome]) => done(outcome!))
-  host.waiting.push({ action: judged, done })
+  host.waiting.push({ action: judged, since: world.now, done })
   writeNext(world, host)
 }
 
 function writeNext(world: World, host: Host): void {
   if (host.busy || host.waiting.length === 0) return
   const requests = nextWrite(host.waiting, host.heard)
-  const waitMs = host.wroteAt + delayOf(requests, host.waiting.length, host.heard) - world.now
+  const waitMs = host.waiting[0]!.since + lingerMs(requests, host.waiting.length, host.heard) - world.now
   if (waitMs > 0) return world.at(host, waitMs, () => writeNext(world, host))
   Object.assign(host, {
     busy: true,
-    wroteAt: world.now,
     waiting: host.waiting.filter(each => !requests.includes(each)),
   })
   const change = changeFor(requests)

@@ -157,8 +157,7 @@ export interface Host {
   /** The last value that it saw committed while proposing for others. */
   committed: { readonly value: LedgerValue; readonly at: Millis } | undefined
   waiting: Queued[]
-  /** When it began its last write, and the ballot that this has prepared. */
-  wroteAt: number
+  /** The ballot that its last write has prepared. */
   prepared: Prepared | undefined
 }
 
@@ -170,6 +169,7 @@ export type LedgerMessage =
 
 /** A proposal that waits for its host's next write. */
 export interface Queued {
+  readonly since: number
   readonly action: LedgerAction | null
   readonly isSuspect?: boolean
   done(outcome: ProposerOutcome): void

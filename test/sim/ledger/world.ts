@@ -214,7 +214,6 @@ function newHost(node: NodeId, begin: LedgerValue, layers: readonly Layer[], mem
     passedOver: new Map(),
     committed: undefined,
     waiting: [],
-    wroteAt: 0,
     prepared: undefined,
   }
 }

@@ -1,0 +1,53 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { NoticePublisher } from '../../../daemon/ledger/notice-publisher.ts'
+import { NOW, plan } from '../../rollout/ledger/fixtures.ts'
+import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+const started = applied(ledgerWith({}, 'per-app'), { type: 'start', plan: plan(), now: NOW })
+const at = (version: number) => ({ ...started, version })
+
+function voter() {
+  const gossiped: number[] = []
+  const news = { keep: ({ value }: { value: typeof started }) => gossiped.push(value.version) }
+  const deps = {
+    network: { publish() {} },
+    trust: { sign: () => ({ bytes: new Uint8Array() }) },
+    stats: {},
+    takesDeltas: () => false,
+  }
+  return { gossiped, publisher: new NoticePublisher(news as never, undefined as never, deps as never) }
+}
+
+test("a voter does not repeat the writer's notice", () => {
+  const { gossiped, publisher } = voter()
+  publisher.backUp(at(5))
+  publisher.heard(at(5))
+  vi.runAllTimers()
+  expect(gossiped).toEqual([])
+})
+
+test('a voter gossips a write whose writer has announced only an older one', () => {
+  const { gossiped, publisher } = voter()
+  publisher.backUp(at(5))
+  publisher.heard(at(4))
+  vi.runAllTimers()
+  expect(gossiped).toEqual([5])
+})
+
+test('further writes of a silent writer do not postpone the notice', () => {
+  const { gossiped, publisher } = voter()
+  for (const version of [5, 6]) {
+    publisher.backUp(at(version))
+    vi.advanceTimersByTime(1_000)
+  }
+  expect(gossiped).toEqual([6])
+})
+
+test("another voter's write to a ledger in the old format is gossiped at once", () => {
+  const { gossiped, publisher } = voter()
+  publisher.backUp({ ...ledgerWith({}, 'legacy'), version: 5 })
+  expect(gossiped).toEqual([5])
+})
