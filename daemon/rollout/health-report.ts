@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { SelfVitals } from '../../membership/index.ts'
-import { type Digest, type Health, type LayerStatus, LIMITS } from '../../protocol/index.ts'
+import { type Digest, type Health, isReachable, type LayerStatus, LIMITS } from '../../protocol/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { DriftMonitor } from '../host/drift/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
@@ -11,7 +11,7 @@ import type { Replicator } from '../images/replicas/index.ts'
 import type { LayerView } from './layer/layer.ts'
 import type { Drains } from './maintenance/drains.ts'
 import type { Evacuation } from './placement/evacuation.ts'
-import { differsOnlyInSteps, type Incoming, stepDelayMs } from './report-steps.ts'
+import { differsOnlyInSteps, type Incoming, MAX_DELAY_MS, stepDelayMs } from './report-steps.ts'
 
 /** The sources of this node's health report. */
 export interface HealthSources {
@@ -48,6 +48,15 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
     reported = vitals
     directory.members()?.setVitals(vitals)
   }
+  /** Reports the current steps once they have stood still for `delayMs`, and after `leftMs` in any case. */
+  const sendIfStuck = (delayMs: number, leftMs: number): void => {
+    const before = stepsOf(sources!)
+    const check = (): void =>
+      leftMs > delayMs && stepsOf(sources!) !== before
+        ? sendIfStuck(delayMs, leftMs - delayMs)
+        : send(vitalsOf(sources!))
+    later = setTimeout(check, Math.min(delayMs, leftMs)).unref()
+  }
   return {
     changed() {
       if (isScheduled) return
@@ -61,14 +70,15 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
           members.changeRecord({ services })
         const vitals = vitalsOf(sources)
         const delayMs = stepDelayMs(members?.stats().alive ?? 0)
-        const incoming = incomingOf(sources, vitals)
+        const predecessor = members?.record().replaces?.node
+        const incoming = incomingOf(sources, vitals, isReachable(predecessor && directory.find(predecessor)))
         if (reported === undefined || delayMs === 0 || !differsOnlyInSteps(reported, vitals, incoming))
           return send(vitals)
         if (isDeepStrictEqual(reported, vitals)) return
         const whole = reported.images.slice(0, reported.whole)
         for (const image of incoming.images)
           if (!whole.includes(image) && sources.replicator.isWhole(image)) sources.hints.tell(image)
-        later ??= setTimeout(() => send(vitalsOf(sources!)), delayMs).unref()
+        if (later === undefined) sendIfStuck(delayMs, MAX_DELAY_MS)
       })
     },
     setSources(given) {
@@ -77,7 +87,11 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   }
 }
 
-function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals): Incoming {
+/** A host that waits for its turn is not stuck while the queue moves. */
+const stepsOf = ({ layers }: HealthSources): string =>
+  layers.map(layer => (layer.holdsPermit() ? layer.status().state : layer.updatedHosts())).join()
+
+function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals, isSpare: boolean): Incoming {
   const moving = layers.filter(layer => layer.wanted() !== null)
   const hasMuchToFetch = (layer: LayerView): boolean => {
     const { progress } = layer.status()
@@ -90,6 +104,8 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
   return {
     layers: moving.map(({ name }) => name),
     permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
+    // A predecessor must not take its successor for ready while an app is still starting there.
+    expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
       ...vitals.images.slice(vitals.whole).filter(isUnclaimed),

@@ -12,7 +12,7 @@ const REBOOT_STEPS: ReadonlySet<LayerState> = new Set(['draining', 'starting'])
 const DELAY_PER_MEMBER_MS = 1_000
 /** A fleet of up to this size can afford to report every step at once. */
 const SMALL_FLEET = 3
-const MAX_DELAY_MS = 5 * 60_000
+export const MAX_DELAY_MS = 5 * 60_000
 
 export const stepDelayMs = (members: number): number =>
   Math.min(MAX_DELAY_MS, DELAY_PER_MEMBER_MS * Math.max(0, members - SMALL_FLEET))
@@ -23,6 +23,8 @@ export interface Incoming {
   readonly layers: readonly string[]
   /** The layers that hold a permit. */
   readonly permitted: readonly string[]
+  /** The layers that members expect here even if they are new, because a running rollout names this host. */
+  readonly expected: readonly string[]
   /** The images that need no announcement yet. */
   readonly images: readonly Digest[]
 }
@@ -30,8 +32,8 @@ export interface Incoming {
 /**
  * Whether two reports differ only in how far replacements have come. A layer that fails is a result, because it counts
  * against its app's budget, unless its permit does so already. So is every step of a layer that was reported as failing,
- * and the drain of a host that has handed over to its successor or is about to reboot. A new layer is a result too: a
- * predecessor must not take the host for ready, and `logs` finds an app's hosts by their layers.
+ * and the drain of a host that has handed over to its successor or is about to reboot. A new layer is a result too,
+ * unless it is expected.
  */
 export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming: Incoming): boolean {
   const isInStep = ({ layer, state, surges, wholeHost }: LayerStatus): boolean =>
@@ -55,7 +57,9 @@ export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming:
     ...rest,
     failing: failingIn(layers),
     failure: failingIn(layers).length > 0 ? reason : null,
-    layers: layers.map(status => (names.has(status.layer) ? status.layer : status)),
+    layers: layers
+      .filter(({ layer }) => !(names.has(layer) && incoming.expected.includes(layer)))
+      .map(status => (names.has(status.layer) ? status.layer : status)),
     images: shown(images),
     whole: shown(images.slice(0, whole)),
   })

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, type LOG_ROUTES } from '../../../protocol/index.ts'
+import { FleetError, type LOG_ROUTES, type NodeId } from '../../../protocol/index.ts'
 import { appState } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { LogHost } from '../../host/logs/index.ts'
@@ -28,18 +28,27 @@ export function logHandlers({ cluster, host, rollouts: { groups } }: Deps): Hand
         members()
           .members()
           .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
-      const hasApp = ({ layers }: MemberSnapshot): boolean => layers.some(({ layer }) => layer === app)
+      const withApp = (): Set<NodeId> =>
+        new Set([
+          ...candidates().flatMap(({ id, layers }) => (layers.some(({ layer }) => layer === app) ? [id] : [])),
+          // A host reports a new app only when its turn is over.
+          ...(groups.known(group)?.permits ?? []).flatMap(permit => (permit.app === app ? [permit.node] : [])),
+        ])
+      const atFirst = withApp()
       const alive = candidates().flatMap(({ id, status }) => (status === 'alive' ? [id] : []))
-      const stoppedOn = new Set(candidates().some(hasApp) ? [] : await host.logs.search(app, alive, signal))
+      const stoppedOn = new Set(
+        candidates().some(({ id }) => atFirst.has(id)) ? [] : await host.logs.search(app, alive, signal),
+      )
       if (groups.known(group) === undefined && candidates().length > 0)
         await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
       const hosts = (): LogHost[] => {
         const value = groups.known(group)
         const jobs = value === undefined ? [] : jobLogsOf(appState(value, app))
+        const running = withApp()
         return candidates()
           .sort((a, b) => (a.name < b.name ? -1 : 1))
           .flatMap((member): LogHost[] => [
-            ...(hasApp(member) || stoppedOn.has(member.id) ? [member] : []),
+            ...(running.has(member.id) || stoppedOn.has(member.id) ? [member] : []),
             ...jobs.filter(({ node }) => node === member.id).map(({ job }) => ({ ...member, job })),
           ])
           .filter(({ job }) => job === (query.job ?? job))

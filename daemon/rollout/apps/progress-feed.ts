@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { untilNextSecondMs } from '../../base/every.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
@@ -15,8 +16,6 @@ const REQUEST_TIMEOUT_MS = 2_000
 /** How long a host pushes to a subscriber, which relies on that for a little less. */
 const LEASE_MS = 65_000
 const TRUST_MS = 60_000
-/** How often a host with subscribers looks for a change. Steps within this time share one push. */
-const CHECK_MS = 250
 /** A new reason for the same step is pushed no more often, and a failed push is repeated after this long. */
 const SLOW_PUSH_MS = 5_000
 const MAX_SUBSCRIPTIONS = 64
@@ -124,6 +123,7 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     subscriber.isSending = false
   }
 
+  /** Runs once a second, so the steps of that second share one push. */
   function check(): void {
     const now = performance.now()
     for (const [key, subscriber] of subscribers) {
@@ -135,7 +135,7 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
       if (isStep || (now - sentAt > SLOW_PUSH_MS && !isDeepStrictEqual(report, sent)))
         void push(key, subscriber, report)
     }
-    timer = subscribers.size === 0 ? undefined : setTimeout(check, CHECK_MS).unref()
+    timer = subscribers.size === 0 ? undefined : setTimeout(check, untilNextSecondMs()).unref()
   }
 
   network.serve(SERVICE.subscribe, (node, body) => {
@@ -145,7 +145,7 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     subscribers.delete(key)
     subscribers.set(key, { node, layer, until: sentAt + LEASE_MS, sent, sentAt, isSending: false })
     if (subscribers.size > MAX_SUBSCRIPTIONS) subscribers.delete(subscribers.keys().next().value!)
-    if (timer === undefined) timer = setTimeout(check, CHECK_MS).unref()
+    if (timer === undefined) timer = setTimeout(check, untilNextSecondMs()).unref()
     return encode({ ...sent, seq: ++seq })
   })
 }

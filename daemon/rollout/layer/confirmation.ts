@@ -8,7 +8,7 @@ import {
   layerStatusSchema,
   type NodeId,
 } from '../../../protocol/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { Network } from '../../network/index.ts'
 
@@ -20,6 +20,8 @@ const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see a replaced node alive and healthy before it releases its permit. */
 const CONFIRMATIONS = 2
+/** How long the first peers have to confirm before two more are asked. */
+const HEDGE_MS = 500
 
 const reportedHealthSchema = layerStatusSchema.pick({ layer: true, health: true })
 export type ReportedHealth = Pick<LayerStatus, 'layer' | 'health'>
@@ -86,7 +88,10 @@ export async function askForConfirmation(
       decode(await network.request(peer, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }), 64) === true
     )
   }
-  const answers = await Promise.allSettled(asked.map(ask))
+  const first = asked.slice(0, CONFIRMATIONS).map(ask)
+  const early = await unlessAborted(Promise.all(first), timeLimit(HEDGE_MS, signal)).catch(() => undefined)
+  const spare = early?.every(Boolean) === true ? [] : asked.slice(CONFIRMATIONS)
+  const answers = await Promise.allSettled([...first, ...spare.map(ask)])
   if (needsPeer === true && !answers.some(({ status }) => status === 'fulfilled'))
     return { enough: false, reason: 'this host had peers before, and reaches none now' }
   const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers

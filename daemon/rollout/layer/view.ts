@@ -7,7 +7,7 @@ import {
   type MissingImage,
   shortNameOf,
 } from '../../../protocol/index.ts'
-import type { Replacement } from '../../../rollout/index.ts'
+import { appState, countSettled, isForward, type Replacement, rosterIndex } from '../../../rollout/index.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import type { LayerProgress } from './progress.ts'
 import type { LayerStaging } from './staging.ts'
@@ -31,6 +31,8 @@ export interface LayerView {
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
+  /** How many hosts its rollout has updated. Undefined unless one that names this host is going forward. */
+  updatedHosts(): number | undefined
   /** Its replacement is over, and only the release of its permit is left. */
   isReleasing(): boolean
   /** A flip that may reboot the host is running. */
@@ -86,6 +88,12 @@ export function createLayerView(
     warnings: async () => (await driver.warnings?.()) ?? [],
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
+    updatedHosts() {
+      const { value, plan, planOf } = shared
+      if (value === undefined || plan === undefined || rosterIndex(plan.body, init.node) < 0) return undefined
+      const app = appState(value, layer, planOf)
+      return isForward(app.phase) && !app.local ? countSettled(app).ok : undefined
+    },
     isReleasing: () => machine.view().stage === 'releasing',
     isRebooting: () => machine.view().isRebooting,
     awaitsContact: () => machine.view().awaitsContact,

@@ -16,6 +16,8 @@ const RUNNING = {
   lacks: '',
   wholeHost: false,
   layer: 'app',
+  updated: undefined as number | undefined,
+  replaces: undefined as object | undefined,
 }
 const TO_V2 = { wanted: 'v2', held: ['v1', 'v2'] }
 const STEPS = [
@@ -34,7 +36,8 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   const setVitals = ({ layers: [layer] }: SelfVitals) =>
     reports.push(`${layer?.state} ${layer?.digest} ${layer?.health}`)
   const reporter = createHealthReporter({
-    members: () => ({ stats: () => ({ alive }), record: () => ({}), setVitals }),
+    members: () => ({ stats: () => ({ alive }), record: () => ({ replaces: now.replaces }), setVitals }),
+    find: () => ({ status: 'alive' }),
   } as never)
   const status = () => ({
     layer: now.layer,
@@ -53,6 +56,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
         wanted: () => now.wanted,
         isGone: () => now.layer === '',
         holdsPermit: () => ['draining', 'starting', 'verifying'].includes(now.state),
+        updatedHosts: () => now.updated,
         isReleasing: () => now.wanted === null,
       },
     ],
@@ -144,7 +148,28 @@ test('a host does not report that it has the manifest of a release, or waits to 
   expect(reports).toEqual([])
 })
 
-test('a host reports a new layer at once, so that nobody takes it for ready', async () => {
+test('a host does not report that it waits while other hosts are updated, for five minutes', async () => {
+  const { reports, change } = await host(20)
+  const waiting = Array.from({ length: 310 }, (_, updated) => ({ ...STEPS[1], updated }))
+  await change(...waiting.slice(0, 290))
+  expect(reports).toEqual([])
+  await change(...waiting.slice(290))
+  expect(reports).toEqual(['waiting v1 passing'])
+})
+
+test('a host reports only the result of the first rollout of an app', async () => {
+  const { reports, change } = await host(100, 1_000, { layer: '' })
+  await change(...STEPS.map(step => ({ ...step, updated: 0 })), { ...STEPS[4], wanted: null })
+  expect(reports).toEqual(['running v2 passing'])
+})
+
+test('a successor reports a new layer at once, so that its predecessor does not take it for ready', async () => {
+  const { reports, change } = await host(100, 1_000, { layer: '' })
+  await change({ ...STEPS[0], health: 'unknown', updated: 0, replaces: { node: 'predecessor' } })
+  expect(reports).toEqual(['fetching v1 unknown'])
+})
+
+test('outside a rollout a host reports a new layer at once', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown' }, STEPS[3]!)
   expect(reports).toEqual(['fetching v1 unknown'])

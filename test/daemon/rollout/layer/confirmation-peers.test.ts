@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import { askForConfirmation } from '../../../../daemon/rollout/layer/confirmation.ts'
+import { encode } from '../../../../protocol/index.ts'
+
+const yes = async () => encode(true)
+const no = async () => encode(false)
+const unreachable = () => Promise.reject(new Error('the link is down'))
+const silent = (signal: AbortSignal) => new Promise((_, reject) => signal.addEventListener('abort', reject))
+
+test.each([
+  ['two confirm', [yes, yes, yes, yes], { asked: 2, enough: true }],
+  ['one denies', [yes, no, yes, yes], { asked: 4, enough: true }],
+  ['one is unreachable', [unreachable, yes, no, yes], { asked: 4, enough: true }],
+  ['one is silent', [silent, yes, yes, no], { asked: 4, enough: true }],
+  ['only one confirms', [no, yes, no, unreachable], { asked: 4, enough: false }],
+])('a host asks further peers for confirmation only if it needs them: %s', async (_, peers, expected) => {
+  let asked = 0
+  const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
+    asked += 1
+    return peers[peer]!(signal)
+  }
+  const { enough } = await askForConfirmation(
+    { self: 'self', request } as never,
+    'self' as never,
+    [...peers.keys()] as never,
+    new AbortController().signal,
+    { alone: false, hasQuorum: async () => true },
+  )
+  expect({ asked, enough }).toEqual(expected)
+})
