@@ -35,7 +35,7 @@ const HELPERS = {
 }
 
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
-const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']
+const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty', 're2js']
 
 /** In classic-level. The last exists where npm had to compile it. */
 const NATIVE_MODULES = [
@@ -133,6 +133,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       onlyEnglish(),
       jobs.plugin,
       lazyLibraries(),
+      nativeSha256(),
       {
         name: 'instead',
         setup({ onResolve }) {
@@ -179,6 +180,18 @@ function lazyLibraries() {
       onResolve({ filter: /./, namespace }, ({ path }) => ({ path, external: true }))
       onLoad({ filter: /./, namespace }, ({ path }) => ({ contents: `module.exports=require('./fleetd-${path}.cjs')` }))
     },
+  }
+}
+
+/**
+ * Noise loads a WebAssembly SHA-256 that it does not use under Node, at the cost of a megabyte of memory.
+ * @returns {import('esbuild').Plugin}
+ */
+function nativeSha256() {
+  const contents = "import { hash } from 'node:crypto'; export const digest = data => hash('sha256', data, 'buffer')"
+  return {
+    name: 'native-sha256',
+    setup: ({ onLoad }) => onLoad({ filter: /\/@chainsafe\/as-sha256\/.*index\.js$/ }, () => ({ contents })),
   }
 }
 

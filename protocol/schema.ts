@@ -1,4 +1,5 @@
-import * as z from 'zod'
+import type * as z from 'zod'
+import { toDotPath } from 'zod/v4/core'
 
 /** The first validation error. Untrusted input can cause thousands, so the rest are dropped. */
 export interface ValidationIssue {
@@ -30,4 +31,4 @@ export function check<T>(schema: z.ZodType<T>, value: unknown): CheckedValue<T> 
 
 /** Formats a validation error as one short line with its path. */
 export const issueText = ({ path, message }: ValidationIssue): string =>
-  (path.length === 0 ? message : `${message} at ${z.core.toDotPath([...path])}`).replaceAll('\n', ' ').slice(0, 512)
+  (path.length === 0 ? message : `${message} at ${toDotPath([...path])}`).replaceAll('\n', ' ').slice(0, 512)

@@ -1,3 +1,6 @@
+/** Made once, since it captures a stack trace, and most limits expire long after their work is done. */
+const TIMED_OUT = new DOMException('The operation was aborted due to timeout', 'TimeoutError')
+
 /**
  * A signal that aborts with a TimeoutError after `time` milliseconds, or when one of `others` aborts. Use it in place
  * of `AbortSignal.any([signal, AbortSignal.timeout(time)])`: Node.js 20 holds source signals weakly, so that timeout
@@ -6,10 +9,7 @@
 export function timeLimit(time: number, ...others: readonly AbortSignal[]): AbortSignal {
   const late = new AbortController()
   // The timer keeps the controller, and so its signal, from being collected.
-  setTimeout(
-    () => late.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError')),
-    time,
-  ).unref()
+  setTimeout(() => late.abort(TIMED_OUT), time).unref()
   return others.length === 0 ? late.signal : AbortSignal.any([late.signal, ...others])
 }
 

@@ -1,4 +1,4 @@
-import { createHmac } from 'node:crypto'
+import { createHmac, createPrivateKey, createPublicKey, diffieHellman, type KeyObject } from 'node:crypto'
 import type { ICryptoInterface } from '@chainsafe/libp2p-noise'
 // The package does not export its default functions, so they are imported by path. package.json pins the version.
 import { defaultCrypto } from '../../node_modules/@chainsafe/libp2p-noise/dist/src/crypto/index.js'
@@ -6,9 +6,26 @@ import { defaultCrypto } from '../../node_modules/@chainsafe/libp2p-noise/dist/s
 const hmac = (key: Uint8Array, ...parts: readonly Uint8Array[]): Buffer =>
   createHmac('sha256', key).update(Buffer.concat(parts)).digest()
 
+const privateKeys = new WeakMap<object, KeyObject>()
+const X25519 = { kty: 'OKP', crv: 'X25519' } as const
+const base64url = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
+
 /** Noise's primitives. The library derives keys in JavaScript, which a daemon runs too rarely to compile. */
 export const noiseCrypto: ICryptoInterface = {
   ...defaultCrypto,
+  // OpenSSL 3 takes several times as long to parse the library's DER as to compute the secret.
+  generateX25519KeyPair() {
+    const pair = defaultCrypto.generateX25519KeyPair()
+    const key = { ...X25519, d: base64url(pair.privateKey), x: base64url(pair.publicKey) }
+    privateKeys.set(pair.privateKey, createPrivateKey({ key, format: 'jwk' }))
+    return pair
+  },
+  generateX25519SharedKey(own, other) {
+    const privateKey = privateKeys.get(own)
+    if (privateKey === undefined) return defaultCrypto.generateX25519SharedKey(own, other)
+    const publicKey = createPublicKey({ key: { ...X25519, x: base64url(other.subarray()) }, format: 'jwk' })
+    return diffieHellman({ privateKey, publicKey })
+  },
   /** The Noise specification, section 4.3. */
   getHKDF(chainingKey, inputKeyMaterial) {
     const key = hmac(chainingKey, inputKeyMaterial)

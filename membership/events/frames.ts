@@ -1,4 +1,4 @@
-import { z } from 'zod'
+import * as z from 'zod'
 import { check, decode, encode, FleetError, issueText, LIMITS, type NodeId } from '../../protocol/index.ts'
 
 /** A node's state for one author: events up to `upTo` are done, and those from `from` on are still buffered. */

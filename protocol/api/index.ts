@@ -1,5 +1,6 @@
 // The HTTP API under /v1: one table of routes, with the schemas of their requests and responses. The daemon validates
-// requests with these schemas. fleetctl imports only their types, so that it starts fast.
+// requests with these schemas. fleetctl imports only their types, so that it starts fast. The table is not
+// exported here, so that a daemon builds it only for its first request.
 
 export * from './apps.ts'
 export type * from './audit.ts'
@@ -20,11 +21,10 @@ export type * from './evidence.ts'
 export * from './explanation.ts'
 export { toDocument } from './fields.ts'
 export type * from './fleet.ts'
-export { readinessSchema } from './fleet.ts'
 export type * from './images.ts'
 export { MAX_PREFERRED_HOLDERS } from './images.ts'
-export * from './invites.ts'
-export * from './jobs.ts'
+export type * from './invites.ts'
+export type * from './jobs.ts'
 export { describeKeyFile, formatKeyFile, parseKeyFile } from './key-file.ts'
 export { KEY_SCHEME, proveKey, provenKey, type TlsSession } from './key-proof.ts'
 export * from './logs.ts'
@@ -33,8 +33,8 @@ export type * from './promises.ts'
 export type * from './queries.ts'
 export type * from './rollouts.ts'
 export type { Route } from './route.ts'
-export * from './routes.ts'
-export * from './secrets.ts'
+export type * from './routes.ts'
+export type * from './secrets.ts'
 export type * from './services.ts'
 export * from './uploads.ts'
 export type * from './voters.ts'

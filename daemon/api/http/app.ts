@@ -3,6 +3,7 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import type { Logger } from 'pino'
 import type { Registry } from 'prom-client'
 import * as z from 'zod'
+import { ROUTES } from '../../../protocol/api/routes.ts'
 import {
   check,
   type DownloadName,
@@ -11,7 +12,6 @@ import {
   type PlainName,
   PROBLEM_TYPE,
   type PublicKey,
-  ROUTES,
   type Route,
   type RouteName,
   type StreamName,

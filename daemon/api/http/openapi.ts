@@ -1,5 +1,7 @@
 import * as z from 'zod'
-import { PROBLEM_TYPE, problemSchema, ROUTES, type Route, readinessSchema } from '../../../protocol/index.ts'
+import { readinessSchema } from '../../../protocol/api/fleet.ts'
+import { ROUTES } from '../../../protocol/api/routes.ts'
+import { PROBLEM_TYPE, problemSchema, type Route } from '../../../protocol/index.ts'
 
 type Json = Record<string, unknown>
 

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type ApiClient, createClient, type Prover } from '../../../cli/connection/client.ts'
+import { ROUTES } from '../../../protocol/api/routes.ts'
 import {
   type Digest,
   ENDORSEMENT,
@@ -24,7 +25,6 @@ import {
   proveKey,
   REVOCATION,
   type Release,
-  ROUTES,
   type StatementKind,
   sha256,
   sign,

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { ROUTES, type Route } from '../../../protocol/index.ts'
+import { ROUTES } from '../../../protocol/api/routes.ts'
+import type { Route } from '../../../protocol/index.ts'
 import type { Daemon } from '../../support/daemons.ts'
 import { fetchFrom } from '../../support/http.ts'
 

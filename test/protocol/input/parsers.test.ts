@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { duration, oneOf, version } from '../../../cli/input/values.ts'
+import { ROUTES } from '../../../protocol/api/routes.ts'
 import {
   createFleetGenesis,
   decodeText,
@@ -14,7 +15,6 @@ import {
   parseSize,
   parseToken,
   parseWindow,
-  ROUTES,
   settings,
 } from '../../../protocol/index.ts'
 

@@ -1,5 +1,6 @@
 import { closeSync, openSync, realpathSync } from 'node:fs'
 import type { Logger } from 'pino'
+import { untilNextSecondMs } from '../../../base/every.ts'
 import { identify, isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
 import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { spawnHelper } from '../process/helper.ts'
@@ -8,8 +9,6 @@ import { findByEnvironment } from '../process/process-group.ts'
 /** In the writer's environment, where the next daemon finds it without a record on disk. */
 const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
 
-/** How soon a writer that has ended is replaced. Meanwhile the pipe holds the program's output, and then blocks it. */
-const WATCH_POLL_MS = 1_000
 /** A process that has escaped from its run can keep the pipe open, so the wait for the writer's end is limited. */
 const DRAIN = { pollMs: 2, timeoutMs: 2_000 }
 
@@ -47,8 +46,9 @@ export class WriterProcess {
     while (!signal.aborted && (await this.isRunning())) await pause(DRAIN.pollMs, signal)
   }
 
+  /** Until a writer that has ended is replaced, the pipe holds the program's output, and then blocks it. */
   private async watch(signal: AbortSignal): Promise<void> {
-    for (await pause(WATCH_POLL_MS, signal); !signal.aborted; await pause(WATCH_POLL_MS, signal)) {
+    for (await pause(untilNextSecondMs(), signal); !signal.aborted; await pause(untilNextSecondMs(), signal)) {
       if (await this.isRunning()) continue
       this.log.warn("the process that writes the program's log is not running; starting it again")
       await this.ensureRunning(false)
@@ -64,8 +64,9 @@ export class WriterProcess {
     try {
       if (await this.isRunning()) return
       const pipe = realpathSync(this.pipe)
-      // Any user can put the variable in a process of their own.
-      this.process = await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.())
+      // Only an earlier daemon can have left a writer. Any user can put the variable in a process of their own.
+      const mayBeLeft = this.process === undefined
+      this.process = mayBeLeft ? await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.()) : undefined
       this.process ??= await this.start(pipe, isNewRun)
     } catch (error) {
       this.log.error({ err: error }, "cannot start the process that writes the program's log")

@@ -53,7 +53,7 @@ export class SlotTable {
     return this.committed
   }
 
-  readonly path = (slot: string): string => join(this.root, slot)
+  readonly path = (slot: string): string => `${this.root}/${slot}`
 
   async load(): Promise<readonly string[]> {
     await mkdir(this.root, { recursive: true, mode: 0o755 })

@@ -6,6 +6,7 @@ import { Registry } from 'prom-client'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { type Api, type ApiHandlers, createApi } from '../../../../daemon/api/http/index.ts'
 import { problemSchema } from '../../../../protocol/api/problem.ts'
+import { ROUTES } from '../../../../protocol/api/routes.ts'
 import {
   type RouteName as AnyRoute,
   auditGenesis,
@@ -17,7 +18,6 @@ import {
   type KeyPair,
   type Millis,
   nextEntry,
-  ROUTES,
   type Route,
   sha256,
   sign,

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundlePage } from '../../../../build.mjs'
 import { serveWeb } from '../../../../daemon/api/web/index.ts'
 import { READABLE, SUBMITTABLE } from '../../../../daemon/api/web/site.ts'
-import { ROUTES } from '../../../../protocol/index.ts'
+import { ROUTES } from '../../../../protocol/api/routes.ts'
 import { type Served, servePage } from './support.ts'
 
 let served: Served

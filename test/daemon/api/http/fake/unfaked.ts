@@ -1,12 +1,8 @@
+import { INVITE_ROUTES } from '../../../../../protocol/api/invites.ts'
+import { JOB_ROUTES } from '../../../../../protocol/api/jobs.ts'
+import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
 import { DNS_ROUTES } from '../../../../../protocol/api/services.ts'
-import {
-  APP_ROUTES,
-  INVITE_ROUTES,
-  JOB_ROUTES,
-  LOG_ROUTES,
-  SECRET_ROUTES,
-  UPLOAD_ROUTES,
-} from '../../../../../protocol/index.ts'
+import { APP_ROUTES, LOG_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
 
 /** Routes that are tested against real daemons. The fake answers them with `not-found`. */
 export const UNFAKED_ROUTES = {
