@@ -14,7 +14,7 @@ const FROM_COMMONJS =
 const DAEMON_VARIABLES =
   'MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384'
 const DAEMON_FLAGS =
-  '--max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --single-threaded-gc'
+  '--max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --no-parallel-scavenge'
 
 export const DAEMON_HEADER = shellHeader(DAEMON_VARIABLES, DAEMON_FLAGS)
 
@@ -128,6 +128,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     format: 'esm',
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
     external: ['classic-level'],
+    alias: { 'msgpackr-extract': './protocol/msgpack-strings.ts' },
     banner: { js: `${DAEMON_HEADER}\n${FROM_COMMONJS}` },
     plugins: [
       onlyEnglish(),

@@ -1,5 +1,5 @@
 // How long one real daemon blocks its event loop in a fleet of thousands, of which a tenth have failed:
-// `npm run bench -- scale [--members 16,4096] [--rollout-seconds 45] [--profiles DIR]`.
+// `npm run bench -- scale [--members 16,4096] [--rollout-seconds 90] [--profiles DIR]`.
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -22,7 +22,7 @@ import { residentMb } from './usage.ts'
 const { values } = parseArgs({
   options: {
     members: { type: 'string', default: '16,4096' },
-    'rollout-seconds': { type: 'string', default: '45' },
+    'rollout-seconds': { type: 'string', default: '90' },
     /** Where to write a CPU profile of each daemon. */
     profiles: { type: 'string' },
   },
@@ -156,9 +156,10 @@ async function deploy(box: Sandbox, daemon: Daemon, version: number): Promise<Re
 
 /** Follows the log, so that the API does no work meanwhile. */
 async function untilListed(daemon: Daemon, hosts: readonly MockHost[]): Promise<void> {
-  const count = (event: string): number => daemon.log().split(`"event":"member-${event}"`).length - 1
+  const count = (event: string): number =>
+    new Set([...daemon.log().matchAll(new RegExp(`"member-${event}","node":"(\\w+)`, 'g'))].map(([, id]) => id)).size
   const failed = hosts.filter(host => host.hasFailed).length
-  await eventually('the daemon to list all members', () => count('join') + count('failed') >= hosts.length, {
+  await eventually('the daemon to list all members', () => count('[a-z]+') >= hosts.length, {
     seconds: PATIENCE_SECONDS,
     everyMs: 250,
     seen: () => daemon.log().slice(-2_000),

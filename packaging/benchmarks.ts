@@ -80,7 +80,7 @@ const SECTIONS: readonly Section[] = [
     title: 'One daemon among thousands',
     command: 'scale',
     method:
-      'A real daemon has one mock peer on loopback, which signs for all other members. A tenth of them have failed. The daemon is the only voter of a rollout to all members, a quarter at a time: for 45 s the peer takes permits, and releases some whenever the budget is used up. Four clients read the API meanwhile, two of them through watches. A block is the processor time of the main thread in one round of the event loop, with garbage collection.',
+      'A real daemon has one mock peer on loopback, which signs for all other members. A tenth of them have failed. The daemon is the only voter of a rollout to all members, a quarter at a time: for 90 s the peer takes permits, and releases some whenever the budget is used up. Four clients read the API meanwhile, two of them through watches. A block is the processor time of the main thread in one round of the event loop, with garbage collection.',
     files: { scale: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },

@@ -9,6 +9,7 @@ import {
 } from '../../protocol/index.ts'
 import { isOver } from '../../rollout/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
+import { nextTurn } from '../base/turns.ts'
 import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
 const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
@@ -39,6 +40,8 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
       labelNames,
       registers: [registry],
       async collect() {
+        // Several go through all members.
+        await nextTurn()
         // Drop series whose labels no longer exist.
         if (labelNames.length > 0) this.reset()
         await collect(this as unknown as Gauge<L>)

@@ -10,11 +10,12 @@ export const isTunedForLargeFleet = (): boolean => isLarge
 
 /**
  * The daemon's V8 flags save memory with frequent full collections that stop everything. With thousands of members on
- * the heap each takes hundreds of milliseconds, so a large fleet gets V8's incremental collections back.
+ * the heap each takes hundreds of milliseconds, so a large fleet gets V8's incremental collections and compilers back.
  */
 export function tuneForFleetOf(members: number): void {
   if (isLarge || members <= LARGE_FLEET) return
   isLarge = true
   setFlagsFromString('--no-optimize-for-size')
+  setFlagsFromString('--sparkplug')
   keepCompilingPromptly()
 }

@@ -57,3 +57,16 @@ export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U):
   if (hasPaused) await nextTurn()
   return mapped
 }
+
+const FIRST_RUN = 256
+
+/** `Array.toSorted` in turns. It sorts ever longer runs, which V8 only has to merge. */
+export async function sortInTurns<T>(items: readonly T[], compare: (a: T, b: T) => number): Promise<T[]> {
+  let sorted = items
+  for (let length = FIRST_RUN; length < items.length; length *= 2) {
+    const starts = Array.from({ length: Math.ceil(items.length / length) }, (_, run) => run * length)
+    const runs = await mapInTurns(starts, start => sorted.slice(start, start + length).sort(compare))
+    sorted = ([] as T[]).concat(...runs)
+  }
+  return sorted.toSorted(compare)
+}

@@ -26,7 +26,6 @@ import { createEvents, type Events } from './events/index.ts'
 import { createJoinNames, type JoinNames } from './join-names.ts'
 import { withRealAddressFirst } from './legacy/member-addresses.ts'
 import { takeDeltas } from './legacy/whole-messages.ts'
-import { createFrameQueue } from './members/frame-queue.ts'
 import { createMembers, type Members } from './members/index.ts'
 import { followMembers, type MemberIndex } from './members/member-index.ts'
 import type { HeadCarrier } from './members/report-deltas.ts'
@@ -266,14 +265,8 @@ function withIndexAndNames(members: Members, index: () => MemberIndex, names: Jo
 }
 
 /** Passes network events to membership and user events. Until the node has joined, they are dropped. */
-function subscribe({ subscriptions, documents, directory, log }: NodeContext, events: () => Events | undefined): void {
+function subscribe({ subscriptions, documents, directory }: NodeContext, events: () => Events | undefined): void {
   const { members } = directory
-  const frames = createFrameQueue({
-    deliver: (peer, frame) => members()?.events.frame(peer, frame),
-    isFirstSync: () => members()?.firstSync() !== 'done',
-    fleetSize: () => directory.all().length,
-    onError: error => log.error({ err: error }, 'failed to handle a membership frame'),
-  })
   subscriptions.links(
     {
       linkUp(peer) {
@@ -281,11 +274,10 @@ function subscribe({ subscriptions, documents, directory, log }: NodeContext, ev
         events()?.network.linkUp(peer)
       },
       linkDown(peer, cause) {
-        frames.drop(peer)
         members()?.events.linkDown(peer, cause)
         events()?.network.linkDown(peer)
       },
-      frame: (peer, frame) => (isEventFrame(frame) ? events()?.network.frame(peer, frame) : frames.frame(peer, frame)),
+      frame: (peer, frame) => (isEventFrame(frame) ? events()?.network : members()?.events)?.frame(peer, frame),
       heard: peer => members()?.events.heard(peer),
       discovered: (peer, addresses) => members()?.events.discovered(peer, addresses),
       moved: addresses => members()?.changeRecord({ addresses: [...addresses] }),

@@ -1,4 +1,4 @@
-import { type Millis, type NodeId, open, PLAN, type Plan, type Statement } from '../../protocol/index.ts'
+import { type Millis, type NodeId, openOrReuse, PLAN, type Plan, type Statement } from '../../protocol/index.ts'
 import {
   createVoter,
   type LedgerAction,
@@ -69,7 +69,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const mayWrite = (voters: readonly NodeId[]): boolean =>
     voters.includes(self) || needsMemberProposers(members, voters)
   // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
-  const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => open(PLAN, trust.demand().fleet, bytes)
+  const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => openOrReuse(PLAN, trust.demand().fleet, bytes)
   const store = createVoterStore(init.dataDir, openStoredPlan, log)
   const context = {
     self,

@@ -64,8 +64,11 @@ export type Frame =
   /** What the sender has and the receiver's keys lack. Answered with a `want`. */
   | { readonly type: 'offer'; readonly members: readonly Key[]; readonly documents: readonly Digest[] }
   | { readonly type: 'want'; readonly members: readonly NodeId[]; readonly documents: readonly Digest[] }
-  /** `last`: this frame completes the answer to a `want`. */
-  | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean }
+  /**
+   * `last`: this frame completes the answer to a `want`. `continues` is never sent: the receiver has cut a frame into
+   * pieces, and more follow.
+   */
+  | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean; readonly continues?: true }
 export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
 
 /** Limit on keys per frame: twice what one bucket of a full table holds. */

@@ -86,6 +86,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
    */
   const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
   const recent = { since: 0, news: 0, calmAt: 0 }
+  /** The new statements in the pieces of a peer's frame that have been taken so far. */
+  const freshInFrame = new Map<NodeId, Item[]>()
   let syncedAt = NEVER
 
   const noteComparison = (now: Millis): void => {
@@ -149,7 +151,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     if (want !== undefined) send(peer, want)
     noteComparison(now)
   }
-  const takeItems = (now: Millis, peer: NodeId, items: readonly Item[]): void => {
+  const takeItems = (now: Millis, peer: NodeId, { items, continues }: Extract<Frame, { type: 'items' }>): void => {
     const verified: VerifiedStatement[] = []
     const raw: Item[] = []
     for (const item of items) {
@@ -167,11 +169,14 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
       const subject = subjectOf(heard)
       return subject !== undefined && init.isReaped(subject)
     }
-    const fresh = news.filter(index => !isOver(verified[index]!)).map(index => raw[index]!)
+    const fresh = freshInFrame.get(peer) ?? []
+    freshInFrame.delete(peer)
+    for (const index of news) if (!isOver(verified[index]!)) fresh.push(raw[index]!)
     // A peer that still suspects an old incarnation of this node has missed the refutation.
     const { record } = table.entries.get(self)!
     if (verified.some(heard => isOutdated(record, heard)))
       send(peer, { type: 'items', items: [['record', record.bytes]], last: false })
+    if (continues) return void freshInFrame.set(peer, fresh)
     // What was new here may also be new to this node's other neighbours.
     if (fresh.length <= MAX_REGOSSIPED) for (const item of fresh) init.publish(...item)
     else {
@@ -198,6 +203,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     drop(peer) {
       puller.drop(peer)
       digestsOf.delete(peer)
+      freshInFrame.delete(peer)
     },
     frame(now, peer, frame) {
       switch (frame.type) {
@@ -227,7 +233,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
           for (const answer of itemFrames(table, frame)) send(peer, answer)
           return
         case 'items': {
-          takeItems(now, peer, frame.items)
+          takeItems(now, peer, frame)
           const want = frame.last ? puller.answered(now, peer) : undefined
           if (want !== undefined) send(peer, want)
           else if (frame.last && syncedAt !== NEVER) noteComparison(now)

@@ -23,6 +23,7 @@ export function overBudget(
   budget: number,
   perZone: number | null = plan?.zones?.cap ?? null,
 ): Refusal | undefined {
+  if (value.permits.length + unavailable.length < Math.min(budget, perZone ?? budget)) return undefined
   const down = new Set<NodeId>([node, ...value.permits.map(permit => permit.node)])
   const zoneNow = new Map<NodeId, string>(value.permits.map(permit => [permit.node, permit.zone]))
   for (const other of unavailable) {

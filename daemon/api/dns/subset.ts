@@ -1,6 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { ServiceInstance } from '../../../protocol/index.ts'
-import { instancesOf } from '../../host/services/index.ts'
+import { instancesOfService } from '../../host/services/index.ts'
 
 /**
  * A service's instances in the order in which they get a place in an answer (rendezvous hashing). One host always
@@ -14,16 +14,27 @@ export function rankedInstances(
   const known = rankings.get(members) ?? new Map<string, readonly ServiceInstance[]>()
   rankings.set(members, known)
   const key = `${self} ${service}`
-  const ranked = known.get(key) ?? rank(instancesOf(members), service, hash(key, FNV_OFFSET))
-  // Any client can ask for services that do not exist.
-  if (ranked.length > 0) known.set(key, ranked)
+  if (!servicesOf(members).has(service)) return []
+  const ranked = known.get(key) ?? rank(instancesOfService(members, service), hash(key, FNV_OFFSET))
+  known.set(key, ranked)
   return ranked
 }
 const rankings = new WeakMap<readonly MemberSnapshot[], Map<string, readonly ServiceInstance[]>>()
 
-const rank = (instances: readonly ServiceInstance[], service: string, seed: number): ServiceInstance[] =>
+/** Any client can ask for services that do not exist, which must cost neither time nor memory. */
+function servicesOf(members: readonly MemberSnapshot[]): ReadonlySet<string> {
+  let names = serviceNames.get(members)
+  if (names === undefined) {
+    names = new Set()
+    for (const { services } of members) for (const { name } of services) names.add(name)
+    serviceNames.set(members, names)
+  }
+  return names
+}
+const serviceNames = new WeakMap<readonly MemberSnapshot[], Set<string>>()
+
+const rank = (instances: readonly ServiceInstance[], seed: number): ServiceInstance[] =>
   instances
-    .filter(instance => instance.service === service)
     .map(instance => ({ instance, score: hash(instance.node, seed) }))
     .sort((a, b) => a.score - b.score)
     .map(({ instance }) => instance)

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../protocol/index.ts'
-import { mapInTurns } from '../../base/turns.ts'
+import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { promisesOf } from '../../host/promises/index.ts'
 import { instancesInTurns, scrapeTargets } from '../../host/services/index.ts'
 import type { HostDeps } from '../deps.ts'
@@ -27,7 +27,7 @@ export function memberHandlers(deps: Deps) {
   return {
     'GET /v1/members': async () => ({ members: await memberViews(source) }),
     async 'GET /v1/members/watch'(_request, update, signal) {
-      for await (const change of watchMembers(watchedViews(source), signal)) await update(change)
+      for await (const change of watchMembers(watchedViews(source), signal)) await update(change).then(nextTurn)
       return undefined
     },
     'GET /v1/services': async ({ query }) => ({ services: await instances(query) }),

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto'
 import type { Logger } from 'pino'
 import { type LaunchToken, type Millis, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
 import { createClock, wallClock, wholeMillis } from '../../base/clock.ts'
+import { tuneForFleetOf } from '../../base/large-fleet.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { createTrustedClock } from '../../base/trusted-clock.ts'
 import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
@@ -54,6 +55,7 @@ export async function createDaemonContext(
   const latest = await createTrustedClock(dataDir, wallClock, log)
   const random = seededRandom(randomInt(2 ** 31))
   const directory = createMemberDirectory(random)
+  tuneForFleetOf((await dataDir.peers.load()).length)
   const roll = await openRoll(dataDir, log)
   const refusals = createRefusalLog(now, log)
   const registry = createInviteRegistry()

@@ -72,7 +72,7 @@ const fleetSchema = z.tuple([z.array(envelope(LIMITS.policy)).min(1), envelope(L
 const revocationsSchema = z.array(envelope(LIMITS.revocation))
 const addressesSchema = z.array(z.string().transform(text => text as Address))
 const peerSchema = z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema])
-const parsePeers = (raw: unknown) => mapInTurns(z.array(z.unknown()).parse(raw), peer => peerSchema.parse(peer))
+const parsePeers = (raw: unknown) => mapInTurns(z.instanceof(Array).parse(raw), peer => peerSchema.parse(peer))
 
 /** `root` is only for messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {

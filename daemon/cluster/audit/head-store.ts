@@ -18,6 +18,8 @@ import { messageParser } from '../incoming.ts'
 
 /** Received heads are stored in one write after this delay. */
 const WRITE_DELAY_MS = 5_000
+/** More are written at once, since a long write would block the event loop. */
+const MAX_PENDING = 256
 const PREFIX = 'audit-heads/'
 
 const envelopes = z.array(fields.bytes(LIMITS.auditHead)).max(LIMITS.auditHeads)
@@ -122,7 +124,8 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
     set(node, list) {
       lists.set(node, list)
       dirty.add(node)
-      timer ??= setTimeout(write, WRITE_DELAY_MS)
+      if (dirty.size >= MAX_PENDING) void write()
+      else timer ??= setTimeout(write, WRITE_DELAY_MS)
     },
     delete(node) {
       for (const each of [lists, unchecked, dirty]) each.delete(node)

@@ -1,16 +1,13 @@
-import { decodeFrame, encodeFrame, type Frame } from '../../../membership/index.ts'
+import type { Frame } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import { nextTurn } from '../../base/turns.ts'
 
 /** Smaller frames, which include all probes, are cheap enough to handle as they arrive. */
 const SMALL_BYTES = 4 * 1024
-/** The fewest statements in a piece of a frame. Anti-entropy would gossip those of a piece with 16 or fewer. */
-const PIECE_ITEMS = 18
+/** How many statements are verified in one turn. */
+const PIECE_ITEMS = 8
 /** Twice what an honest peer sends in answer to one request. What is dropped is requested again. */
 const MAX_QUEUED_BYTES = 4 * 1024 * 1024
-const ITEMS_PREFIX = Buffer.from(encodeFrame({ type: 'items', items: [], last: false }).subarray(0, 7))
-
-type Items = Extract<Frame, { type: 'items' }>
 
 /** Spreads the large frames of anti-entropy over turns of the event loop. */
 export interface FrameQueue {
@@ -20,9 +17,9 @@ export interface FrameQueue {
 }
 
 export interface FrameQueueInit {
-  deliver(peer: NodeId, bytes: Uint8Array): void
-  isFirstSync(): boolean
-  fleetSize(): number
+  /** Undefined for an invalid frame. */
+  decode(peer: NodeId, bytes: Uint8Array): Frame | undefined
+  deliver(peer: NodeId, frame: Frame): void
   onError(error: unknown): void
 }
 
@@ -31,26 +28,21 @@ interface Queue {
   bytes: number
 }
 
-export function createFrameQueue({ deliver, isFirstSync, fleetSize, onError }: FrameQueueInit): FrameQueue {
+export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): FrameQueue {
   const queues = new Map<NodeId, Queue>()
-  let lastSize = Number.POSITIVE_INFINITY
-
-  /** Frames are split only while they bring new members. Otherwise a piece may have little news, and be gossiped. */
-  function isCatchingUp(): boolean {
-    const grown = fleetSize() - lastSize
-    lastSize = fleetSize()
-    return isFirstSync() || grown >= PIECE_ITEMS
-  }
 
   async function drain(peer: NodeId, queue: Queue): Promise<void> {
+    const isDroppedByNextTurn = (): Promise<boolean> => nextTurn().then(() => queues.get(peer) !== queue)
     try {
-      for (let frame = queue.frames.shift(); frame !== undefined; frame = queue.frames.shift()) {
-        for (const piece of isCatchingUp() ? piecesOf(frame) : [frame]) {
-          await nextTurn()
-          if (queues.get(peer) !== queue) return
+      for (let bytes = queue.frames.shift(); bytes !== undefined; bytes = queue.frames.shift()) {
+        if (await isDroppedByNextTurn()) return
+        const frame = decode(peer, bytes)
+        if (frame === undefined) return
+        for (const piece of piecesOf(frame)) {
+          if (await isDroppedByNextTurn()) return
           deliver(peer, piece)
         }
-        queue.bytes -= sizeOf(frame)
+        queue.bytes -= sizeOf(bytes)
       }
     } finally {
       if (queues.get(peer) === queue) queues.delete(peer)
@@ -60,9 +52,13 @@ export function createFrameQueue({ deliver, isFirstSync, fleetSize, onError }: F
   return {
     frame(peer, bytes) {
       const queue = queues.get(peer)
-      // The end of an answer must not overtake its start, or the sync would count as complete.
-      if (bytes.byteLength <= SMALL_BYTES && !(queue && itemsIn(bytes)?.last)) deliver(peer, bytes)
-      else if (queue === undefined) {
+      if (bytes.byteLength <= SMALL_BYTES) {
+        const frame = decode(peer, bytes)
+        if (frame === undefined) return
+        // The end of an answer must not overtake its start, or the sync would count as complete.
+        if (queue === undefined || frame.type !== 'items' || !frame.last) return deliver(peer, frame)
+      }
+      if (queue === undefined) {
         const started = { frames: [bytes], bytes: sizeOf(bytes) }
         queues.set(peer, started)
         drain(peer, started).catch(onError)
@@ -78,26 +74,14 @@ export function createFrameQueue({ deliver, isFirstSync, fleetSize, onError }: F
 /** Small frames count as large ones, which bounds their number. */
 const sizeOf = ({ byteLength }: Uint8Array): number => Math.max(SMALL_BYTES, byteLength)
 
-/** Undefined for any other frame, and for an invalid one, which its receiver has to report. */
-function itemsIn(bytes: Uint8Array): Items | undefined {
-  if (!ITEMS_PREFIX.equals(bytes.subarray(0, ITEMS_PREFIX.length))) return undefined
-  try {
-    return decodeFrame(bytes) as Items
-  } catch {
-    return undefined
-  }
-}
-
 /** Cuts only before a record, since a member's status is derived from all the statements that come with it. */
-function piecesOf(bytes: Uint8Array): Uint8Array[] {
-  const { items = [], last = false } = itemsIn(bytes) ?? {}
-  const size = items.length / Math.floor(items.length / (PIECE_ITEMS + 1))
-  const starts = [0]
-  for (let at = PIECE_ITEMS; at <= items.length - PIECE_ITEMS; at++)
-    if (items[at]![0] === 'record' && at >= Math.max(starts.length * size, starts.at(-1)! + PIECE_ITEMS))
-      starts.push(at)
-  if (starts.length === 1) return [bytes]
-  return starts.map((start, at) =>
-    encodeFrame({ type: 'items', items: items.slice(start, starts[at + 1]), last: last && at === starts.length - 1 }),
-  )
+function* piecesOf(frame: Frame): Generator<Frame> {
+  if (frame.type !== 'items') return yield frame
+  let start = 0
+  for (const [at, [kind]] of frame.items.entries()) {
+    if (kind !== 'record' || at < start + PIECE_ITEMS) continue
+    yield { type: 'items', items: frame.items.slice(start, at), last: false, continues: true }
+    start = at
+  }
+  yield { ...frame, items: frame.items.slice(start) }
 }

@@ -3,13 +3,13 @@ import type { Logger } from 'pino'
 import {
   decodeFrame,
   encodeFrame,
-  type Frame,
   type Membership,
   type MembershipEffect,
   type MembershipInput,
 } from '../../../membership/index.ts'
-import { type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { type Millis, toFleetError } from '../../../protocol/index.ts'
 import { DialError, type Network, type NetworkEvents } from '../../network/index.ts'
+import { createFrameQueue } from './frame-queue.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
 /** A timer can fire a millisecond early, which would cost a second wake-up. */
@@ -61,16 +61,18 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
     }, delayMs)
   }
 
-  const takeFrame = (peer: NodeId, bytes: Uint8Array): void => {
-    let frame: Frame
-    try {
-      frame = decodeFrame(bytes)
-    } catch (error) {
-      log.warn({ peer }, `disconnecting peer ${peer} after an invalid frame: ${toFleetError(error).message}`)
-      return network.disconnect(peer)
-    }
-    input({ type: 'frame', peer, frame })
-  }
+  const frames = createFrameQueue({
+    decode(peer, bytes) {
+      try {
+        return decodeFrame(bytes)
+      } catch (error) {
+        log.warn({ peer }, `disconnecting peer ${peer} after an invalid frame: ${toFleetError(error).message}`)
+        return void network.disconnect(peer)
+      }
+    },
+    deliver: (peer, frame) => input({ type: 'frame', peer, frame }),
+    onError: error => log.error({ err: error }, 'failed to handle a membership frame'),
+  })
 
   const perform = (effect: MembershipEffect, step: number): void => {
     switch (effect.type) {
@@ -134,8 +136,11 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
     },
     events: {
       linkUp: peer => input({ type: 'linkUp', peer }),
-      linkDown: peer => input({ type: 'linkDown', peer }),
-      frame: takeFrame,
+      linkDown(peer) {
+        frames.drop(peer)
+        input({ type: 'linkDown', peer })
+      },
+      frame: frames.frame,
       heard: peer => input({ type: 'heard', peer }),
       discovered: (peer, addresses) => input({ type: 'join', addresses, peer }),
     },

@@ -58,9 +58,19 @@ export async function instancesInTurns(members: readonly MemberSnapshot[]): Prom
   return instancesOf(members)
 }
 
+/** One service's part of `instancesOf`, in no particular order. */
+export function instancesOfService(members: readonly MemberSnapshot[], service: string): ServiceInstance[] {
+  const instances: ServiceInstance[] = []
+  for (const member of listed(members))
+    for (const instance of instancesOn(member)) if (instance.service === service) instances.push(instance)
+  return instances
+}
+
+const listed = (members: readonly MemberSnapshot[]): MemberSnapshot[] =>
+  withoutSuperseded(members).filter(({ status }) => status !== 'left')
+
 function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
-  return withoutSuperseded(members)
-    .filter(({ status }) => status !== 'left')
+  return listed(members)
     .flatMap(instancesOn)
     .sort((a, b) => order(a.service, b.service) || order(a.nodeName, b.nodeName) || order(a.node, b.node))
 }

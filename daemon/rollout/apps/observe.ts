@@ -23,7 +23,7 @@ import {
   placementAfter,
   selectorsOf,
 } from '../../../rollout/index.ts'
-import { mapInTurns } from '../../base/turns.ts'
+import { mapInTurns, nextTurn, sortInTurns } from '../../base/turns.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
 import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import { selectorOf, type TagMatcher } from './selector.ts'
@@ -85,12 +85,11 @@ export async function observeLayer(
     (asks === 'off-target' || (layer?.health ?? member.health) === 'passing')
   const chosen = [...gossiped.filter(seen => !seemsFine(seen)), ...(asks === 'all' ? gossiped.filter(seemsFine) : [])]
   const { compare } = new Intl.Collator('en', { numeric: true })
-  const involved = (await ask(gossiped, chosen, name, peers, signal))
-    .filter(({ member, layer }) =>
-      isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
-    )
-    .sort((a, b) => compare(a.member.name, b.member.name))
-  return { value, manifest, involved: await withConvergence(involved, value, group) }
+  const involved = (await ask(gossiped, chosen, name, peers, signal)).filter(({ member, layer }) =>
+    isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
+  )
+  const byName = await sortInTurns(involved, (a, b) => compare(a.member.name, b.member.name))
+  return { value, manifest, involved: await withConvergence(byName, value, group) }
 }
 
 /** Asks the first of `chosen` directly, because gossip lags by a second or more and has no per-layer reason. */
@@ -104,7 +103,9 @@ async function ask(
   const asked = chosen.filter(({ member }) => canBeAsked(member)).slice(0, MAX_ASKED)
   const limit = pLimit(CONCURRENCY)
   const askOne = async (seen: Observed): Promise<Observed> => {
-    const report = await limit(() => peers.report(seen.member.id, layer, signal)).catch(() => undefined)
+    const report = await limit(() => nextTurn().then(() => peers.report(seen.member.id, layer, signal))).catch(
+      () => undefined,
+    )
     if (report === undefined) return { ...seen, isSilent: true }
     return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
   }

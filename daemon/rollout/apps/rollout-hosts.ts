@@ -9,6 +9,7 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 import { type AppState, hasBit, isFenced, isOver } from '../../../rollout/index.ts'
+import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { awaitedOffline, isOffline } from './devices.ts'
 import { type AppPeers, canBeAsked } from './peers.ts'
 import type { LayerProgressReport } from './progress-feed.ts'
@@ -31,8 +32,9 @@ export async function rolloutHosts(
   { peers, find, now }: Lookup,
   signal: AbortSignal,
 ): Promise<RolloutHost[]> {
-  const hosts = plan.body.roster.map(
-    (node, at): RolloutHost => ({
+  const hosts = await mapInTurns(
+    plan.body.roster.entries(),
+    ([at, node]): RolloutHost => ({
       node,
       name: find(node)?.name ?? node,
       ...outcomeOf(value, node, at),
@@ -41,16 +43,16 @@ export async function rolloutHosts(
   )
   const holders = new Set(value.permits.map(({ node }) => node))
   const reachable = hosts.filter(({ node }) => isReachable(find(node)))
-  const followed = new Set(
-    [
-      ...reachable.filter(({ node }) => holders.has(node)),
-      ...BY_URGENCY.flatMap(each => reachable.filter(({ node, outcome }) => outcome === each && !holders.has(node))),
-    ].slice(0, MAX_FOLLOWED),
-  )
+  const followed = [
+    ...reachable.filter(({ node }) => holders.has(node)),
+    ...BY_URGENCY.flatMap(each => reachable.filter(({ node, outcome }) => outcome === each && !holders.has(node))),
+  ].slice(0, MAX_FOLLOWED)
   const offline = new Set<NodeId>()
   const withProgress = async (host: RolloutHost): Promise<RolloutHost> => {
     const member = find(host.node)
-    if (!followed.has(host) || member === undefined || !canBeAsked(member)) return host
+    if (member === undefined || !canBeAsked(member)) return host
+    // Each host may have to be dialled.
+    await nextTurn()
     // Only a request shows whether a device is online.
     const pushes = member.features.includes('deltas') && member.class !== 'intermittent'
     const report = await (pushes
@@ -60,7 +62,8 @@ export async function rolloutHosts(
     if (isOffline(member, report === undefined, now())) offline.add(host.node)
     return report?.plan === plan.id ? { ...host, ...report.progress } : host
   }
-  const asked = await Promise.all(hosts.map(withProgress))
+  const answers = new Map(await Promise.all(followed.map(async host => [host, await withProgress(host)] as const)))
+  const asked = hosts.map(host => answers.get(host) ?? host)
   const awaited = new Set(awaitedOffline(value, plan.body, find, offline))
   return asked.map(host => (awaited.has(host.node) ? { ...host, awaitedOffline: true } : host))
 }

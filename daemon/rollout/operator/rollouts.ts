@@ -156,6 +156,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       { group, generation: plan.body.generation, image: plan.body.version, result: answer.type },
       `plan ${plan.body.generation} for group ${group} was submitted`,
     )
+    await nextTurn()
     return statusOrThrow(answer, `plan ${plan.body.generation} for group ${group}`, plan.body.layer)
   }
 

@@ -8,8 +8,12 @@ const sizes = new WeakMap<object, number>()
 function bytesOf(items: readonly object[]): number {
   let bytes = items.length < 16 ? 0 : 2
   for (const item of items) {
-    if (!sizes.has(item)) sizes.set(item, encode(item).byteLength)
-    bytes += sizes.get(item)!
+    let size = sizes.get(item)
+    if (size === undefined) {
+      size = encode(item).byteLength
+      sizes.set(item, size)
+    }
+    bytes += size
   }
   return bytes
 }

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { inTurn, mapInTurns } from '../../../daemon/base/turns.ts'
+import { inTurn, mapInTurns, sortInTurns } from '../../../daemon/base/turns.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -31,4 +31,10 @@ test('work that arrives in a burst waits for later rounds, in order', async () =
   done.push('returned')
   await Promise.all(results)
   expect(done).toEqual([0, 'returned', 1, 2])
+})
+
+test.each([0, 256, 257, 3_000])('sorting %i items in turns keeps equal ones in their order', async length => {
+  const items = Array.from({ length }, (_, at) => ({ at, key: (at * 7_919) % 101 }))
+  const byKey = (a: { key: number }, b: { key: number }) => a.key - b.key
+  expect(await sortInTurns(items, byKey)).toEqual(items.toSorted(byKey))
 })

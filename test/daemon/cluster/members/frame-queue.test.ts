@@ -17,70 +17,76 @@ const itemsOf = (members: number, last: boolean): Items => ({
   last,
 })
 
-function setUp(isFirstSync: boolean) {
-  const delivered: Uint8Array[] = []
+function setUp() {
+  const delivered: Frame[] = []
+  let steps = 0
   const queue = createFrameQueue({
-    deliver: (_peer, bytes) => void delivered.push(bytes),
-    isFirstSync: () => isFirstSync,
-    fleetSize: () => 1,
+    decode(_peer, bytes) {
+      steps += 1
+      return bytes[0] === 0 ? undefined : decodeFrame(bytes)
+    },
+    deliver(_peer, frame) {
+      steps += 1
+      delivered.push(frame)
+    },
     onError: error => expect.unreachable(String(error)),
   })
-  /** How many frames were delivered in each round of the event loop. */
+  /** How many frames were decoded or delivered in each round of the event loop. */
   async function drain(): Promise<number[]> {
     const counts: number[] = []
     while (counts.at(-1) !== 0) {
-      const before = delivered.length
+      const before = steps
       await nextRound()
-      counts.push(delivered.length - before)
+      counts.push(steps - before)
     }
     return counts
   }
   const send = (frame: Frame): void => queue.frame(PEER, encodeFrame(frame))
-  return { queue, send, drain, delivered, frames: () => delivered.map(decodeFrame) }
+  return { queue, send, drain, delivered }
 }
 
-test('the first sync is delivered in pieces of whole members, one in each round of the event loop', async () => {
-  const { send, drain, frames } = setUp(true)
+test('a large frame is delivered in pieces of whole members, one in each round of the event loop', async () => {
+  const { send, drain, delivered } = setUp()
   const whole = itemsOf(50, true)
   send(whole)
   expect(Math.max(...(await drain()))).toBe(1)
-  const pieces = frames() as Items[]
+  const pieces = delivered as Items[]
   expect(pieces.flatMap(({ items }) => items)).toEqual(whole.items)
   expect(pieces.map(({ last }) => last).indexOf(true)).toBe(pieces.length - 1)
   for (const { items } of pieces) {
     expect(items[0]![0]).toBe('record')
-    expect(items.length).toBeGreaterThan(16)
-    expect(items.length).toBeLessThan(40)
+    expect(items.length).toBeLessThan(12)
   }
+  expect(pieces.findIndex(({ continues }) => !continues)).toBe(pieces.length - 1)
 })
 
 test('a probe overtakes queued frames, and the end of an answer does not', async () => {
-  const { send, drain, frames } = setUp(false)
+  const { send, drain, delivered } = setUp()
   const [start, end] = [itemsOf(50, false), itemsOf(1, true)]
   for (const frame of [start, end, PROBE]) send(frame)
   await drain()
-  expect(frames()).toEqual([PROBE, start, end])
+  expect([delivered[0], delivered.at(-1)]).toEqual([PROBE, end])
 })
 
 test('the frames of a link that went down are dropped', async () => {
-  const { queue, send, drain, delivered } = setUp(true)
+  const { queue, send, drain, delivered } = setUp()
   send(itemsOf(50, true))
   queue.drop(PEER)
   await drain()
   expect(delivered).toEqual([])
 })
 
-test('an invalid frame is delivered as it is, so that its sender is disconnected', async () => {
-  const { queue, drain, delivered } = setUp(true)
-  const cut = encodeFrame(itemsOf(50, true)).subarray(0, 10_000)
-  queue.frame(PEER, cut)
+test('nothing that is queued behind an invalid frame is delivered', async () => {
+  const { queue, send, drain, delivered } = setUp()
+  queue.frame(PEER, new Uint8Array(10_000))
+  send(itemsOf(50, true))
   await drain()
-  expect(delivered).toEqual([cut])
+  expect(delivered).toEqual([])
 })
 
 test('a peer cannot queue more than 4 MiB', async () => {
-  const { send, drain, delivered } = setUp(false)
+  const { send, drain, delivered } = setUp()
   for (let sent = 0; sent < 100; sent++) send(itemsOf(100, false))
   await drain()
-  expect(Buffer.concat(delivered).byteLength).toBeLessThanOrEqual(4 * 2 ** 20)
+  expect(Buffer.concat(delivered.map(encodeFrame)).byteLength).toBeLessThanOrEqual(4 * 2 ** 20)
 })

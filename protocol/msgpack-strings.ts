@@ -1,0 +1,19 @@
+// Stands in for msgpackr-extract, the native module that a bundle cannot load. Without one, msgpackr decodes strings of
+// up to 64 bytes, such as node ids and digests, a byte at a time, which is slow until V8 has optimized the loop.
+
+const STR_8 = 0xd9
+
+let source: Buffer = Buffer.alloc(0)
+
+/** The string whose header is at `start`. `assertPlain` has checked its length. */
+export function extractStrings(start: number, _end: number, buffer: ArrayBuffer): string {
+  if (source.buffer !== buffer) source = Buffer.from(buffer)
+  const tag = source[start]!
+  const lengthBytes = tag < STR_8 ? 0 : 1 << (tag - STR_8)
+  const from = start + 1 + lengthBytes
+  return source.toString(
+    'utf8',
+    from,
+    from + (lengthBytes === 0 ? tag & 0x1f : source.readUIntBE(start + 1, lengthBytes)),
+  )
+}
