@@ -134,7 +134,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       onlyEnglish(),
       jobs.plugin,
       lazyLibraries(),
-      nativeSha256(),
+      smallerModules(),
       {
         name: 'instead',
         setup({ onResolve }) {
@@ -185,14 +185,22 @@ function lazyLibraries() {
 }
 
 /**
- * Noise loads a WebAssembly SHA-256 that it does not use under Node, at the cost of a megabyte of memory.
+ * Replaces two modules that cost memory for nothing. Noise loads a WebAssembly SHA-256 that it does not use under Node,
+ * and an import of `node:process` reads every lazy property, which opens stdin.
  * @returns {import('esbuild').Plugin}
  */
-function nativeSha256() {
-  const contents = "import { hash } from 'node:crypto'; export const digest = data => hash('sha256', data, 'buffer')"
+function smallerModules() {
+  const sha256 = "import { hash } from 'node:crypto'; export const digest = data => hash('sha256', data, 'buffer')"
+  const namespace = 'global-process'
   return {
-    name: 'native-sha256',
-    setup: ({ onLoad }) => onLoad({ filter: /\/@chainsafe\/as-sha256\/.*index\.js$/ }, () => ({ contents })),
+    name: 'smaller-modules',
+    setup({ onResolve, onLoad }) {
+      onLoad({ filter: /\/@chainsafe\/as-sha256\/.*index\.js$/ }, () => ({ contents: sha256 }))
+      onResolve({ filter: /^node:process$/ }, ({ path, kind }) =>
+        kind === 'import-statement' ? { path, namespace } : undefined,
+      )
+      onLoad({ filter: /./, namespace }, () => ({ contents: 'export default process' }))
+    },
   }
 }
 

@@ -116,7 +116,7 @@ export async function sandbox(): Promise<Sandbox> {
     if (isClosed) throw new Error(`cannot start ${options.name}: the sandbox is closed`)
     const child = spawn(program, behind, {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, NODE_OPTIONS: '' },
+      env: { ...inherited(), NODE_OPTIONS: '' },
     })
     const sink = createWriteStream(logFile, { flags: 'a' })
     let text = ''
@@ -198,7 +198,7 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
     const child = execFile(
       process.execPath,
       [FLEETCTL, ...args],
-      { env: { ...process.env, ...env }, maxBuffer: 64 * 1024 * 1024 },
+      { env: { ...inherited(), ...env }, maxBuffer: 64 * 1024 * 1024 },
       (error, stdout, stderr) => {
         done({ code: error === null ? 0 : typeof error.code === 'number' ? error.code : 1, stdout, stderr })
       },
@@ -226,3 +226,6 @@ function killOrphans(dir: string): void {
     }
   }
 }
+
+/** The machine's extra certificates triple the time that Node takes to start, and tests reach nothing that needs them. */
+const inherited = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: undefined })

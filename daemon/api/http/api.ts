@@ -1,8 +1,9 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
+import type { Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 import { connectionLimit, hasFreeDescriptors } from '../../base/descriptors.ts'
+import { loadHttps } from '../../base/lazy-tls.ts'
 import type { Access } from './access.ts'
 import type { App, AppInit, Caller } from './app.ts'
 import { evictBeyond } from './connections.ts'
@@ -137,7 +138,7 @@ function guarded(access: Access, { log, deployers }: ApiInit): ListenerKind {
   const check = createTokenCheck(access, log)
   const hostRule = certified(host => access.identity.names(host))
   return {
-    create: () => createTlsServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT_MS }),
+    create: () => loadHttps().createServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT_MS }),
     admit(request) {
       assertNotFromAPage(request, hostRule)
       if (offersKey(request)) return deployerOf(request, deployers)

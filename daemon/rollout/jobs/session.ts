@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import type { Duplex, Readable } from 'node:stream'
-import { createServer, type TLSSocket } from 'node:tls'
+import type { TLSSocket } from 'node:tls'
 import {
   FleetError,
   type KeyPair,
@@ -21,6 +21,7 @@ import {
   runMessages,
   runRequestSchema,
 } from '../../../protocol/run-session.ts'
+import { loadTls } from '../../base/lazy-tls.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
 
@@ -82,7 +83,8 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
 function handshake(stream: Duplex, signal: AbortSignal): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     signal.addEventListener('abort', () => reject(new FleetError('unavailable', 'the client has gone')))
-    createServer({ ...RUN_TLS, pskCallback: () => RUN_PSK.psk })
+    loadTls()
+      .createServer({ ...RUN_TLS, pskCallback: () => RUN_PSK.psk })
       .once('secureConnection', resolve)
       .once('tlsClientError', reject)
       .emit('connection', stream)

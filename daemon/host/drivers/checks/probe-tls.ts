@@ -2,9 +2,10 @@ import { X509Certificate } from 'node:crypto'
 import type { RequestOptions } from 'node:https'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
-import { checkServerIdentity, type PeerCertificate } from 'node:tls'
+import type { PeerCertificate } from 'node:tls'
 import type { CheckConfig } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import { loadTls } from '../../../base/lazy-tls.ts'
 import { readAppFile } from '../slots/app-file.ts'
 
 /** Several times the size of a distribution's whole bundle. */
@@ -24,7 +25,7 @@ export async function tlsOptionsOf(tls: CheckConfig['tls'], shell: Shell): Promi
       : {
           // RFC 6066, 3: an address is not sent as a server name.
           servername: isIP(serverName) === 0 ? serverName : '',
-          checkServerIdentity: (_host, certificate) => checkServerIdentity(serverName, certificate),
+          checkServerIdentity: (_host, certificate) => loadTls().checkServerIdentity(serverName, certificate),
         }),
   }
 }

@@ -1,8 +1,9 @@
 import http from 'node:http'
-import https from 'node:https'
+import type https from 'node:https'
 import { connect } from 'node:net'
 import { type CheckConfig, splitHostPort } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import { loadHttps } from '../../../base/lazy-tls.ts'
 import { withDeadline } from '../../../base/time-limit.ts'
 import { runHook } from '../hooks.ts'
 import type { Check } from './health.ts'
@@ -41,7 +42,7 @@ function probeHttp(
   const { http: url, timeout } = check
   return new Promise(resolve => {
     const late = `${url} did not answer within ${timeout} ms`
-    const { get } = /^https:/i.test(url) ? https : http
+    const { get } = /^https:/i.test(url) ? loadHttps() : http
     // No keep-alive: a reused connection would not show whether the server accepts new ones.
     const request = get(url, { ...tls, signal, agent: false, headers: { 'user-agent': 'fleetd' } }, response => {
       const { statusCode = 0 } = response
