@@ -2,6 +2,7 @@ import { type Digest, isReachable, type NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { needsRelay } from '../network/index.ts'
 import { type Distance, distanceBetween } from './distance.ts'
+import type { ImageHints } from './hints.ts'
 
 /** What image transfer needs to know about other members. */
 export interface TransferPeers {
@@ -20,16 +21,17 @@ export interface TransferPeers {
 export const imagePeersOf = (
   { network, directory, labels }: NodeContext,
   replicaHolders: (image: Digest) => readonly NodeId[],
+  hints: Pick<ImageHints, 'holders'>,
 ): TransferPeers => ({
   providers(image) {
-    const holders = replicaHolders(image)
+    const holders = [...replicaHolders(image), ...hints.holders(image)]
     return directory
       .all()
       .filter(member => member.id !== network.self && isReachable(member))
       .filter(member => member.images.includes(image) || holders.includes(member.id))
       .map(member => member.id)
   },
-  isSeed: (peer, image) => directory.find(peer)?.whole.includes(image) === true,
+  isSeed: (peer, image) => directory.find(peer)?.whole.includes(image) === true || hints.holders(image).includes(peer),
   isNear: peer => distanceTo({ network, directory, labels }, peer) === 'near',
   isRemote: peer => distanceTo({ network, directory, labels }, peer) === 'remote',
   knowsPatches: peer => directory.find(peer)?.features.includes('releases') === true,

@@ -19,6 +19,8 @@ import { PROPOSE_TIMEOUT_MS, QUEUE_TIMEOUT_MS } from './proposal-server.ts'
 export const PROPOSE_SERVICE = 'ledger-propose'
 /** Longer than the voter's own timeouts, so that one that is only busy does not get a competing proposer. */
 const FORWARD_TIMEOUT_MS = QUEUE_TIMEOUT_MS + PROPOSE_TIMEOUT_MS + 9_000
+/** How long a voter waits for a batch before it writes a release itself. A leave allows 4 s for that. */
+const JOIN_BATCH_MS = 2_500
 /** How long a voter that did not answer or reached no majority is asked last. */
 const SKIP_VOTER_MS = 60_000
 /** How often to check that the voter being waited for is still alive. */
@@ -82,15 +84,17 @@ export function createForwarder(init: {
 
   return async (value, action, signal) => {
     const { group } = value
+    const isOptional = value.voters.includes(network.self) && !isForwardableToAll(action)
+    const limit = isOptional ? timeLimit(JOIN_BATCH_MS, signal) : signal
     let failure: Forwarded = {}
     for (const voter of candidates(value, action)) {
       try {
-        return { outcome: await ask(voter, { group, action }, signal) }
+        return { outcome: await ask(voter, { group, action }, limit) }
       } catch (error) {
         // Skip the voter even if the caller's shorter timeout fired, or every retry would go to the same one.
         skippedAt.set(voter, now())
         failure = { error: toFleetError(error).message }
-        if (signal.aborted) break
+        if (limit.aborted) break
       }
     }
     return failure

@@ -5,6 +5,7 @@ import {
   type LedgerAction,
   type LedgerValue,
   noticeSpacingMs,
+  type Position,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -51,6 +52,8 @@ export class GroupLedger {
   /** Set once the ledger is followed. */
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
+  /** The first announced value that this node could not get. */
+  #lacking: Position | undefined
 
   constructor(group: string, deps: GroupLedgerDeps) {
     this.view = new GroupView(group, deps.trust)
@@ -146,7 +149,7 @@ export class GroupLedger {
     void resolved?.then(bytes => {
       const notice = bytes === undefined ? 'ignore' : openNotice(this.#deps, bytes)
       if (typeof notice !== 'string' && notice.value.group === view.group) this.receive(notice)
-      else if (this.#isFollowed && view.isBehind(body)) this.verifySoon()
+      else if (this.#isFollowed && view.isBehind(body)) this.#missed(body)
     })
     return resolved !== undefined
   }
@@ -212,6 +215,17 @@ export class GroupLedger {
     return this.#pollTimer !== undefined
   }
 
+  /** Asks another neighbour soon. The sender may only be busy, and then so are the voters that a read would dial. */
+  #missed(position: Position): void {
+    if (this.#isLacking) return
+    this.#lacking = position
+    this.#schedulePoll()
+  }
+
+  get #isLacking(): boolean {
+    return this.#lacking !== undefined && this.view.isBehind(this.#lacking)
+  }
+
   #emit(value: LedgerValue): void {
     this.useVotersOf(value)
     this.#deps.onValue(value)
@@ -255,7 +269,7 @@ export class GroupLedger {
     const { value } = this.view
     if (value === undefined) return random.int(1_000)
     if (this.#needsQuorumRead) return random.int(VERIFY_JITTER_MS)
-    const intervalMs = !isActive(value) ? IDLE_POLL_MS : ACTIVE_POLL_MS
+    const intervalMs = isActive(value) || this.#isLacking ? ACTIVE_POLL_MS : IDLE_POLL_MS
     const budget = value.plan === null ? 0 : (plans.get(value.plan)?.body.maxUnavailable ?? 0)
     return noticeSpacingMs(budget) + intervalMs / 2 + random.int(intervalMs)
   }
@@ -282,6 +296,11 @@ export class GroupLedger {
     if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
     else if (this.#needsQuorumRead || (isActive(known) && known.voters.includes(network.self)))
       await this.read(stopping)
-    else await this.catchUp()
+    else {
+      await this.catchUp()
+      // A neighbour has answered, and lacks the value too.
+      if (this.#isLacking) this.verifySoon()
+      this.#lacking = undefined
+    }
   }
 }

@@ -25,7 +25,9 @@ import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 /** How often a proposal follows the ledger to other voters. */
 const MAX_MOVES = 3
 /** How long a read waits for the proposing voter before it asks all. It covers that voter's wait for a batch. */
-const HEDGE_MS = 3_000
+const HEDGE_MS = 2_000
+/** A permit holder waits longer the more there are: if that voter is only busy, they would all dial the others. */
+const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
 export interface QuorumDeps extends Peers {
   readonly plans: Pick<Plans, 'get'>
@@ -71,7 +73,10 @@ export class Quorum {
     const forwarded = forward(first, null, signal).then(({ outcome }) =>
       outcome?.type === 'committed' && this.#view.isKnownEra(outcome.value) ? outcome.value : null,
     )
-    const prompt = await withDeadline(signal, HEDGE_MS, limit => unlessAborted(forwarded, limit))
+    const { permits } = this.#view.value!
+    const holders = permits.some(({ node }) => node === network.self) ? permits.length : 0
+    const hedgeMs = Math.max(HEDGE_MS, Math.min(HOLDER_HEDGE_MS.most, HOLDER_HEDGE_MS.perPermit * holders))
+    const prompt = await withDeadline(signal, hedgeMs, limit => unlessAborted(forwarded, limit))
     if (prompt !== undefined) return prompt ?? this.read(signal)
     const direct = this.read(signal)
     return Promise.race([forwarded.then(value => value ?? direct), direct.then(value => value ?? forwarded)])

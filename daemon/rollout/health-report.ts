@@ -41,21 +41,28 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   let sources: HealthSources | undefined
   let reported: SelfVitals | undefined
   let isScheduled = false
-  let later: NodeJS.Timeout | undefined
+  /** The steps that have not been reported, and when they will be at the latest. */
+  let withheld:
+    | { readonly steps: readonly string[]; readonly until: number; readonly timer: NodeJS.Timeout }
+    | undefined
   const send = (vitals: SelfVitals): void => {
-    clearTimeout(later)
-    later = undefined
+    clearTimeout(withheld?.timer)
+    withheld = undefined
     reported = vitals
     directory.members()?.setVitals(vitals)
   }
-  /** Reports the current steps once they have stood still for `delayMs`, and after `leftMs` in any case. */
-  const sendIfStuck = (delayMs: number, leftMs: number): void => {
-    const before = stepsOf(sources!)
-    const check = (): void =>
-      leftMs > delayMs && stepsOf(sources!) !== before
-        ? sendIfStuck(delayMs, leftMs - delayMs)
-        : send(vitalsOf(sources!))
-    later = setTimeout(check, Math.min(delayMs, leftMs)).unref()
+  /** Reports the current steps once one has stood still for `delayMs`. False if one is as it was at the last call. */
+  const postpone = (delayMs: number): boolean => {
+    const [steps, now] = [stepsOf(sources!), performance.now()]
+    const hasMoved = steps.length > 0 && !withheld?.steps.some(step => steps.includes(step))
+    if (withheld !== undefined && (!hasMoved || now >= withheld.until)) return false
+    const until = withheld?.until ?? now + MAX_DELAY_MS
+    const sendIfStuck = (): void => {
+      if (!postpone(delayMs)) send(vitalsOf(sources!))
+    }
+    clearTimeout(withheld?.timer)
+    withheld = { steps, until, timer: setTimeout(sendIfStuck, Math.min(delayMs, until - now)).unref() }
+    return true
   }
   return {
     changed() {
@@ -78,7 +85,7 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
         const whole = reported.images.slice(0, reported.whole)
         for (const image of incoming.images)
           if (!whole.includes(image) && sources.replicator.isWhole(image)) sources.hints.tell(image)
-        if (later === undefined) sendIfStuck(delayMs, MAX_DELAY_MS)
+        postpone(delayMs)
       })
     },
     setSources(given) {
@@ -88,8 +95,13 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
 }
 
 /** A host that waits for its turn is not stuck while the queue moves. */
-const stepsOf = ({ layers }: HealthSources): string =>
-  layers.map(layer => (layer.holdsPermit() ? layer.status().state : layer.updatedHosts())).join()
+const stepsOf = ({ layers }: HealthSources): string[] =>
+  layers
+    .filter(layer => layer.wanted() !== null)
+    .map(layer => {
+      const { state } = layer.status()
+      return `${layer.name} ${layer.holdsPermit() || state === 'fetching' ? state : layer.updatedHosts()}`
+    })
 
 function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals, isSpare: boolean): Incoming {
   const moving = layers.filter(layer => layer.wanted() !== null)

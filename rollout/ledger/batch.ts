@@ -1,5 +1,5 @@
 import { LIMITS } from '../../protocol/index.ts'
-import { isPerApp, type LedgerAction, type LedgerValue } from './value.ts'
+import { isPerApp, type LedgerAction, type LedgerValue, type Permit } from './value.ts'
 
 // How many hosts' requests share one write, and how long they wait for each other.
 
@@ -61,12 +61,29 @@ const LINGER_MS = { perPermit: 60, most: 1_200 }
 /** A write is worth making once it has this many requests for each permit that is held. */
 const FULL_SHARE = 1 / 3
 
+/** How many permits each app's hosts hold. Those for a whole host, such as drains, are left out. */
+export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
+  const counts = new Map<string, number>()
+  for (const { app } of permits) if (app !== undefined) counts.set(app, (counts.get(app) ?? 0) + 1)
+  return counts
+}
+
+/** The permits of the least busy app that asks for one or releases one. Without such a request, of the busiest app. */
+function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue): number {
+  const counts = permitsByApp(permits)
+  const apps = write.flatMap(({ action }) => {
+    if (action?.type === 'grant') return [action.app]
+    return action?.type === 'release' ? [permits.find(({ token }) => token === action.token)?.app] : []
+  })
+  return Math.min(Math.max(0, ...counts.values()), ...apps.map(app => counts.get(app ?? '') ?? 0))
+}
+
 /**
- * How long the oldest request of a write waits for more. The more hosts are at work, the less one of them matters, so
- * that grows with the permits. Up to three permits cause no wait, and a backlog is worked off at once.
+ * How long the oldest request of a write waits for more. The more of an app's hosts are at work, the less one of them
+ * matters, so that grows with its permits. Up to three permits cause no wait, and a backlog is worked off at once.
  */
 export function lingerMs(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
-  const permits = takesBatches(value) ? value!.permits.length : 0
+  const permits = takesBatches(value) ? permitsBeside(write, value!) : 0
   const isFull = write.length < waiting || write.length >= Math.min(MAX_BATCH, FULL_SHARE * permits)
   const mayWait = write.every(({ action, isSuspect }) => isRoutine(action) && isSuspect !== true)
   return mayWait && !isFull ? Math.min(LINGER_MS.most, LINGER_MS.perPermit * permits) : 0

@@ -1,4 +1,4 @@
-import { takesBatches } from './batch.ts'
+import { permitsByApp, takesBatches } from './batch.ts'
 import { appsOf } from './read.ts'
 import type { LedgerValue } from './value.ts'
 
@@ -10,7 +10,7 @@ const stagesIn = (value: LedgerValue): string =>
   ])
 
 const SPACING_MS = { perPermit: 200, most: 4_000 }
-/** Waiting hosts are woken at once when this share of the permits has become free. */
+/** Waiting hosts are woken at once when this share of their app's permits has become free. */
 const FREED_SHARE = 1 / 4
 
 /** The longest time for which a write stays unannounced while so many permits are held. */
@@ -20,7 +20,11 @@ export const noticeSpacingMs = (permits: number): number =>
 /** How long after the notice of `last` a voter gossips `value`. One notice covers all the writes in between. */
 export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
-  const held = last.permits.length + value.nextToken - last.nextToken
-  const freed = held - value.permits.length
-  return freed >= FREED_SHARE * held ? 0 : noticeSpacingMs(held)
+  const tokens = new Set(value.permits.map(({ token }) => token))
+  const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]
+  // These were granted and released since the last notice, so their app is not known.
+  const unseen = last.permits.length + value.nextToken - last.nextToken - tokens.size - freed.length
+  const isMuch = ([app, count]: [string, number]): boolean => count >= FREED_SHARE * (count + (held.get(app) ?? 0))
+  const makesRoom = unseen > 0 || freed.some(({ app }) => app === undefined) || [...permitsByApp(freed)].some(isMuch)
+  return makesRoom ? 0 : noticeSpacingMs(Math.max(0, ...held.values()))
 }

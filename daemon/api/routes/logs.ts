@@ -1,6 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type LOG_ROUTES, type NodeId } from '../../../protocol/index.ts'
-import { appState } from '../../../rollout/index.ts'
+import { appState, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { LogHost } from '../../host/logs/index.ts'
 import { jobLogsOf } from '../../rollout/jobs/index.ts'
@@ -14,10 +14,10 @@ const LEDGER_TIMEOUT_MS = 1_000
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
   readonly host: Pick<HostDeps, 'logs'>
-  readonly rollouts: Pick<RolloutDeps, 'groups'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans'>
 }
 
-export function logHandlers({ cluster, host, rollouts: { groups } }: Deps): Handlers<keyof typeof LOG_ROUTES> {
+export function logHandlers({ cluster, host, rollouts: { groups, plans } }: Deps): Handlers<keyof typeof LOG_ROUTES> {
   const { members, find } = memberFinder(cluster)
   return {
     async 'GET /v1/logs/:group/:app'({ params: { group, app }, query }, update, signal) {
@@ -28,11 +28,19 @@ export function logHandlers({ cluster, host, rollouts: { groups } }: Deps): Hand
         members()
           .members()
           .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
+      /** A host reports a new app only when its turn in the rollout is over. */
+      const expected = (): readonly NodeId[] => {
+        const value = groups.known(group)
+        const state = value && appState(value, app, plans.get)
+        if (state?.plan == null || isOver(state.phase)) return []
+        return only === undefined
+          ? state.permits.flatMap(({ node, kind }) => (kind === 'replace' ? [node] : []))
+          : (plans.get(state.plan)?.body.roster ?? [])
+      }
       const withApp = (): Set<NodeId> =>
         new Set([
           ...candidates().flatMap(({ id, layers }) => (layers.some(({ layer }) => layer === app) ? [id] : [])),
-          // A host reports a new app only when its turn is over.
-          ...(groups.known(group)?.permits ?? []).flatMap(permit => (permit.app === app ? [permit.node] : [])),
+          ...expected(),
         ])
       const atFirst = withApp()
       const alive = candidates().flatMap(({ id, status }) => (status === 'alive' ? [id] : []))

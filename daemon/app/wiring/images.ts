@@ -55,11 +55,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
   })
   const endorsements = createEndorsements(store, trust.demand)
   const hints = createImageHints(node)
-  const peers = imagePeersOf(node, image => [
-    ...replicator.holders(image),
-    ...spareCopies.requesters(image),
-    ...hints.holders(image),
-  ])
+  const peers = imagePeersOf(node, image => [...replicator.holders(image), ...spareCopies.requesters(image)], hints)
   const images: Images = createImages({
     store: { ...store, endorse: endorsements.save },
     network: context.memberNetwork,

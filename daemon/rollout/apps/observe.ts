@@ -81,8 +81,9 @@ export async function observeLayer(
   }
   const gossiped = (await mapInTurns(members, observe)).filter(seen => seen !== undefined)
   const seemsFine = ({ member, layer }: Observed): boolean =>
-    layer?.digest === (target ?? layer?.digest) &&
-    (asks === 'off-target' || (layer?.health ?? member.health) === 'passing')
+    layer !== undefined &&
+    layer.digest === (target ?? layer.digest) &&
+    (asks === 'off-target' || (layer.health ?? member.health) === 'passing')
   const chosen = [...gossiped.filter(seen => !seemsFine(seen)), ...(asks === 'all' ? gossiped.filter(seemsFine) : [])]
   const { compare } = new Intl.Collator('en', { numeric: true })
   const involved = (await ask(gossiped, chosen, name, peers, signal)).filter(({ member, layer }) =>

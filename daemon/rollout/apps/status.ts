@@ -198,10 +198,12 @@ function problemOf(
     return `its fleetd ${member.version} is too old for the group's ledger; upgrade it`
   if (layer === undefined && standing?.state === 'unselected') return null
   if (layer === undefined && value.stopped) return 'it is stopped'
+  if (layer === undefined && !member.features.includes('releases'))
+    return `its fleetd ${member.version} is too old to run releases; upgrade it`
   if (layer === undefined)
-    return member.features.includes('releases')
-      ? 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
-      : `its fleetd ${member.version} is too old to run releases; upgrade it`
+    return report === undefined && !isOver(value.phase)
+      ? 'it has not reported the app yet; the rollout is under way'
+      : 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
   if (standing !== undefined && standing.state !== 'unselected') {

@@ -216,6 +216,15 @@ test("a voter's release joins the first voter's batch, if the ledger takes batch
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
+test('a voter stops waiting for a stalled voter in time to write its release itself', async () => {
+  const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
+  cached = ledgerWith({}, 'per-app')
+  peers[0]!.outcome = () => new Promise(() => undefined)
+  const leave = AbortSignal.timeout(4_000)
+  expect((await peers[2]!.forward(value, release, leave)).outcome).toBeUndefined()
+  expect(leave.aborted).toBe(false)
+})
+
 test('a host that may not write asks a voter again that it has passed over', async () => {
   for (const peer of peers) peer.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
   expect(await peers[3]!.forward(value, report, soon())).toEqual({ error: 'alone' })

@@ -157,6 +157,12 @@ test('a host does not report that it waits while other hosts are updated, for fi
   expect(reports).toEqual(['waiting v1 passing'])
 })
 
+test('a host that cannot fetch its image reports that while other hosts are updated', async () => {
+  const { reports, change } = await host(20)
+  await change(...Array.from({ length: 20 }, (_, updated) => ({ ...STEPS[0], updated })))
+  expect(reports).toEqual(['fetching v1 passing'])
+})
+
 test('a host reports only the result of the first rollout of an app', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change(...STEPS.map(step => ({ ...step, updated: 0 })), { ...STEPS[4], wanted: null })

@@ -229,6 +229,15 @@ test('a write waits for more requests until it has one for every three permits',
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
 })
 
+test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('permits for %o do not delay an app', other => {
+  const all = withPermits(21)
+  const permits = all.permits.map((permit, at) => (at === 0 ? permit : { ...permit, ...other }))
+  const [during, after] = [permits, permits.slice(1)].map(held => ({ ...all, permits: held }) as LedgerValue)
+  expect(lingerMs([{ action: grant(0) }], 1, after)).toBe(0)
+  expect(lingerMs([{ action: release(0, 0) }], 1, during)).toBe(0)
+  expect(noticeDelayMs(during!, after!)).toBe(0)
+})
+
 test('an order, a retried action and a backlog do not wait for more requests', () => {
   const busy = withPermits(12)
   expect(lingerMs([{ action: { type: 'pause', reason: '', now: NOW } }], 1, busy)).toBe(0)
