@@ -21,6 +21,12 @@ const EXTRA_PICK_INTERVAL_MS = 20_000
 /** Idle polls after which more peers are picked. Shorter pauses are normal when many busy hosts start at once. */
 const STUCK_AFTER_POLLS = 6
 
+/**
+ * A small download that waits for seeds dials another peer after 2, 8, 18 and 32 s. Seeds that send nothing are usually
+ * busy, or this node is, and the handshakes of a whole group would make that worse.
+ */
+const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(idlePolls / 4))
+
 /** The state of a download, as input to peer selection. */
 export interface DownloadState {
   /** Eligible providers, whether or not they are connected. */
@@ -52,9 +58,11 @@ export function createPeerSelector(init: {
   const { backoff } = init
   const picked = new Set<NodeId>()
   let began: Millis | undefined
+  let isSmall: boolean | undefined
 
   return (now, { providers, downloaders, open, connecting, missing, idle, paced }) => {
     began ??= now
+    isSmall ??= missing < TARGET_PEERS * BYTES_PER_PEER
     for (const peer of picked) if (!open.has(peer) && !connecting.has(peer)) picked.delete(peer)
     // Add a peer after 1, 3 and 7 idle polls: slowly, since connections load busy hosts. From the 12th on, add one per
     // poll, because the connected peers evidently lack the missing chunks.
@@ -88,10 +96,14 @@ export function createPeerSelector(init: {
     const isCrowd = providers.length > MAX_PEERS * Math.max(1, providers.filter(init.isSeed).length)
     const wantsSeed = (enough >= TARGET_PEERS || idle > 1) && !isCrowd && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []
-    const own = [...new Set([...seed, ...others, ...retried])].slice(
-      0,
-      Math.min(room, Math.max(seed.length, picks - picked.size)),
-    )
+    const links = new Set(init.network.links())
+    const awaited = providers.filter(peer => open.has(peer) || connecting.has(peer) || backoff.wasLate(peer))
+    const tried = awaited.filter(peer => init.isSeed(peer) || !links.has(peer)).length
+    let dials = isSmall && awaited.some(init.isSeed) ? peersWorthDialling(idle) - tried : MAX_PEERS
+    const mayConnect = (peer: NodeId): boolean => links.has(peer) || backoff.wasLate(peer) || dials-- > 0
+    const own = [...new Set([...seed, ...others, ...retried])]
+      .filter(mayConnect)
+      .slice(0, Math.min(room, Math.max(seed.length, picks - picked.size)))
     for (const peer of own) picked.add(peer)
     // Reserve slots for this node's own picks, unless there is no peer left to pick.
     const kept = Math.min(Math.max(0, MIN_OWN_PICKS - picked.size), others.filter(peer => !picked.has(peer)).length)

@@ -83,3 +83,17 @@ test('who lacks one chunk asks a neighbour first, though that one downloads from
   const downloaders = nodes(1)
   expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })
+
+test('a small download whose seeds are slow dials more of them ever more rarely', () => {
+  const [providers, open] = [nodes(30), new Set<NodeId>()]
+  const select = createPeerSelector({
+    ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },
+    network: { links: () => [] },
+  })
+  const state = { providers, open, downloaders: [], connecting: new Set<NodeId>(), missing: 2 ** 20, paced: false }
+  const dialled = Array.from({ length: 65 }, (_, idle) => {
+    for (const peer of select(millis(500 * idle), { ...state, idle })) open.add(peer)
+    return open.size
+  })
+  expect([0, 4, 16, 64].map(idle => dialled[idle])).toEqual([1, 2, 3, 5])
+})
