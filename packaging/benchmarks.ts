@@ -71,8 +71,9 @@ const SECTIONS: readonly Section[] = [
     title: 'One fleet, one deploy',
     command: 'fleet',
     method:
-      '100 real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the ' +
-      'deploy, so relays are off, and the probe timeout is 20 s. These figures are from release 0.2.',
+      'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the deploy, ' +
+      'so relays are off, and the probe timeout is 20 s. CPU times include what a daemon uses at rest meanwhile. On the ' +
+      'same machine, release 0.2 had started the app on fewer than 40 of 100 hosts when it was stopped after 1,270 s.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
