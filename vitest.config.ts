@@ -18,9 +18,20 @@ const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
 const setupFiles = ['test/support/seed-properties.ts']
 
+/** Fake time starts at a fixed moment, since some timers are aligned with the seconds of the clock. */
+const fakeTimers = { now: Date.UTC(2026, 0, 1) }
+
 /** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
-  test: { name, maxWorkers: 2, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000, ...options },
+  test: {
+    name,
+    maxWorkers: 2,
+    sequence: { groupOrder },
+    testTimeout: 30_000,
+    hookTimeout: 60_000,
+    fakeTimers,
+    ...options,
+  },
 })
 
 /** Starts the long files in the order of CI_FILES, and then the others by size, as vitest does. */

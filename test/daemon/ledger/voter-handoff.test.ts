@@ -80,7 +80,8 @@ async function delayedChange(features: readonly string[] = FEATURES) {
     await vi.advanceTimersByTimeAsync(MINUTE_MS)
     return left
   }
-  await vi.advanceTimersByTimeAsync(2_000)
+  // The first review of the voters makes the offers.
+  await vi.advanceTimersToNextTimerAsync()
   return { world, resume, restart, leave, request }
 }
 
