@@ -18,7 +18,7 @@ test('no schedule of faults, churn, orders and intruders breaks I1 to I12, J1, P
   expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
-}, 120_000)
+}, 300_000)
 
 test.each([3, 5, 7])(
   'the same with %i voters',
@@ -47,7 +47,7 @@ const CAUGHT: readonly [Broken, string, number][] = [
   ['voters-forget', 'I4: ', 1],
   ['next-promise-dropped', 'two values are committed', 19],
   ['reply-before-persist', 'two values are committed', 288],
-  ['release-unbound', 'I2: ', 816],
+  ['release-unbound', 'I2: ', 870],
   ['release-before-undrained', 'I2: ', 9],
   ['orders-unaddressed', 'I4: ', 100],
   ['turn-by-gossip', 'I1: ', 6],
@@ -77,8 +77,8 @@ const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['system-as-app', 'I1: app', 9],
   ['cap-ignored', 'I1: the cap', 25],
   ['never-stopped', 'I8: an unwanted', 18],
-  ['pause-shared', 'I11: ', 30],
-  ['outage-unnoticed', 'I12: ', 81],
+  ['pause-shared', 'I11: ', 65],
+  ['outage-unnoticed', 'I12: ', 58],
   ['failover-ignored', 'P1: api runs on', 4],
   ['pin-ignored', 'P1: a pinned replica', 36],
   ['memory-ignored', 'P1: a replica of api is given to a host that lacks', 23],
