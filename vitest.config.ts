@@ -1,7 +1,7 @@
 import { relative } from 'node:path'
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vitest/node'
-import { CI_FILES, filesOf, PART_NAMES, SLOW_FILES } from './test/parts.ts'
+import { CI_FILES, filesOf, ISOLATED_FILES, PART_NAMES, SLOW_FILES } from './test/parts.ts'
 import { failureList } from './test/support/failure-list.ts'
 
 /** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
@@ -20,6 +20,9 @@ const setupFiles = ['test/support/seed-properties.ts']
 
 /** Fake time starts at a fixed moment, since some timers are aligned with the seconds of the clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
+
+/** Tests of real daemons wait for much of their time, so it takes three to keep two cores busy. */
+const SLOW: ProjectConfig = { maxWorkers: 3, testTimeout: 90_000, hookTimeout: 120_000 }
 
 /** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
@@ -47,18 +50,28 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
     ...(mode === 'ci'
-      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { include: [...CI_FILES] })] }
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
       : {
           projects: [
-            project('pure', 0, { include: PURE, isolate: false, setupFiles }),
+            project('pure', 0, { include: PURE, isolate: false, setupFiles, testTimeout: 120_000 }),
             project('pure-legacy', 0, {
               include: BOTH_FORMATS,
               isolate: false,
               setupFiles,
               env: { TEST_LEDGER_FORMAT: 'legacy' },
             }),
-            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...SLOW_FILES], setupFiles }),
-            ...PART_NAMES.map(part => project(part, 2, { include: filesOf(part) })),
+            project('unit', 1, {
+              include: ['test/**/*.test.ts'],
+              exclude: [...PURE, ...SLOW_FILES, ...ISOLATED_FILES],
+              isolate: false,
+              setupFiles,
+            }),
+            project('unit-isolated', 1, {
+              include: [...ISOLATED_FILES],
+              exclude: [...PURE, ...SLOW_FILES],
+              setupFiles,
+            }),
+            ...PART_NAMES.map(part => project(part, 2, { ...SLOW, include: filesOf(part) })),
           ],
         }),
   },

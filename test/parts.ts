@@ -1,5 +1,6 @@
-// Which test files are slow, the parts that they are run in, and which of them CI runs. Paths start at the checkout.
-import { readdirSync } from 'node:fs'
+// Which test files are slow, how they are grouped, and which of them CI runs. Paths start at the checkout.
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 
 /** A slow file belongs to the first part that matches it. CONTRIBUTING.md says which code each part covers. */
 const PARTS: Readonly<Record<string, RegExp>> = {
@@ -19,10 +20,11 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 
 /**
  * The long files that CI runs, in the order in which they start. The first builds the Debian image and the old release
- * that later ones reuse, so the next two need neither. `.ci/run` starts the autoscaling test beside these.
+ * that later ones reuse, so the next three need neither.
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',
+  'process/convergence/autoscaling',
   'docs/guides',
   'netns/doctor',
   'packaging/first-fleet',
@@ -40,9 +42,19 @@ const LONG_IN_CI = [
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
 
-export const SLOW_FILES: readonly string[] = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' })
-  .map(file => `test/${file}`)
-  .filter(isSlow)
+const FILES = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' }).map(file => `test/${file}`)
+
+export const SLOW_FILES: readonly string[] = FILES.filter(isSlow)
+
+/** Mocks, fake time, changes to the process, and measurements of its memory or its handles. */
+const USES_WHOLE_PROCESS =
+  /\bvi\.(?!fn|wait)|process\.(chdir|umask|memoryUsage|on|env\.\w+ =|set|getActive)|node:v8|\/collect\.ts|\/proc\/self/
+
+/** The files that need a process of their own. Others share one, since loading the source takes longer than most tests. */
+export const ISOLATED_FILES: readonly string[] = FILES.filter(
+  file =>
+    file.endsWith('.test.ts') && USES_WHOLE_PROCESS.test(readFileSync(join(import.meta.dirname, '..', file), 'utf8')),
+)
 
 export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 
