@@ -13,7 +13,7 @@ function hostsFor(query: object) {
   }))
   const handlers = logHandlers({
     cluster: { trust: { demand() {} }, members: () => ({ members: () => members }) },
-    host: { logs: { search: async () => [], stream: ({ hosts }) => hosts.map(({ name }) => name) } },
+    host: { logs: { search: async () => [], stream: ({ hosts }) => hosts().map(({ name }) => name) } },
     rollouts: { groups: { known: () => value }, plans: { get: knownPlans } },
   } as never)
   const request = { params: { group: 'web', app: 'app' }, query }
