@@ -57,7 +57,7 @@ export function changeFor(requests: readonly Waiting[]): Change | null {
   return actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null)
 }
 
-const LINGER_MS = { perPermit: 80, most: 1_600 }
+const LINGER_MS = { perPermit: 60, most: 1_200 }
 /** A write is worth making once it has this many requests for each permit that is held. */
 const FULL_SHARE = 1 / 3
 

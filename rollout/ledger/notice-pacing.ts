@@ -9,7 +9,7 @@ const stagesIn = (value: LedgerValue): string =>
     appsOf(value).map(({ phase, wave, assignment }) => [phase, wave, assignment]),
   ])
 
-const SPACING_MS = { perPermit: 300, most: 6_000 }
+const SPACING_MS = { perPermit: 200, most: 4_000 }
 /** Waiting hosts are woken at once when this share of their app's permits has become free. */
 const FREED_SHARE = 1 / 4
 

@@ -226,7 +226,7 @@ test('a notice does not wait once a quarter of the permits have been released', 
 test('a write waits for more requests until it has one for every three permits', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
-  expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 960, 0, 1_600, 0])
+  expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
 })
 
 test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('permits for %o do not delay an app', other => {
