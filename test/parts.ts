@@ -46,15 +46,20 @@ const FILES = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf
 
 export const SLOW_FILES: readonly string[] = FILES.filter(isSlow)
 
-/** Mocks, fake time, changes to the process, and measurements of its memory or its handles. */
-const USES_WHOLE_PROCESS =
-  /\bvi\.(?!fn|wait)|process\.(chdir|umask|memoryUsage|on|env\.\w+ =|set|getActive)|node:v8|\/collect\.ts|\/proc\/self/
+/** Signs that a test changes or measures its whole process. */
+const PROCESS_WIDE = [
+  /\bvi\.(?!fn|wait)/,
+  /process\.(chdir|umask|on|env\.\w+ =|set)|globalThis|prototype\.\w+ =/,
+  /process\.(memoryUsage|getActive)|node:v8|\/collect\.ts|\/proc\/self/,
+  // Importing the network restricts libp2p's key decoder.
+  /await import\(|secp256k1/,
+]
 
 /** The files that need a process of their own. Others share one, since loading the source takes longer than most tests. */
-export const ISOLATED_FILES: readonly string[] = FILES.filter(
-  file =>
-    file.endsWith('.test.ts') && USES_WHOLE_PROCESS.test(readFileSync(join(import.meta.dirname, '..', file), 'utf8')),
-)
+export const ISOLATED_FILES: readonly string[] = FILES.filter(file => file.endsWith('.test.ts')).filter(file => {
+  const text = readFileSync(join(import.meta.dirname, '..', file), 'utf8')
+  return PROCESS_WIDE.some(sign => sign.test(text))
+})
 
 export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 
