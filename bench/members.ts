@@ -132,7 +132,7 @@ async function until(what: string, daemons: readonly Daemon[], holds: (seen: Sta
     return holds(new Map(members.map(({ name, status }) => [name, status])))
   }
   await Promise.all(
-    daemons.map(daemon => eventually(`${what} at ${daemon.name}`, () => isHeld(daemon), { seconds: 60 })),
+    daemons.map(daemon => eventually(`${what} at ${daemon.name}`, () => isHeld(daemon), { seconds: 60, everyMs: 50 })),
   )
 }
 
