@@ -86,7 +86,7 @@ export interface Runtime {
   checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
   /**
    * Stops the program, also an adopted one, in place of a signal to the supervised process. Resolves when the program
-   * has ended or `run.stopTimeout` has passed. What is left then is killed. If it rejects, the signal is sent.
+   * has ended or `run.stopTimeout` has passed. It is repeated while the process lives. If it rejects, the signal is sent.
    */
   stop?(run: RunSettings): Promise<void>
   /** Asked after the program has exited by itself, before it is started again. */

@@ -10,6 +10,7 @@ const CALL_TIMEOUT_MS = 60_000
 const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 const REMOVAL_WAIT_MS = 5_000
 const REMOVAL_POLL_MS = 200
+const NOT_RUNNING = /no such container|container state improper/i
 
 export interface Engine {
   readonly name: 'podman' | 'docker'
@@ -63,9 +64,11 @@ export const stopArguments = (name: string, graceMs: number): string[] => [
   name,
 ]
 
-/** Sends a container its stop signal, and kills it after `graceMs`. Throws if there is no such container. */
+/** Sends a container its stop signal, and kills it after `graceMs`. Does nothing to one that is not running. */
 export async function stopContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
-  await call(engine, stopArguments(name, graceMs), { timeoutMs: graceMs + CALL_TIMEOUT_MS })
+  await call(engine, stopArguments(name, graceMs), { timeoutMs: graceMs + CALL_TIMEOUT_MS }).catch((error: Error) => {
+    if (!NOT_RUNNING.test(error.message)) throw error
+  })
 }
 
 /** Stops a container within `graceMs` and removes it. Throws if it may still be there. */

@@ -44,7 +44,7 @@ export interface ProgramSpec {
   invocation(): Promise<Invocation>
   /** The host's variables that the current run uses. They are recorded with it. */
   variables?(): Variables | undefined
-  /** Stops the program in place of a signal. What is left afterwards is killed. */
+  /** Stops the program in place of a signal, and may be called again. What is left afterwards is killed. */
   readonly stop?: (() => Promise<void>) | undefined
   /** Asked after the program has exited by itself. */
   exitCause?(): Promise<ExitCause | undefined>

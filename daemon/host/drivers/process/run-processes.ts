@@ -94,12 +94,15 @@ export class RunProcesses {
     this.killAt = Math.min(this.killAt, performance.now())
   }
 
-  /** Waits up to `graceMs` for the leader to exit unasked, and then calls `kill`. */
-  async killAfter(graceMs: number, signal: AbortSignal): Promise<void> {
+  /** Whether the leader exits without a signal within `waitMs`. */
+  async exitsWithin(waitMs: number, signal: AbortSignal): Promise<boolean> {
     const { leader } = this.run
-    const limit = timeLimit(graceMs, signal)
-    while (leader !== undefined && isRunning(leader) && !limit.aborted) await pause(GONE_POLL_MS.first, limit)
-    this.kill()
+    const limit = timeLimit(waitMs, signal)
+    while (leader !== undefined && isRunning(leader)) {
+      if (limit.aborted) return false
+      await pause(GONE_POLL_MS.first, limit)
+    }
+    return true
   }
 
   /** The stop signal, and SIGKILL after `graceMs`. */

@@ -1,15 +1,16 @@
 import type { Logger } from 'pino'
 import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
-import { pause } from '../../../base/time-limit.ts'
+import { pause, timeLimit } from '../../../base/time-limit.ts'
 import type { ProcessInfo } from './process-table.ts'
 import { RunProcesses } from './run-processes.ts'
 import type { StopMethod } from './stop-order.ts'
 
 /** How often an adopted process is polled. It is not our child, so it sends no exit event. */
 const ADOPTED_POLL_MS = 250
-/** How long an engine's client may take to pass on the last output of a container that has stopped. */
-const LINGER_MS = 1_000
+/** How long an engine's client may go on after the first stop, and how often the stop is repeated meanwhile. */
+const CLIENT_EXIT_MS = 20_000
+const STOP_RETRY_MS = 1_000
 /** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 
@@ -66,14 +67,22 @@ export class RunTracker {
     const processes = this.live?.processes
     if (processes === undefined) return
     try {
-      if (stop !== undefined) {
-        await stop()
-        await processes.killAfter(LINGER_MS, this.init.signal)
-      }
+      if (stop !== undefined) await this.stopThroughRuntime(processes, stop)
     } catch (error) {
       this.init.log.warn({ err: error }, 'cannot stop the program through its runtime; signalling its process')
     }
     await this.end(processes)
+  }
+
+  /**
+   * A stop misses a container that is still being started, so it is repeated until the client exits. Podman must not be
+   * interrupted while it sets up or removes a network: the NAT rules would stay, and hide the next container's ports.
+   */
+  private async stopThroughRuntime(processes: RunProcesses, stop: () => Promise<void>): Promise<void> {
+    await stop()
+    const limit = timeLimit(CLIENT_EXIT_MS, this.init.signal)
+    while (!(await processes.exitsWithin(STOP_RETRY_MS, limit)) && !limit.aborted) await stop()
+    processes.kill()
   }
 
   private async end(processes: RunProcesses): Promise<void> {

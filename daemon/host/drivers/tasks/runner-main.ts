@@ -34,11 +34,8 @@ async function terminate({ stopCommand, stopTimeoutMs }: TaskSpec, group: number
   setTimeout(() => sendSignal(-group, 'SIGKILL'), stopTimeoutMs + (stopCommand === undefined ? 0 : SLACK_MS))
   const [program, ...args] = stopCommand ?? []
   if (program === undefined) return void sendSignal(-group, 'SIGTERM')
-  // The container may not exist yet.
-  for (; ; await delay(STOP_RETRY_MS)) {
-    const [code] = await once(spawn(program, args, { stdio: 'ignore' }), 'exit').catch(() => [])
-    if (code === 0) return
-  }
+  // Until the runner exits, since a stop misses a container that is still being started.
+  for (; ; await delay(STOP_RETRY_MS)) await once(spawn(program, args, { stdio: 'ignore' }), 'exit').catch(() => [])
 }
 
 async function copyOutput({ stdout }: ChildProcess, log: LogWriter | undefined): Promise<void> {
