@@ -6,6 +6,7 @@ import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology }
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { createGossipBacklog } from './gossip-backlog.ts'
+import { skipCrossingCopies } from './gossip-forwarding.ts'
 import { restWhileQuiet } from './gossip-heartbeat.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
 import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
@@ -117,6 +118,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
+  skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
   await pubsub.start()
   const admit = createGossipBacklog()

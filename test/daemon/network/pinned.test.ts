@@ -6,7 +6,10 @@ import { expect, test } from 'vitest'
  * before changing it.
  */
 const PINNED: Record<string, readonly [version: string, users: string]> = {
-  '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts'],
+  '@chainsafe/libp2p-gossipsub': [
+    '14.1.2',
+    'gossip-forwarding.ts, gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts',
+  ],
   '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
   '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
   '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts, relay/hop.ts, relay/slots.ts'],
