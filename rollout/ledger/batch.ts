@@ -68,9 +68,12 @@ export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
   return counts
 }
 
-/** The permits of the least busy app that asks for one or releases one. Without such a request, of the busiest app. */
-function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue): number {
-  const counts = permitsByApp(permits)
+/**
+ * The permits in `counted` of the least busy app that asks for one or releases one. Without such a request, of the busiest
+ * app.
+ */
+function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, counted = permits): number {
+  const counts = permitsByApp(counted)
   const apps = write.flatMap(({ action }) => {
     if (action?.type === 'grant') return [action.app]
     return action?.type === 'release' ? [permits.find(({ token }) => token === action.token)?.app] : []
@@ -87,4 +90,23 @@ export function lingerMs(write: readonly Waiting[], waiting: number, value: Ledg
   const isFull = write.length < waiting || write.length >= Math.min(MAX_BATCH, FULL_SHARE * permits)
   const mayWait = write.every(({ action, isSuspect }) => isRoutine(action) && isSuspect !== true)
   return mayWait && !isFull ? Math.min(LINGER_MS.most, LINGER_MS.perPermit * permits) : 0
+}
+
+/** An app with more permits than this has further writes coming, which bring every voter up to date. */
+const THRIFTY_PERMITS = 3
+/** One write in so many goes to all voters, which also finds out whether others now answer sooner. */
+const FULL_WRITE_EVERY = 8
+
+/**
+ * Whether a write may go to just a majority of the voters. Each carries the whole value, so a voter can miss any of them.
+ * Orders and the last writes of a rollout go to all.
+ */
+export function isThrifty(change: Change, from: LedgerValue, to: LedgerValue, round: number): boolean {
+  const actions = actionsOf(change)
+  const write = actions.map(action => ({ action }))
+  return (
+    round % FULL_WRITE_EVERY !== 0 &&
+    actions.every(isRoutine) &&
+    permitsBeside(write, from, to.permits) > THRIFTY_PERMITS
+  )
 }

@@ -10,6 +10,8 @@ type AcceptRequest = Extract<VoterRequest, { type: 'accept' }>
 export interface Prepared {
   readonly ballot: Ballot
   readonly value: LedgerValue
+  /** The voters that promised it, which are those that answered first. */
+  readonly majority: readonly NodeId[]
 }
 
 export type PhaseResult =
@@ -97,7 +99,9 @@ export function acceptPhase(
     accepted.add(from)
     if (reply.promisesNext === true) promised.add(from)
     if (!isMajority(accepted.size, voters)) return undefined
-    const prepared = isMajority(promised.size, voters) ? { ballot: nextBallot(ballot), value } : undefined
+    const prepared = isMajority(promised.size, voters)
+      ? { ballot: nextBallot(ballot), value, majority: [...promised] }
+      : undefined
     return { type: 'accepted', decision, prepared }
   }
   return { voters, request, onReply }

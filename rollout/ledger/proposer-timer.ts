@@ -2,6 +2,8 @@ import { type Millis, millis, type Random } from '../../protocol/index.ts'
 
 /** How long a phase waits for a majority: several slow round trips, each with a slow disk write. */
 const PHASE_TIMEOUT_MS = 2_000
+/** How long a phase that asks only a majority waits before it asks the other voters too. */
+const THRIFTY_TIMEOUT_MS = 500
 /**
  * Exponential backoff with jitter, to separate duelling proposers. It starts at the voters' measured response time,
  * because the competing proposer needs that long to finish its round.
@@ -28,8 +30,8 @@ export class ProposerTimer {
     return true
   }
 
-  startPhase(now: Millis): void {
-    this.#deadline = millis(now + PHASE_TIMEOUT_MS)
+  startPhase(now: Millis, asksAll: boolean): void {
+    this.#deadline = millis(now + (asksAll ? PHASE_TIMEOUT_MS : THRIFTY_TIMEOUT_MS))
   }
 
   /** Records how long a majority took to answer, as the base of the backoff. */

@@ -1,6 +1,6 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import { type GroupRules, successor } from './apply.ts'
-import { type Change, takesBatches } from './batch.ts'
+import { type Change, isThrifty, takesBatches } from './batch.ts'
 import { type Decision, type DecisionContext, decide, outcomesOf, unchanged } from './decide.ts'
 import { withoutDenial } from './legacy/avoid-denial.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
@@ -78,6 +78,8 @@ interface State {
   unopened?: LedgerValue
   /** Undefined during a backoff, and once it is done. */
   phase: Phase | undefined
+  /** The voters that get the current phase's request only if the others are late. */
+  unasked: readonly NodeId[]
   /** A majority has answered the current phase, which is a read. */
   hasReadMajority: boolean
   /** The value that is being written only prepares for the action. */
@@ -112,6 +114,7 @@ export function createProposer(init: ProposerInit): Proposer {
     timer: new ProposerTimer(),
     epoch: { first: init.first, isUnverified: init.isUnverified === true, round: init.round, reads: 0, prepared },
     phase: undefined,
+    unasked: [],
     hasReadMajority: false,
     isPreparing: false,
     serial: 0,
@@ -157,10 +160,17 @@ function begin(state: State, now: Millis): ProposerEffect[] {
       : undefined
   if (prepared === undefined || decision?.applied == null) return startRound(state, now)
   state.timer.startRound(now)
-  return write(state, now, prepared, decision)
+  const thrifty = isThrifty(decision.applied, prepared.value, decision.value, prepared.ballot.round)
+  return write(state, now, prepared, decision, thrifty ? cheapestMajority(init.self, prepared) : undefined)
+}
+
+/** The proposer's own vote costs no request, so it replaces the slowest. Any majority may accept a prepared ballot. */
+function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly NodeId[] {
+  return majority.includes(self) || !value.voters.includes(self) ? majority : [self, ...majority.slice(0, -1)]
 }
 
 function onTimeout(state: State, now: Millis, { request, voters }: Phase): ProposerEffect[] {
+  if (state.unasked.length > 0) return askVoters(state, now, request, state.unasked, [])
   if (request.type === 'install') state.unopened = request.first
   // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
   if (state.hasReadMajority) state.epoch.reads = READ_TRIES
@@ -240,13 +250,19 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   return write(state, now, { ballot, value }, decision)
 }
 
-function write(state: State, now: Millis, { ballot, value }: Prepared, decision: Decision): ProposerEffect[] {
+function write(
+  state: State,
+  now: Millis,
+  { ballot, value }: Pick<Prepared, 'ballot' | 'value'>,
+  decision: Decision,
+  first?: readonly NodeId[],
+): ProposerEffect[] {
   const { init, epoch } = state
   epoch.prepared = undefined
   epoch.round = Math.max(epoch.round, ballot.round + 1)
   // A closed epoch, a read or a refusal rewrites the value unchanged, so that the outcome rests on a committed one.
   const change = decision.applied && { from: value, action: decision.applied }
-  return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan))
+  return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan), first)
 }
 
 function onCommitted(state: State, now: Millis, decision: Decision): ProposerEffect[] {
@@ -297,10 +313,23 @@ function startRound(state: State, now: Millis): ProposerEffect[] {
   return startPhase(state, now, preparePhase(epoch.first, { round: epoch.round, node: init.self }))
 }
 
-function startPhase(state: State, now: Millis, phase: Phase): ProposerEffect[] {
+/** `first`: the voters to ask at once. */
+function startPhase(state: State, now: Millis, phase: Phase, first = phase.voters): ProposerEffect[] {
   setPhase(state, phase)
-  state.timer.startPhase(now)
-  return phase.voters.map(voter => ({ type: 'ask', voter, serial: state.serial, request: phase.request }))
+  const unasked = phase.voters.filter(voter => !first.includes(voter))
+  return askVoters(state, now, phase.request, first, unasked)
+}
+
+function askVoters(
+  state: State,
+  now: Millis,
+  request: VoterRequest,
+  voters: readonly NodeId[],
+  unasked: readonly NodeId[],
+): ProposerEffect[] {
+  state.unasked = unasked
+  state.timer.startPhase(now, unasked.length === 0)
+  return voters.map(voter => ({ type: 'ask', voter, serial: state.serial, request }))
 }
 
 /** Replies to the previous phase are ignored from now on. */

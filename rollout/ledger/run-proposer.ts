@@ -25,7 +25,7 @@ export interface ProposerHost {
   readonly rules?: GroupRules | undefined
   /** One request to one voter. Rejects when it cannot be reached, and must end by itself if there is no answer. */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
-  /** Called once for each request that goes to all voters. */
+  /** Called once for each phase. */
   readonly onRound?: (type: VoterRequest['type']) => void
   /** Whether this node may write to the epoch of these voters. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean

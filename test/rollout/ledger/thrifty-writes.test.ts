@@ -1,0 +1,99 @@
+import { expect, test } from 'vitest'
+import { type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import {
+  createProposer,
+  installedIn,
+  type LedgerAction,
+  type ProposerEffect,
+  type ProposerInit,
+  vote,
+} from '../../../rollout/index.ts'
+import { knownPlans, NODES, NOW, plan } from './fixtures.ts'
+import { applied, ledgerWith } from './formats.ts'
+import { grant } from './group.ts'
+
+const VOTERS = NODES.slice(0, 5)
+const grantTo = (at: number): LedgerAction => grant(NODES[at]!, { app: 'app' })
+
+/** Five real voters that answer in their order, and one that proposes. Four hosts hold permits. */
+function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
+  const start = { type: 'start', plan: plan({ roster: NODES.slice(0, 6), maxUnavailable: 6 }), now: NOW } as const
+  const first = applied({ ...ledgerWith({}, 'per-app'), voters: VOTERS }, start, ...[0, 1, 2, 3].map(grantTo))
+  const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
+  const context = { plan: knownPlans, planRejection: () => undefined, recovered: () => undefined, now: () => NOW }
+  const down = new Set<NodeId>()
+  let last: Pick<ProposerInit, 'prepared' | 'round'> = { round }
+
+  /** Returns the voters that were sent the value, and how long that took. */
+  function write(action: LedgerAction) {
+    const proposer = createProposer({
+      ...last,
+      self,
+      first,
+      action,
+      plan: knownPlans,
+      random: seededRandom(1),
+    })
+    const asked: number[] = []
+    const effects: ProposerEffect[] = proposer.step(NOW, { type: 'begin' })
+    let [now, wakeAt] = [NOW, NOW] as [Millis, Millis]
+    for (;;) {
+      const effect = effects.shift()
+      if (effect === undefined) {
+        now = wakeAt
+        effects.push(...proposer.step(now, { type: 'wake' }))
+      } else if (effect.type === 'wakeAt') wakeAt = effect.at
+      else if (effect.type === 'done') {
+        expect(effect.outcome.type).toBe('committed')
+        last = { prepared: effect.prepared, round: effect.round }
+        return { asked, tookMs: now - NOW }
+      } else {
+        const { voter, serial, request } = effect
+        if (request.type === 'accept') asked.push(VOTERS.indexOf(voter))
+        if (down.has(voter)) continue
+        const { state, reply } = vote(states.get(voter)!, request, { ...context, self: voter } as never)
+        states.set(voter, state!)
+        effects.push(...proposer.step(now, { type: 'reply', from: voter, serial, reply }))
+      }
+    }
+  }
+  const release = (at: number) => {
+    const { token } = states.get(VOTERS[0]!)!.value.permits.find(({ node }) => node === NODES[at])!
+    return write({ type: 'release', node: NODES[at]!, token, outcome: 'ok', reason: '', now: NOW })
+  }
+  write(grantTo(4))
+  return { write, release, down, values: () => [...states.values()].map(({ value }) => value) }
+}
+
+test('a busy ledger is written to the majority that answered first', () => {
+  expect(busyLedger().write(grantTo(5))).toEqual({ asked: [0, 1, 2], tookMs: 0 })
+})
+
+test('the other voters are asked if one of that majority is late, and one takes its place', () => {
+  const ledger = busyLedger()
+  ledger.down.add(VOTERS[1]!)
+  expect(ledger.write(grantTo(5))).toEqual({ asked: [0, 1, 2, 3, 4], tookMs: 500 })
+  expect(ledger.release(0)).toEqual({ asked: [0, 2, 3], tookMs: 0 })
+})
+
+test('a write that leaves three permits brings every voter up to date', () => {
+  const ledger = busyLedger()
+  expect(ledger.release(0).asked).toEqual([0, 1, 2])
+  expect(ledger.release(1).asked).toEqual([0, 1, 2, 3, 4])
+  expect(ledger.values()).toEqual(VOTERS.map(() => ledger.values()[0]))
+})
+
+test('an order goes to every voter', () => {
+  const pause = { type: 'pause', reason: '', now: NOW, meant: { generation: 1, wave: 0 } } as const
+  expect(busyLedger().write(pause).asked).toEqual([0, 1, 2, 3, 4])
+})
+
+test('every eighth ballot goes to every voter', () => {
+  const ledger = busyLedger({ round: 5 })
+  const writes = [ledger.write(grantTo(5)), ledger.release(0), ledger.release(1)]
+  expect(writes.map(({ asked }) => asked.length)).toEqual([3, 5, 3])
+})
+
+test("the proposer's own voter is asked even if it did not answer among the first", () => {
+  expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
+})
