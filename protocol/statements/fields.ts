@@ -5,25 +5,19 @@ import { openEnum } from '../newer.ts'
 
 // Field schemas shared by the statements. They turn untrusted text into branded types.
 
-export const digest = z
-  .string()
-  .regex(/^[0-9a-f]{64}$/, 'expected a digest')
-  .transform(text => text as Digest)
-export const publicKey = z
-  .string()
-  .regex(/^[0-9a-f]{64}$/, 'expected a public key')
-  .transform(text => text as PublicKey)
-export const nodeId = z
-  .string()
-  .regex(/^12D3Koo[1-9A-HJ-NP-Za-km-z]{45}$/, 'expected a node id')
-  .transform(text => text as NodeId)
-export const time = z
-  .number()
-  .int()
-  .nonnegative()
-  .max(Number.MAX_SAFE_INTEGER)
-  .transform(value => value as Millis)
-export const counter = z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER)
+/** Changes only the type. With a transform, a roster takes half as long again to parse. */
+const branded = <T>(schema: z.ZodType): z.ZodType<T> => schema as z.ZodType<T>
+
+/** Stops at a mismatch, so that the refinements of an enclosing object see only valid values. */
+const matching = <T>(pattern: RegExp, error: string): z.ZodType<T> =>
+  branded(z.string().regex(pattern, { error, abort: true }))
+
+export const digest = matching<Digest>(/^[0-9a-f]{64}$/, 'expected a digest')
+export const publicKey = matching<PublicKey>(/^[0-9a-f]{64}$/, 'expected a public key')
+export const nodeId = matching<NodeId>(/^12D3Koo[1-9A-HJ-NP-Za-km-z]{45}$/, 'expected a node id')
+/** `int` allows only safe integers. */
+export const counter = z.number().int().nonnegative()
+export const time = branded<Millis>(z.number().int({ abort: true }).nonnegative({ abort: true }))
 export const address = z
   .string()
   .min(1)

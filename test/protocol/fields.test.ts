@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import * as z from 'zod'
+import { check, fields } from '../../protocol/index.ts'
 import { recordOf } from '../../protocol/statements/fields.ts'
 
 test('a record of too many entries is refused before one of them is looked at', () => {
@@ -16,4 +17,22 @@ test('a record of too many entries is refused before one of them is looked at', 
   ])
   expect(looked).toBe(3)
   for (const none of [null, undefined, 'text', 7]) expect(schema.safeParse(none).success).toBe(false)
+})
+
+test.each([
+  ['digest', 'abc'],
+  ['publicKey', 'abc'],
+  ['nodeId', 'abc'],
+  ['time', -1],
+  ['time', 1.5],
+  ['time', 2 ** 53],
+] as const)('an invalid %s (%s) does not reach the refinement of its object', (name, value) => {
+  const refinement = vi.fn(() => true)
+  expect(check(z.object({ value: fields[name] }).refine(refinement), { value }).success).toBe(false)
+  expect(refinement).not.toHaveBeenCalled()
+})
+
+test('a counter must be a safe integer', () => {
+  const values = [0, Number.MAX_SAFE_INTEGER, 2 ** 53, -1, 0.5]
+  expect(values.map(value => check(fields.counter, value).success)).toEqual([true, true, false, false, false])
 })
