@@ -3,6 +3,7 @@
 // `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { createRequire, isBuiltin } from 'node:module'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { replaceDist } from './packaging/dist.mjs'
@@ -134,7 +135,8 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       onlyEnglish(),
       jobs.plugin,
       lazyLibraries(),
-      smallerModules(),
+      withoutWasmHash(),
+      requiredBuiltins(),
       {
         name: 'instead',
         setup({ onResolve }) {
@@ -156,6 +158,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       outfile: join(dirname(outfile), name),
       format: 'esm',
       banner: { js: FROM_COMMONJS },
+      plugins: [requiredBuiltins()],
     })
   await build({
     ...common(version),
@@ -163,6 +166,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     outdir: dirname(outfile),
     outExtension: { '.js': '.cjs' },
     format: 'cjs',
+    plugins: [smallerFastify()],
   })
   copyFileSync('node_modules/@bokuweb/zstd-wasm/dist/common/zstd.wasm', join(dirname(outfile), 'zstd.wasm'))
   await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
@@ -185,21 +189,63 @@ function lazyLibraries() {
 }
 
 /**
- * Replaces two modules that cost memory for nothing. Noise loads a WebAssembly SHA-256 that it does not use under Node,
- * and an import of `node:process` reads every lazy property, which opens stdin.
+ * Noise loads a WebAssembly SHA-256 that it does not use under Node.
  * @returns {import('esbuild').Plugin}
  */
-function smallerModules() {
+function withoutWasmHash() {
   const sha256 = "import { hash } from 'node:crypto'; export const digest = data => hash('sha256', data, 'buffer')"
-  const namespace = 'global-process'
   return {
-    name: 'smaller-modules',
-    setup({ onResolve, onLoad }) {
+    name: 'without-wasm-hash',
+    setup({ onLoad }) {
       onLoad({ filter: /\/@chainsafe\/as-sha256\/.*index\.js$/ }, () => ({ contents: sha256 }))
-      onResolve({ filter: /^node:process$/ }, ({ path, kind }) =>
-        kind === 'import-statement' ? { path, namespace } : undefined,
+    },
+  }
+}
+
+/**
+ * Loads Node's own modules with `require`. An import reads every lazy export, which opens stdin and loads Web Crypto,
+ * file streams and more.
+ * @returns {import('esbuild').Plugin}
+ */
+function requiredBuiltins() {
+  const namespace = 'required-builtin'
+  return {
+    name: namespace,
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: /^(node:)?[a-z_0-9/]+$/ }, ({ path, kind }) =>
+        kind === 'import-statement' && isBuiltin(path)
+          ? { path: path.replace(/^(node:)?/, 'node:'), namespace }
+          : undefined,
       )
-      onLoad({ filter: /./, namespace }, () => ({ contents: 'export default process' }))
+      onLoad({ filter: /./, namespace }, ({ path }) => {
+        // The bundler drops the exports that nothing imports, so they are never read.
+        const exports = Object.keys(createRequire(import.meta.url)(path))
+          .filter(name => /^[\w$]+$/.test(name) && name !== 'default')
+          .map(name => `const _${name} = /* @__PURE__ */ read('${name}'); export { _${name} as ${name} }`)
+        const loaded = `const builtin = require('${path}'), read = name => builtin[name]; export default builtin`
+        return { contents: [loaded, ...exports].join('\n') }
+      })
+    },
+  }
+}
+
+/**
+ * Leaves out the JSON Schema compilers, logger, test client and HTTP/2 of Fastify. None is used, and loading them
+ * would block the event loop for most of the first request.
+ * @returns {import('esbuild').Plugin}
+ */
+function smallerFastify() {
+  const namespace = 'left-out'
+  const filter = /^(@fastify\/(ajv|fast-json-stringify)-compiler|light-my-request|pino|node:http2)$/
+  return {
+    name: 'smaller-fastify',
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter }, ({ path, importer }) =>
+        importer.includes('/node_modules/fastify/') ? { path, namespace } : undefined,
+      )
+      onLoad({ filter, namespace }, ({ path }) => ({
+        contents: `module.exports = Object.assign(() => () => { throw new Error('${path} is not bundled') }, { stdSerializers: {}, symbols: {} })`,
+      }))
     },
   }
 }
@@ -257,7 +303,7 @@ export async function bundleJob(source, outfile, version = undefined) {
     format: 'esm',
     // The zstd library reads its WebAssembly from its own folder, which is now that of the bundle.
     banner: { js: `${FROM_COMMONJS}const __dirname=import.meta.dirname;` },
-    plugins: [onlyEnglish()],
+    plugins: [onlyEnglish(), requiredBuiltins()],
   })
 }
 
