@@ -108,11 +108,8 @@ async function measure(box: Sandbox, size: number): Promise<void> {
     note('longest block, loading the program', longestBlock(daemon, 'loading', 0), 'ms')
     noteBlocks('restarting with stored peers and audit heads', 0)
     await phase('learning the members after the restart', () => untilListed(daemon, hosts))
+    await phase('loading the API on its first request', () => read(daemon.socket, '/healthz'))
     note(`blocks of more than ${TARGET_MS} ms in those phases`, long, '')
-    const firstRequest = Date.now()
-    await read(daemon.socket, '/healthz')
-    await sleep(SETTLE_MS)
-    note('longest block, loading the API on its first request', longestBlock(daemon, 'blocked', firstRequest), 'ms')
   } finally {
     // A daemon that is killed writes no profile.
     daemon.kill('SIGTERM')

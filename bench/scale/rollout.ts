@@ -4,14 +4,15 @@ import { wallClock } from '../../daemon/base/clock.ts'
 import { PROPOSE_SERVICE } from '../../daemon/ledger/forwarder.ts'
 import { millis, type NodeId, PLAN, type Plan, type RolloutDraft } from '../../protocol/index.ts'
 import { decodeOutcome, encodeProposal, type LedgerAction, type ProposerOutcome } from '../../rollout/index.ts'
+import { MAX_BATCH } from '../../rollout/ledger/batch.ts'
 import { APP, GROUP, type MockHost, type Release } from './hosts.ts'
 import type { MockPeer } from './peer.ts'
 
 const HOUR_MS = 3_600_000
 const PROPOSE_TIMEOUT_MS = 60_000
 const RETRY_MS = 250
-/** How many hosts ask, or finish, at the same time. */
-const AT_ONCE = 12
+/** How many hosts ask, or finish, at the same time. A voter would wait for more if they did not fill a batch. */
+const AT_ONCE = MAX_BATCH
 
 /** A plan for the daemon and all hosts, a quarter at a time. Unlike the draft, it names the failed hosts too. */
 export function planFor(draft: RolloutDraft, daemon: NodeId, hosts: readonly MockHost[]): Plan {

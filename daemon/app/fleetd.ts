@@ -5,6 +5,7 @@ import { assertCanListen } from '../api/listen-check.ts'
 import { wallClock } from '../base/clock.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
+import { nextTurn } from '../base/turns.ts'
 import { bootstrap } from '../cluster/bootstrap.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Config } from '../config/index.ts'
@@ -80,6 +81,7 @@ export async function startFleetd(
     apiFingerprint: () => servers?.apiFingerprint(),
   }
 
+  await nextTurn()
   await network.start(node.subscriptions.dispatcher)
   await assertCanListen(nodeDeps)
   await bootstrap(node, cluster.lifecycle, config)

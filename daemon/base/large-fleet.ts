@@ -17,5 +17,6 @@ export function tuneForFleetOf(members: number): void {
   isLarge = true
   setFlagsFromString('--no-optimize-for-size')
   setFlagsFromString('--sparkplug')
+  setFlagsFromString('--parallel-scavenge')
   keepCompilingPromptly()
 }

@@ -2,21 +2,33 @@
 
 import { setImmediate } from 'node:timers'
 
-const TURN_MS = 8
+const TURN_MS = 4
 /** Work that took this long is followed by a pause, so that what the caller does next is not added to it. */
 const NEGLIGIBLE_MS = 2
+
+/** A round of the event loop that has lasted this long gets no further turn. */
+const BUSY_ROUND_MS = 12
+
+/**
+ * Calls `work` in the next round of the event loop, or in the one after if that is busy. Call it from an immediate, which
+ * is the end of a round.
+ */
+function inNextRound(work: () => void): void {
+  const since = performance.now()
+  setImmediate(() => (performance.now() - since > BUSY_ROUND_MS ? setImmediate(work) : work()))
+}
 
 const waiting: (() => void)[] = []
 
 function giveTurn(): void {
   waiting.shift()!()
-  if (waiting.length > 0) setImmediate(giveTurn)
+  if (waiting.length > 0) inNextRound(giveTurn)
 }
 
 /** Resolves in a later round of the event loop. Each round resumes one caller, so their turns do not add up. */
 export function nextTurn(): Promise<void> {
   return new Promise(resolve => {
-    if (waiting.push(resolve) === 1) setImmediate(giveTurn)
+    if (waiting.push(resolve) === 1) setImmediate(inNextRound, giveTurn)
   })
 }
 
@@ -28,10 +40,20 @@ function share(): void {
   shared = { endsAt: performance.now() + TURN_MS }
   setImmediate(() => {
     shared = undefined
-    if (queued.length === 0) return
-    // A piece resumes its caller, whose work is not counted. So a backlog gets one piece in each round.
-    share()
+    if (queued.length > 0) workOff()
+  })
+}
+
+let isWorkingOff = false
+
+/** A piece resumes its caller, whose work is not counted. So a backlog gets one piece in each round. */
+function workOff(): void {
+  if (isWorkingOff) return
+  isWorkingOff = true
+  inNextRound(() => {
+    isWorkingOff = false
     queued.shift()!()
+    if (queued.length > 0) workOff()
   })
 }
 

@@ -14,6 +14,7 @@ import {
   type VoterRequest,
 } from '../../rollout/index.ts'
 import { unlessAborted, withDeadline } from '../base/time-limit.ts'
+import { nextTurn } from '../base/turns.ts'
 import type { Forward } from './forwarder.ts'
 import type { GroupView } from './group-view.ts'
 import type { OwnVoter } from './own-voter.ts'
@@ -180,10 +181,11 @@ export class Quorum {
     return { ...found, hasLostState: found.hasLostState || (await this.#voter.hasLostState()), stored }
   }
 
-  #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
-    return to === this.#deps.network.self
-      ? this.#voter.answer(request)
-      : askRemoteVoter(this.#deps, to, request, signal)
+  async #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
+    if (to !== this.#deps.network.self) return askRemoteVoter(this.#deps, to, request, signal)
+    // The proposer has just applied this batch, and the voter does so again.
+    if (request.type === 'accept' && request.change?.action.type === 'batch') await nextTurn()
+    return this.#voter.answer(request)
   }
 
   async #ask(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {

@@ -17,7 +17,7 @@ import {
   type VoterRequest,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import { inTurn } from '../base/turns.ts'
+import { inTurn, nextTurn } from '../base/turns.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
 import type { CheckAsker } from './askers.ts'
@@ -33,6 +33,8 @@ import { VOTER_SERVICE } from './voter-rpc.ts'
 
 /** How long a node looks for an epoch that a peer has told it of. The peer asks again. */
 const VERIFY_TIMEOUT_MS = 5_000
+/** A whole batch is answered at once, and encrypting many answers of this size would block the event loop. */
+const LARGE_ANSWER_BYTES = 16 * 1024
 
 export interface VoterServerInit {
   readonly network: Pick<Network, 'self' | 'serve'>
@@ -140,6 +142,8 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
     const outcome = await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal)
-    return inTurn(() => encodeAnswer(outcome, base && groups.of(group).announcements.get(base)))
+    const answer = await inTurn(() => encodeAnswer(outcome, base && groups.of(group).announcements.get(base)))
+    if (answer.byteLength > LARGE_ANSWER_BYTES) await nextTurn()
+    return answer
   })
 }

@@ -4,6 +4,7 @@ import { decode, encode, fields, type Plan, type Statement, toFleetError } from 
 import { decodeState, type VoterStore } from '../../rollout/index.ts'
 import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
+import { nextTurn } from '../base/turns.ts'
 
 /** The newest epoch in which this node has had state, by group. It shows that a missing voter file is a lost one. */
 const FILE = 'voted'
@@ -45,6 +46,8 @@ export function createVoterStore(
     try {
       const bytes = await dataDir.ledger.load(group)
       const epoch = bytes === undefined ? 0 : decodeState(bytes, openPlan).first.epoch
+      // The voter decodes it again, and in a large rollout each takes tens of milliseconds.
+      await nextTurn()
       if (epoch >= (voted ?? 0)) {
         await record(group, epoch).catch(error => log.debug({ group, err: error }, 'failed to record a voter epoch'))
         return { bytes, lostUpTo: 0 }

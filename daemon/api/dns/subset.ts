@@ -33,11 +33,16 @@ function servicesOf(members: readonly MemberSnapshot[]): ReadonlySet<string> {
 }
 const serviceNames = new WeakMap<readonly MemberSnapshot[], Set<string>>()
 
-const rank = (instances: readonly ServiceInstance[], seed: number): ServiceInstance[] =>
-  instances
-    .map(instance => ({ instance, score: hash(instance.node, seed) }))
-    .sort((a, b) => a.score - b.score)
-    .map(({ instance }) => instance)
+/** More than there can be instances. With a 32-bit score in front, a position still fits a double. */
+const POSITIONS = 2 ** 20
+/** The end of a node id is as random as all of it. */
+const ID_CHARACTERS = 8
+
+/** Sorts plain numbers, which is several times faster than calling a comparator. */
+function rank(instances: readonly ServiceInstance[], seed: number): ServiceInstance[] {
+  const keys = Float64Array.from(instances, ({ node }, at) => hash(node.slice(-ID_CHARACTERS), seed) * POSITIONS + at)
+  return Array.from(keys.sort(), key => instances[key % POSITIONS]!)
+}
 
 const FNV_OFFSET = 0x811c9dc5
 const FNV_PRIME = 0x01000193

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import type { Registry } from 'prom-client'
 import * as z from 'zod'
@@ -19,6 +19,7 @@ import {
   toProblem,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { readBinaryBody } from './binary-body.ts'
 import type { Deployers } from './deployer.ts'
 import { DEPLOYER_ROUTES } from './deployer-routes.ts'
@@ -56,8 +57,14 @@ export interface App {
   close(): Promise<void>
 }
 
-/** Builds the router. Fastify and its compiled routes take about 3 MB, so import this module only when needed. */
+/**
+ * Builds the router, in several turns of the event loop. Fastify and its compiled routes take about 3 MB, so import this
+ * module only when needed.
+ */
 export async function createApp({ handlers: all, log, metrics, deployers }: AppInit): Promise<App> {
+  await nextTurn()
+  const { default: fastify } = await import('fastify')
+  await nextTurn()
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,
@@ -88,7 +95,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   app.addHook('onRequest', async request => {
     if (callers.get(request.raw)!.deployer !== undefined) assertDeployerRoute(request)
   })
-  for (const [name, route] of Object.entries<Route>(ROUTES)) {
+  await mapInTurns(Object.entries<Route>(ROUTES), ([name, route]) => {
     const handler = ({ raw }: FastifyRequest): unknown => {
       const { deployer: key, filter } = callers.get(raw)!
       if (filter !== undefined) return filtered(route, all[name as RouteName], filter(name as RouteName))
@@ -98,7 +105,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
     if (route.download === true) serveDownload(app, name, route, handler as HandlerFor<DownloadName>, log)
     else if (route.events !== undefined) serveStreamAt(app, name, route, handler as HandlerFor<StreamName>)
     else serveAnswer(app, name, route, handler as HandlerFor<PlainName>)
-  }
+  })
 
   app.get('/healthz', () => ({ ok: true }))
   app.get('/readyz', async (_request, reply) => {
@@ -112,7 +119,9 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
     const registry = await metrics()
     app.get('/metrics', async (_request, reply) => reply.type(registry.contentType).send(await registry.metrics()))
   }
+  await nextTurn()
   await app.ready()
+  await nextTurn()
   return {
     answer(request, response, caller) {
       callers.set(request, caller)

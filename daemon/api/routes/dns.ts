@@ -1,5 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { FleetError, seededRandom } from '../../../protocol/index.ts'
+import { nextTurn } from '../../base/turns.ts'
+import { instancesInTurns } from '../../host/services/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import type { Responder } from '../dns/responder.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -19,6 +21,8 @@ export function dnsHandlers({ node: { now }, cluster }: Deps) {
   let responder: Promise<Responder> | undefined
   const load = async (): Promise<Responder> => {
     const { createResponder } = await import('../dns/responder.ts')
+    // Fills a cache that the first answer would otherwise fill at once.
+    await instancesInTurns(members()).then(nextTurn)
     return createResponder({ self: cluster.network.self, members, now, random: seededRandom(randomInt(2 ** 32)) })
   }
   return {

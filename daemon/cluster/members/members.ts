@@ -24,6 +24,7 @@ import {
 import { leadMs } from '../../base/clock.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
+import { mapInTurns } from '../../base/turns.ts'
 import type { GossipVerdict } from '../../network/index.ts'
 import { createAuthorRateLimiter, verdictOf } from '../incoming.ts'
 import { fittingSigner } from './fitting-signer.ts'
@@ -204,10 +205,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   })
   const { input } = runner
 
-  for (const document of await store.documents.load()) {
-    machine.step(exactNow(), { type: 'document', bytes: document })
-    void applyDocument(init, document, true, runner.signal)
-  }
+  const stored = await store.documents.load()
+  await mapInTurns(stored, bytes => machine.step(exactNow(), { type: 'document', bytes }))
+  for (const document of stored) void applyDocument(init, document, true, runner.signal)
   input({ type: 'wake', late: 0 })
 
   return {

@@ -20,6 +20,7 @@ import {
   rolloutBefore,
   settled,
 } from '../../../rollout/index.ts'
+import { mapInTurns } from '../../base/turns.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { failingLayers } from '../../cluster/members/member-index.ts'
 import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
@@ -78,13 +79,13 @@ export interface DraftScope {
 const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges' | 'restorable'> = { digest: null, version: null }
 
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
-export function draftOf(
+export async function draftOf(
   { value: ledger, plans }: EffectiveLedger,
   { layer, coordination, image, release }: DraftScope,
   members: readonly Member[],
   selected: ReadonlySet<NodeId>,
   placed: PlacementDraft,
-): Draft {
+): Promise<Draft> {
   const value = settled(appState(ledger, layer, plans))
   const perApp = isPerApp(ledger) || mayConvert(ledger, layer, members)
   const active = rolloutBefore(ledger, layer, perApp, plans)
@@ -107,14 +108,14 @@ export function draftOf(
   let unselected = 0
   // The ledger of 0.1 and 0.2 knows no way back from a first image.
   let isRestorable = perApp
-  for (const member of members) {
-    if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) continue
+  await mapInTurns(members, member => {
+    if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) return
     const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
     const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!selected.has(member.id)) {
       if (running !== undefined && !isFenced(value, member.id)) unselected += 1
-      continue
+      return
     }
     // A drained host is included even if it is switched off. It catches up when it returns.
     const drained = isDrained(member.id)
@@ -146,7 +147,7 @@ export function draftOf(
         layers: Object.fromEntries(member.layers.map(status => [status.layer, status.digest])),
       })
     }
-  }
+  })
   const stopping = members
     .filter(member => member.status !== 'left' && hasLayer(member) && !placed.hosts.has(member.id))
     .map(({ id, name }) => ({ node: id, name }))

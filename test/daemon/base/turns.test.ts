@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { inTurn, mapInTurns, sortInTurns } from '../../../daemon/base/turns.ts'
+import { inTurn, mapInTurns, nextTurn, sortInTurns } from '../../../daemon/base/turns.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -16,7 +16,7 @@ test('tasks that run at the same time share one turn in each round of the event 
   while (mapped < 300) {
     const before = mapped
     await new Promise(setImmediate)
-    expect(mapped - before).toBeLessThanOrEqual(8)
+    expect(mapped - before).toBeLessThanOrEqual(4)
   }
   expect(await results).toEqual([1, 2, 3].map(() => items.map(item => 2 * item)))
 })
@@ -31,6 +31,31 @@ test('work that arrives in a burst waits for later rounds, in order', async () =
   done.push('returned')
   await Promise.all(results)
   expect(done).toEqual([0, 'returned', 1, 2])
+})
+
+/** Counts the rounds of the event loop until `work` has resolved. Each takes `roundMs` on the mocked clock. */
+async function roundsUntil(work: () => Promise<unknown>, roundMs: number): Promise<number> {
+  let rounds = 0
+  let endedIn: number | undefined
+  vi.spyOn(performance, 'now').mockImplementation(() => rounds * roundMs)
+  const count = (): void => {
+    if (endedIn !== undefined) return
+    rounds += 1
+    setImmediate(count)
+  }
+  setImmediate(count)
+  await work()
+  endedIn = rounds
+  await new Promise(setImmediate)
+  return endedIn
+}
+
+test('the next turn is not in the round of the event loop that asks for it', async () => {
+  expect(await roundsUntil(nextTurn, 0)).toBe(2)
+})
+
+test('a turn skips one busy round, and no more', async () => {
+  expect(await roundsUntil(nextTurn, 100)).toBe(3)
 })
 
 test.each([0, 256, 257, 3_000])('sorting %i items in turns keeps equal ones in their order', async length => {
