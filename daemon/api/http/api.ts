@@ -4,7 +4,6 @@ import type { Socket } from 'node:net'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 import { connectionLimit, hasFreeDescriptors } from '../../base/descriptors.ts'
 import { loadHttps } from '../../base/lazy-tls.ts'
-import { nextTurn } from '../../base/turns.ts'
 import type { Access } from './access.ts'
 import type { App, AppInit, Caller } from './app.ts'
 import { evictBeyond } from './connections.ts'
@@ -57,7 +56,10 @@ export function createApi(init: ApiInit): Api {
       return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
     app ??= import('./app.ts').then(({ createApp }) => createApp(init))
     app.then(
-      loaded => nextTurn().then(() => loaded.answer(request, response, caller)),
+      loaded => {
+        // If the client went during the loading, its handler would miss that, and a watch would never end.
+        if (!request.socket.destroyed) loaded.answer(request, response, caller)
+      },
       error => {
         log.error({ err: error }, 'failed to load the API routes')
         refuse(response, error)

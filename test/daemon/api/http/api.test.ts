@@ -1,9 +1,11 @@
 import { spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
 import { createServer, type IncomingMessage, request } from 'node:http'
-import { createServer as createSocketServer } from 'node:net'
+import { connect, createServer as createSocketServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import pino from 'pino'
 import { Registry } from 'prom-client'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -178,6 +180,28 @@ test('who goes away in the middle of a stream ends the work behind it', async ()
   })
   asked.destroy()
   await eventually('the watch to end', () => fake.aborted === 1)
+})
+
+test('starts no watch for a client that disconnects while the routes are loading', async () => {
+  let watches = 0
+  fake.handlers['GET /v1/rollouts/:group/watch'] = () => new Promise(() => watches++)
+  let finishLoading: ((registry: Registry) => void) | undefined
+  api = createApi({ handlers: fake.handlers, log, metrics: () => new Promise(resolve => (finishLoading = resolve)) })
+  const address = await api.listen(socket())
+  const client = connect(address.slice(5)).resume()
+  client.end('GET /v1/rollouts/web/watch HTTP/1.1\r\nhost: localhost\r\n\r\n')
+  await once(client, 'close')
+  await eventually('the routes to be loading', () => finishLoading !== undefined)
+  finishLoading!(new Registry())
+  expect((await ask(address, '/healthz')).status).toBe(200)
+  expect(watches).toBe(0)
+})
+
+test('answers a client that closes its side after the request, as socat does', async () => {
+  const address = await api.listen(socket())
+  await ask(address, '/healthz')
+  const client = connect(address.slice(5)).end('GET /healthz HTTP/1.0\r\n\r\n')
+  expect(await text(client)).toContain('{"ok":true}')
 })
 
 test('of updates that nobody takes in only the newest is kept', async () => {
