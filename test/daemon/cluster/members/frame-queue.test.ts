@@ -6,6 +6,8 @@ import { nodeNumber } from '../../../membership/support.ts'
 
 type Items = Extract<Frame, { type: 'items' }>
 
+/** More rounds of the event loop than a turn can wait for. */
+const IDLE_ROUNDS = 5
 const PEER = nodeNumber(1)
 const PROBE: Frame = { type: 'probe', serial: 1 }
 
@@ -34,7 +36,7 @@ function setUp() {
   /** How many frames were decoded or delivered in each round of the event loop. */
   async function drain(): Promise<number[]> {
     const counts: number[] = []
-    while (counts.at(-1) !== 0) {
+    while (counts.length < IDLE_ROUNDS || counts.slice(-IDLE_ROUNDS).some(count => count > 0)) {
       const before = steps
       await nextRound()
       counts.push(steps - before)
