@@ -33,6 +33,15 @@ const SECTIONS: readonly Section[] = [
     split: /^(?<row>.*), (?<column>fleetd|serf)$/,
   },
   {
+    title: 'Membership beside release 0.2',
+    command: 'members',
+    method:
+      'Both fleets run on loopback with the `lan` profile, and take turns. That of 0.2 forms first, with the cores to ' +
+      'itself. The medians of event delivery differ by less than two runs do.',
+    files: { members: '' },
+    split: BY_CONTENDER,
+  },
+  {
     title: 'Detection with container bridges',
     command: 'serf --bridge-only --count 5',
     method:
@@ -72,8 +81,10 @@ const SECTIONS: readonly Section[] = [
     command: 'fleet',
     method:
       'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the deploy, ' +
-      'so relays are off, and the probe timeout is 20 s. CPU times include what a daemon uses at rest meanwhile. On the ' +
-      'same machine, release 0.2 had started the app on fewer than 40 of 100 hosts when it was stopped after 1,270 s.',
+      'so relays are off, and the probe timeout is 20 s. CPU times include what a daemon uses at rest meanwhile. ' +
+      'Release 0.2 needed 684 s for 100 hosts, on another machine: 2 cores of a Xeon at 2.60 GHz. A host’s time still ' +
+      'grows with the fleet, since it verifies one health report for each host. With 10 hosts, only three hold permits, ' +
+      'so each permit and each release has a write and a notice of its own.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
