@@ -97,7 +97,8 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     for (const index of voters) fleet.daemons[index]!.kill('SIGKILL')
     for (const index of voters) await fleet.daemons[index]!.exited()
     await passed(3)
-    for (const index of voters) await fleet.powerOn(index)
+    // One by one, the last could be down for longer than the deadline, and the first would skip them.
+    await Promise.all(voters.map(index => fleet.powerOn(index)))
     expect(await fleet.done(0)).toMatchObject({ ok: here.length, failed: 0 })
     judged(here.length)
   }, 240_000)
