@@ -10,6 +10,9 @@ import { quote, type Warnings } from './warnings.ts'
 const MAX_SEARCHED_BYTES = 8 * 1024
 const SEED_BYTES = 32
 const FILES_PER_TURN = 1024
+/** Searched files stay in memory up to this total, since opening them again costs more than reading them. */
+const MAX_RETAINED_BYTES = 64 * 1024 * 1024
+const NOTHING = Buffer.alloc(0)
 
 /** The two marks of a file from "fleetctl key new", also where it is quoted in another file. */
 const KEY_FILE = [/fleetKey\\?"\s*:\s*1/, /(seed|ciphertext)\\?"\s*:\s*\\?"[\w-]{43}/]
@@ -54,28 +57,47 @@ export async function withoutKeys(
   warnings: Warnings,
   signal: AbortSignal,
 ): Promise<SourceEntry[]> {
+  if (rules.keepCredentials === true) return [...entries]
   const kept: SourceEntry[] = []
+  let retainedBytes = 0
   for (const [index, entry] of entries.entries()) {
     if (index % FILES_PER_TURN === 0) await nextTurn().then(() => signal.throwIfAborted())
-    if (entry.type === 'file' && (await screen(entry, rules, warnings)) === 'key')
-      warnings.add(KEY_LEFT_OUT, entry.path)
-    else kept.push(entry)
+    if (entry.type !== 'file') {
+      kept.push(entry)
+      continue
+    }
+    const bytes = searchedBytesOf(entry)
+    retainedBytes += bytes.byteLength
+    if ((await screen(entry, bytes, rules, warnings)) === 'key') warnings.add(KEY_LEFT_OUT, entry.path)
+    else kept.push(bytes !== NOTHING && retainedBytes <= MAX_RETAINED_BYTES ? inMemory(entry, bytes) : entry)
   }
   return kept
 }
 
+const searchedBytesOf = (file: FileEntry): Buffer =>
+  file.size >= SEED_BYTES && file.size <= MAX_SEARCHED_BYTES ? headOf(file, file.size) : NOTHING
+
+const inMemory = (file: FileEntry, content: Buffer): FileEntry => ({
+  ...file,
+  read: (into, position) => void content.copy(into, 0, position),
+})
+
 /** The same for a source that is one file. Throws `refused` if it holds a fleet's private key. */
 export async function assertNoKey(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<void> {
-  if ((await screen(file, rules, warnings)) === 'key')
+  if (rules.keepCredentials !== true && (await screen(file, searchedBytesOf(file), rules, warnings)) === 'key')
     throw new FleetError(
       'refused',
       `an image cannot hold ${quote(file.path)}: it contains a fleet's private key; name another source`,
     )
 }
 
-async function screen(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<'key' | 'keep'> {
-  if (file.size === 0 || rules.keepCredentials === true) return 'keep'
-  const bytes = file.size >= SEED_BYTES && file.size <= MAX_SEARCHED_BYTES ? headOf(file, file.size) : Buffer.alloc(0)
+async function screen(
+  file: FileEntry,
+  bytes: Buffer,
+  rules: CredentialRules,
+  warnings: Warnings,
+): Promise<'key' | 'keep'> {
+  if (file.size === 0) return 'keep'
   const text = bytes.subarray(0, 4).includes(0) ? decodeText(bytes) : bytes.toString('latin1')
   if (KEY_FILE.every(mark => mark.test(text)) || ENCODED_KEY_FILE.test(text)) return 'key'
   // A node's key is a bare seed. One of another fleet can be told only by its name.

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest'
+import { type FileEntry, Warnings, withoutKeys } from '../../../protocol/tree/index.ts'
+
+/** Searches files of these sizes, and returns them with the number of reads so far. */
+async function searched(sizes: number[]) {
+  const reads = { count: 0 }
+  const read = (into: Uint8Array, position: number) => {
+    reads.count += 1
+    for (let at = 0; at < Math.min(into.byteLength, 100); at++) into[at] = 1 + position + at
+  }
+  const files = sizes.map((size, at) => ({
+    type: 'file' as const,
+    path: `${at}`,
+    mode: 0o644,
+    size,
+    mtimeSeconds: 0,
+    read,
+  }))
+  return { reads, files: (await withoutKeys(files, {}, new Warnings(), new AbortController().signal)) as FileEntry[] }
+}
+
+test('a file that was searched for keys is not read again', async () => {
+  const { files, reads } = await searched([100])
+  const into = new Uint8Array(3)
+  files[0]!.read(into, 10)
+  expect({ into: [...into], reads: reads.count }).toEqual({ into: [11, 12, 13], reads: 1 })
+})
+
+test('at most 64 MiB of searched files stay in memory', async () => {
+  const { files, reads } = await searched(Array(8_200).fill(8_192))
+  reads.count = 0
+  for (const file of files) file.read(new Uint8Array(1), 0)
+  expect(reads.count).toBe(8)
+})
