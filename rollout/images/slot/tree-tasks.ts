@@ -1,5 +1,6 @@
-import { spawnSync } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
 import * as fs from 'node:fs'
 import { release } from 'node:os'
 import { basename, dirname } from 'node:path'
@@ -35,28 +36,40 @@ export async function runTask(task: Task, _daemon: object, signal: AbortSignal):
 async function seal(root: string): Promise<boolean> {
   let count = 0
   let hasPrivateFiles = false
+  let earlySync: Promise<boolean> | undefined
   for (const [{ path, info }] of walk(PathHandle.open(root))) {
     if (info.isSymbolicLink()) continue
+    // The disk writes the content during the walk, which leaves only the modes for the last sync.
+    if (count === FEW_ENTRIES) earlySync = syncFileSystem(root)
     // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
     if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
     count += 1
     hasPrivateFiles ||= isUnreadable(info)
   }
-  await makeDurable(root, count)
+  // A write error is reported only once, so a second sync of the file system would hide it.
+  await ((await earlySync) === false ? syncEntries(root) : makeDurable(root, count))
   return hasPrivateFiles
 }
 
 /** Node has no syncfs(2), so `sync -f` calls it. Before Linux 5.8 it reports no write errors. */
-function syncFileSystem(path: string): boolean {
+async function syncFileSystem(path: string): Promise<boolean> {
   const [major = 0, minor = 0] = release().split('.').map(Number)
   if (process.platform !== 'linux' || major < 5 || (major === 5 && minor < 8)) return false
-  return spawnSync('sync', ['-f', path], { stdio: 'ignore' }).status === 0
+  try {
+    const [code] = await once(spawn('sync', ['-f', path], { stdio: 'ignore' }), 'exit')
+    return code === 0
+  } catch {
+    return false
+  }
 }
 
 /** Few entries are synced one by one, since syncing the file system also waits for other programs' writes. */
 async function makeDurable(root: string, changedEntries: number): Promise<void> {
-  if (changedEntries > FEW_ENTRIES && syncFileSystem(root)) return
+  if (changedEntries <= FEW_ENTRIES || !(await syncFileSystem(root))) await syncEntries(root)
+}
+
+async function syncEntries(root: string): Promise<void> {
   for (const [{ path, info }] of walk(PathHandle.open(root))) {
     if (!info.isFile() && !info.isDirectory()) continue
     const file = fs.openSync(path, 'r')

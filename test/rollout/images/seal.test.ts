@@ -1,7 +1,8 @@
-import { chmod, mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { FEW_ENTRIES } from '../../../rollout/images/slot/small-work.ts'
 import { erase, seal, unseal } from '../../../rollout/index.ts'
 
 test('a directory that has its group from the one above it is sealed like any other, or each comparison would find drift', async () => {
@@ -24,4 +25,22 @@ test('a sealed tree is erased although a program has left a name that is not UTF
   await seal(root, new AbortController().signal)
   await erase(root)
   await expect(stat(root)).rejects.toMatchObject({ code: 'ENOENT' })
+})
+
+test.each([
+  ['syncs the file system during its walk and after it', 0, 2],
+  ['does not rely on a second sync of the file system after the first has failed', 1, 1],
+])('sealing a large tree %s', async (_, exitCode, calls) => {
+  const directory = await mkdtemp(join(tmpdir(), 'fleetd-'))
+  onTestFinished(async () => {
+    vi.unstubAllEnvs()
+    await erase(directory)
+  })
+  const root = join(directory, 'slot')
+  await mkdir(root)
+  for (let at = 0; at < FEW_ENTRIES; at++) await writeFile(join(root, `${at}`), 'x')
+  await writeFile(join(directory, 'sync'), `#!/bin/sh\necho "$*" >>"$0.log"\nexit ${exitCode}\n`, { mode: 0o755 })
+  vi.stubEnv('PATH', directory)
+  await seal(root, new AbortController().signal)
+  expect(await readFile(join(directory, 'sync.log'), 'utf8')).toBe(`-f ${root}\n`.repeat(calls))
 })
