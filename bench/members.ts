@@ -13,20 +13,22 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: '20' },
     kills: { type: 'string', default: '5' },
-    events: { type: 'string', default: '20' },
+    events: { type: 'string', default: '100' },
   },
 })
 const [COUNT, KILLS, EVENTS] = [Number(values.count), Number(values.kills), Number(values.events)]
 const STOP_MS = 3_000
 const EVENT_PAUSE_MS = 300
 const TARGET_SECONDS = 3
+const FLAGS = ['--profile', 'lan', '--log-level', 'info']
 
 type Statuses = ReadonlyMap<string, string>
 
 /** One build's daemons, and what was measured on them. Deliveries are in milliseconds, the rest in seconds. */
 interface Fleet {
+  startLast(): Promise<Daemon>
   readonly daemons: Daemon[]
-  readonly joined: number
+  readonly joins: number[]
   readonly detections: number[]
   readonly refutations: number[]
   readonly deliveries: number[]
@@ -36,6 +38,7 @@ const finished = new AbortController()
 const boxes = [await sandbox(), await sandbox()] as const
 try {
   const fleets = [await startFleet(RELEASED, boxes[0]), await startFleet(CURRENT, boxes[1])] as const
+  for (const fleet of fleets) fleet.joins.push(await join(fleet))
   for (let kill = 0; kill < KILLS; kill++)
     for (const { daemons, detections } of fleets) detections.push(await detect(daemons, 1 + ((kill * 3) % (COUNT - 1))))
   for (const { daemons, refutations } of fleets) refutations.push(await refute(daemons))
@@ -53,7 +56,7 @@ try {
     ]
   }
   report('members', [
-    ...row('full membership after the last start', 's', ({ joined }) => joined, withinTarget),
+    ...row('full membership after the last start', 's', ({ joins }) => mean(joins), withinTarget),
     ...row('kill -9 detected by every member, mean', 's', ({ detections }) => mean(detections), noWorseThan),
     ...row('kill -9 detected by every member, longest', 's', ({ detections }) => Math.max(...detections), withinTarget),
     ...row('alive at every member again, after a stop of 3 s', 's', ({ refutations }) => mean(refutations)),
@@ -69,14 +72,26 @@ function withinTarget(_released: number, value: number): Pick<Figure, 'target' |
   return { target: `within ${TARGET_SECONDS}`, held: value <= TARGET_SECONDS }
 }
 
+/** Starts all daemons but the last. Waiting for them also loads their APIs, which would otherwise count in a figure. */
 async function startFleet({ fleetd }: Build, box: Sandbox): Promise<Fleet> {
-  const options = { program: fleetd, flags: ['--profile', 'lan', '--log-level', 'info'] }
+  const options = { program: fleetd, flags: FLAGS }
   const daemons = await box.fleet(COUNT - 1, () => options)
   const { token } = await daemons[0]!.json<{ token: string }>('invite', '--ttl', '1h')
-  const lastStart = performance.now()
-  daemons.push(await box.start({ name: `n${COUNT - 1}`, join: [token], ...options }))
-  await until(`${COUNT} alive`, daemons, seen => [...seen.values()].filter(each => each === 'alive').length === COUNT)
-  return { daemons, joined: since(lastStart), detections: [], refutations: [], deliveries: [] }
+  await untilAllAlive(daemons)
+  const startLast = (): Promise<Daemon> => box.start({ name: `n${COUNT - 1}`, join: [token], ...options })
+  return { daemons, startLast, joins: [], detections: [], refutations: [], deliveries: [] }
+}
+
+function untilAllAlive(daemons: readonly Daemon[]): Promise<void> {
+  const count = daemons.length
+  return until(`${count} alive`, daemons, seen => [...seen.values()].filter(each => each === 'alive').length === count)
+}
+
+async function join({ daemons, startLast }: Fleet): Promise<number> {
+  const started = performance.now()
+  daemons.push(await startLast())
+  await untilAllAlive(daemons)
+  return since(started)
 }
 
 /** Kills a daemon and starts it again. Returns the time until every other had it as failed. */

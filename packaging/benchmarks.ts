@@ -36,8 +36,8 @@ const SECTIONS: readonly Section[] = [
     title: 'Membership beside release 0.2',
     command: 'members',
     method:
-      'Both fleets run on loopback with the `lan` profile, and take turns. That of 0.2 forms first, with the cores to ' +
-      'itself. The medians of event delivery differ by less than two runs do.',
+      'Both fleets run on loopback with the `lan` profile, and take turns. The medians of event delivery, over 100 ' +
+      'events, differ by less than two runs do.',
     files: { members: '' },
     split: BY_CONTENDER,
   },
