@@ -54,7 +54,8 @@ test(
       .map(file => file.replace('package/', ''))
     const named = ['LICENSE', 'README.md', 'package.json', 'dist/THIRD-PARTY.txt', 'dist/sbom.cdx.json']
     named.push('dist/man/fleetctl.1', 'dist/man/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
-    const kinds = /^dist\/(fleetd(-[a-z-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|node_modules\/classic-level\/.+)$/
+    const kinds =
+      /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|node_modules\/classic-level\/.+)$/
     expect(files.filter(file => !kinds.test(file)).toSorted()).toEqual(named.toSorted())
 
     const { components } = JSON.parse(readFileSync(join(repository, 'dist/sbom.cdx.json'), 'utf8'))
