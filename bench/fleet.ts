@@ -11,9 +11,10 @@ import { LoopbackFleet, say } from './fleet/loopback-fleet.ts'
 import { type Figure, median, report } from './report.ts'
 import { cpuSeconds, mean, residentMb, stopwatch } from './usage.ts'
 
+const DEFAULT_COUNTS = '10,100'
 const { values } = parseArgs({
   options: {
-    count: { type: 'string', default: '10,100' },
+    count: { type: 'string', default: DEFAULT_COUNTS },
     profile: { type: 'string' },
     /** Seconds. Within a minute of the last join, members close spare links and gossip their audit heads. */
     rest: { type: 'string', default: '65' },
@@ -43,7 +44,7 @@ for (const count of values.count.split(',').map(Number)) {
   smallest ??= cpu
   figures.push(...measured.map(figure => ({ ...figure, what: `${count} hosts: ${figure.what}` })))
 }
-report('fleet', figures)
+report(values.count === DEFAULT_COUNTS ? 'fleet' : `fleet-${values.count}`, figures)
 
 async function measure(count: number): Promise<Figure[]> {
   const box = await sandbox()

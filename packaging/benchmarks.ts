@@ -82,9 +82,10 @@ const SECTIONS: readonly Section[] = [
     method:
       'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the deploy, ' +
       'so relays are off, and the probe timeout is 20 s. CPU times include what a daemon uses at rest meanwhile. ' +
-      'Release 0.2 needed 684 s for 100 hosts, on another machine: 2 cores of a Xeon at 2.60 GHz. A host’s time still ' +
-      'grows with the fleet, since it verifies one health report for each host. With 10 hosts, only three hold permits, ' +
-      'so each permit and each release has a write and a notice of its own.',
+      'A host’s time still grows with the fleet, since it verifies one health report for each host. With 10 hosts, only ' +
+      'three hold permits, so each permit and each release has a write and a notice of its own. On the same machine, ' +
+      'release 0.2 had updated 5 of 100 hosts after 900 s, and this release 5 of 160 after 485 s. Both runs were ' +
+      'stopped then, with both cores saturated.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
@@ -146,7 +147,8 @@ const SECTIONS: readonly Section[] = [
     command: 'deploy',
     method:
       'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`. The ' +
-      'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended.',
+      'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended. ' +
+      'rsync’s time for the first deploy varies between 2.8 and 7 s on this machine, and the ratio varies with it.',
     files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },
