@@ -85,8 +85,8 @@ const SECTIONS: readonly Section[] = [
       'A host’s time still grows with the fleet, since it verifies one health report for each host. With 10 hosts, only ' +
       'three hold permits, so each permit and each release has a write and a notice of its own. On the same machine, ' +
       'release 0.2 had updated 5 of 100 hosts after 900 s, and this release 5 of 160 after 485 s. Both runs were ' +
-      'stopped then, with both cores saturated.',
-    files: { fleet: '' },
+      'stopped then, with both cores saturated. The largest fleet that has completed a deploy is that of `--count 120`.',
+    files: { fleet: '', 'fleet-120': '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
   {
