@@ -3,7 +3,7 @@ import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { untilNextSecondMs } from '../../base/every.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
@@ -12,7 +12,11 @@ import type { LayerView } from '../layer/layer.ts'
 
 const SERVICE = { subscribe: 'progress-subscribe', push: 'progress' }
 const parse = messageParser('progress message', 2 * LIMITS.manifest)
-const REQUEST_TIMEOUT_MS = 2_000
+/** Long, because a timeout closes the connection, and the next handshake makes a busy host busier. */
+const REQUEST_TIMEOUT_MS = 20_000
+/** How long after a request readers stop waiting for its answer. */
+const READ_WAIT_MS = 2_000
+const BACKOFF_MS = { first: 500, most: 16_000 }
 /** How long a host pushes to a subscriber, which relies on that for a little less. */
 const LEASE_MS = 65_000
 const TRUST_MS = 60_000
@@ -34,17 +38,16 @@ export type LayerProgressReport = Omit<Snapshot, 'seq'>
 
 const NOTHING: LayerProgressReport = { plan: null, progress: { steps: [], problem: null, failure: null } }
 
+type Host = Pick<MemberSnapshot, 'id' | 'epoch'>
+type OccasionOf = (report: LayerProgressReport) => string
+
 export interface ProgressFeed {
   /**
    * What a host last pushed about a layer. It is asked if this node has no subscription with this run of its daemon, or
-   * if `occasionOf` that report is neither empty nor what it was after the last request. Rejects if it does not answer.
+   * if `occasionOf` that report is neither empty nor what it was after the last request. A request that failed is
+   * repeated with backoff. Until the host has answered, the report is about no plan.
    */
-  read(
-    host: Pick<MemberSnapshot, 'id' | 'epoch'>,
-    layer: string,
-    occasionOf: (report: LayerProgressReport) => string,
-    signal: AbortSignal,
-  ): Promise<LayerProgressReport>
+  read(host: Host, layer: string, occasionOf: OccasionOf): Promise<LayerProgressReport>
 }
 
 interface Subscriber {
@@ -58,8 +61,11 @@ interface Subscriber {
 
 interface Subscription {
   snapshot: Snapshot
-  /** Undefined until the host has answered. */
-  occasion: string | undefined
+  occasion: string
+  /** Resolves when the request has ended, or has kept readers waiting for too long. */
+  ready?: Promise<void>
+  /** Set if the request has failed. */
+  retry?: { readonly at: number; readonly backoffMs: number }
   readonly epoch: number
   readonly expiry: NodeJS.Timeout
 }
@@ -81,26 +87,44 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
     return encode(known !== undefined)
   })
 
+  async function request(node: NodeId, layer: string): Promise<Snapshot> {
+    const signal = timeLimit(REQUEST_TIMEOUT_MS)
+    return parse(snapshotSchema, await network.request(node, SERVICE.subscribe, encode(layer), { signal }))
+  }
+
+  function subscribe({ id: node, epoch }: Host, layer: string, occasionOf: OccasionOf): Subscription {
+    const key = `${node} ${layer}`
+    const last = subscriptions.get(key)
+    clearTimeout(last?.expiry)
+    const expiry = setTimeout(() => subscriptions.delete(key), TRUST_MS).unref()
+    const backoffMs = last?.epoch === epoch && last.retry ? 2 * last.retry.backoffMs : BACKOFF_MS.first
+    // Listed before the request, because a push may overtake the response.
+    const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: occasionOf(NOTHING), epoch, expiry }
+    subscriptions.set(key, mine)
+    const ended = request(node, layer).then(
+      snapshot => {
+        if (snapshot.seq > mine.snapshot.seq) mine.snapshot = snapshot
+        mine.occasion = occasionOf(mine.snapshot)
+      },
+      () => {
+        mine.retry = { at: performance.now() + Math.min(BACKOFF_MS.most, backoffMs), backoffMs }
+      },
+    )
+    mine.ready = unlessAborted(ended, timeLimit(READ_WAIT_MS))
+    return mine
+  }
+
   return {
-    async read({ id: node, epoch }, layer, occasionOf, signal) {
-      if (node === network.self) return reportOf(layer)
-      const key = `${node} ${layer}`
-      const known = subscriptions.get(key)
-      const isLive = known?.epoch === epoch && known.occasion !== undefined
-      if (isLive && ['', known.occasion].includes(occasionOf(known.snapshot))) return known.snapshot
-      clearTimeout(known?.expiry)
-      const expiry = setTimeout(() => subscriptions.delete(key), TRUST_MS).unref()
-      // Listed before the request, because a push may overtake the response.
-      const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: undefined, epoch, expiry }
-      subscriptions.set(key, mine)
-      const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
-      const snapshot = parse(
-        snapshotSchema,
-        await network.request(node, SERVICE.subscribe, encode(layer), { signal: limit }),
-      )
-      if (snapshot.seq > mine.snapshot.seq) mine.snapshot = snapshot
-      mine.occasion = occasionOf(mine.snapshot)
-      return mine.snapshot
+    async read(host, layer, occasionOf) {
+      if (host.id === network.self) return reportOf(layer)
+      const known = subscriptions.get(`${host.id} ${layer}`)
+      const isCurrent =
+        known?.epoch === host.epoch &&
+        ['', known.occasion].includes(occasionOf(known.snapshot)) &&
+        (known.retry === undefined || performance.now() < known.retry.at)
+      const subscription = isCurrent ? known : subscribe(host, layer, occasionOf)
+      await subscription.ready
+      return subscription.snapshot
     },
   }
 }

@@ -56,7 +56,7 @@ export async function rolloutHosts(
     // Only a request shows whether a device is online.
     const pushes = member.features.includes('deltas') && member.class !== 'intermittent'
     const report = await (pushes
-      ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last), signal)
+      ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last))
       : peers.report(host.node, plan.body.layer, signal)
     ).catch(() => undefined)
     if (isOffline(member, report === undefined, now())) offline.add(host.node)

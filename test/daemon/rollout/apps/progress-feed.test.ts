@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { pause } from '../../../../daemon/base/time-limit.ts'
 import { createProgressFeed } from '../../../../daemon/rollout/apps/progress-feed.ts'
 import { FleetError, type NodeId } from '../../../../protocol/index.ts'
 import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
@@ -7,17 +8,18 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 const [FOLLOWER, HOST] = NODES as [NodeId, NodeId]
-const signal = new AbortController().signal
 
 function following() {
   const handlers = new Map<string, (from: NodeId, body: Uint8Array) => Uint8Array>()
   const requests: string[] = []
-  const link = { isUp: true }
+  const link = { isUp: true, delayMs: 0 }
   const networkOf = (self: NodeId) => ({
     self,
     serve: (service: string, handler: never) => handlers.set(`${self} ${service}`, handler),
-    async request(to: NodeId, service: string, body: Uint8Array) {
+    async request(to: NodeId, service: string, body: Uint8Array, options: { signal: AbortSignal }) {
       requests.push(service)
+      if (link.delayMs > 0) await pause(link.delayMs, options.signal)
+      if (options.signal.aborted) throw new FleetError('timeout', 'no answer in time')
       if (!link.isUp) throw new FleetError('unavailable', 'the link is down')
       return handlers.get(`${to} ${service}`)!(self, body)
     },
@@ -36,7 +38,7 @@ function following() {
       steps = [{ seq, stage, reason, at: 0 }]
     },
     read: async (occasion = '', epoch = 1) =>
-      (await feed.read({ id: HOST, epoch }, 'shop', () => occasion, signal)).progress.steps.at(-1),
+      (await feed.read({ id: HOST, epoch }, 'shop', () => occasion)).progress.steps.at(-1),
   }
 }
 
@@ -88,4 +90,65 @@ test('a host stops pushing when nobody follows it any more', async () => {
   step(1, 'starting')
   await vi.advanceTimersByTimeAsync(10_000)
   expect({ requests, timers: vi.getTimerCount() }).toEqual({ requests: ['progress-subscribe'], timers: 0 })
+})
+
+/** Reads twice a second, as fleetctl does. */
+async function keepReading(read: () => Promise<unknown>, seconds: number) {
+  for (let reads = 0; reads < 2 * seconds; reads++) {
+    read().catch(() => {})
+    await vi.advanceTimersByTimeAsync(500)
+  }
+}
+
+test('a slow host is asked once, and its late answer is used', async () => {
+  const { requests, link, step, read } = following()
+  link.delayMs = 10_000
+  step(1, 'fetching')
+  await keepReading(read, 12)
+  expect(requests).toEqual(['progress-subscribe'])
+  expect(await read()).toMatchObject({ stage: 'fetching' })
+})
+
+test('a slow host delays readers only for the first two seconds', async () => {
+  const { link, read } = following()
+  link.delayMs = 10_000
+  const returned = vi.fn()
+  read().then(returned, returned)
+  await vi.advanceTimersByTimeAsync(2_000)
+  read().then(returned, returned)
+  await vi.advanceTimersByTimeAsync(0)
+  expect(returned.mock.calls).toEqual([[undefined], [undefined]])
+})
+
+test('a slow follower gets a step in one push', async () => {
+  const { requests, link, step, read } = following()
+  await read()
+  link.delayMs = 10_000
+  step(1, 'starting')
+  await vi.advanceTimersByTimeAsync(30_000)
+  expect(requests).toEqual(['progress-subscribe', 'progress'])
+  expect(await read()).toMatchObject({ stage: 'starting' })
+})
+
+test('an unreachable host is asked with backoff, and followed again once it answers', async () => {
+  const { requests, link, step, read } = following()
+  link.isUp = false
+  step(1, 'starting')
+  await keepReading(read, 120)
+  expect(requests.length).toBeLessThanOrEqual(12)
+  link.isUp = true
+  await keepReading(read, 16)
+  expect(await read()).toMatchObject({ stage: 'starting' })
+})
+
+test.each([
+  ['has a new outcome', 'failed', 1],
+  ['has restarted', '', 2],
+])('a host that %s is asked in spite of the backoff', async (_, occasion, epoch) => {
+  const { link, step, read } = following()
+  link.isUp = false
+  await keepReading(read, 20)
+  link.isUp = true
+  step(1, 'starting')
+  expect(await read(occasion, epoch)).toMatchObject({ stage: 'starting' })
 })
