@@ -98,11 +98,11 @@ const THRIFTY_PERMITS = 3
 const FULL_WRITE_EVERY = 8
 
 /**
- * Whether a write may go to just a majority of the voters. Each carries the whole value, so a voter can miss any of them.
- * Orders and the last writes of a rollout go to all.
+ * Whether a write, or a read if `change` is null, may go to just a majority of the voters. Each write carries the whole
+ * value, so a voter can miss any of them. Orders and the last writes of a rollout go to all.
  */
-export function isThrifty(change: Change, from: LedgerValue, to: LedgerValue, round: number): boolean {
-  const actions = actionsOf(change)
+export function isThrifty(change: Change | null, from: LedgerValue, to: LedgerValue, round: number): boolean {
+  const actions = change === null ? [] : actionsOf(change)
   const write = actions.map(action => ({ action }))
   return (
     round % FULL_WRITE_EVERY !== 0 &&

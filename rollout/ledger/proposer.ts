@@ -153,15 +153,17 @@ function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffec
 function begin(state: State, now: Millis): ProposerEffect[] {
   const { init, epoch } = state
   const { prepared } = epoch
-  // Others may have written since, so only a read can justify a refusal. In the old format an action may need two writes.
-  const decision =
-    prepared && init.action !== null && takesBatches(prepared.value)
-      ? decide(prepared.value, init.action, init)
-      : undefined
-  if (prepared === undefined || decision?.applied == null) return startRound(state, now)
+  // In the old format an action may need two writes.
+  if (prepared === undefined || !takesBatches(prepared.value)) return startRound(state, now)
+  const { value, ballot } = prepared
+  const decision = init.action === null ? unchanged(value) : decide(value, init.action, init)
+  if (decision === undefined) return startRound(state, now)
+  const thrifty = isThrifty(decision.applied ?? init.action, value, decision.value, ballot.round)
+  const first = thrifty ? cheapestMajority(init.self, prepared) : undefined
+  // Others may have written since, so only a read can justify a refusal.
+  if (decision.applied === null) return startRound(state, now, first)
   state.timer.startRound(now)
-  const thrifty = isThrifty(decision.applied, prepared.value, decision.value, prepared.ballot.round)
-  return write(state, now, prepared, decision, thrifty ? cheapestMajority(init.self, prepared) : undefined)
+  return write(state, now, prepared, decision, first)
 }
 
 /** The proposer's own vote costs no request, so it replaces the slowest. Any majority may accept a prepared ballot. */
@@ -301,12 +303,12 @@ function backOff(state: State, now: Millis): ProposerEffect[] {
   return []
 }
 
-function startRound(state: State, now: Millis): ProposerEffect[] {
+function startRound(state: State, now: Millis, first?: readonly NodeId[]): ProposerEffect[] {
   const { init, epoch, timer } = state
   if (!timer.startRound(now)) return giveUp(state)
   if (epoch.reads < (init.action === null ? READ_TRIES : 1)) {
     epoch.reads += 1
-    return startPhase(state, now, readPhase(epoch.first))
+    return startPhase(state, now, readPhase(epoch.first), first)
   }
   if (!mayWrite(init, epoch.first)) return giveUp(state)
   epoch.round += 1

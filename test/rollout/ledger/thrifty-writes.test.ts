@@ -22,10 +22,11 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
   const context = { plan: knownPlans, planRejection: () => undefined, recovered: () => undefined, now: () => NOW }
   const down = new Set<NodeId>()
+  let permitsSeen = 0
   let last: Pick<ProposerInit, 'prepared' | 'round'> = { round }
 
-  /** Returns the voters that were sent the value, and how long that took. */
-  function write(action: LedgerAction) {
+  /** Returns the voters that were asked to accept, or to read, and how long that took. */
+  function propose(action: LedgerAction | null) {
     const proposer = createProposer({
       ...last,
       self,
@@ -45,11 +46,12 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
       } else if (effect.type === 'wakeAt') wakeAt = effect.at
       else if (effect.type === 'done') {
         expect(effect.outcome.type).toBe('committed')
+        permitsSeen = effect.outcome.value.permits.length
         last = { prepared: effect.prepared, round: effect.round }
         return { asked, tookMs: now - NOW }
       } else {
         const { voter, serial, request } = effect
-        if (request.type === 'accept') asked.push(VOTERS.indexOf(voter))
+        if (request.type === (action === null ? 'read' : 'accept')) asked.push(VOTERS.indexOf(voter))
         if (down.has(voter)) continue
         const { state, reply } = vote(states.get(voter)!, request, { ...context, self: voter } as never)
         states.set(voter, state!)
@@ -59,10 +61,25 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   }
   const release = (at: number) => {
     const { token } = states.get(VOTERS[0]!)!.value.permits.find(({ node }) => node === NODES[at])!
-    return write({ type: 'release', node: NODES[at]!, token, outcome: 'ok', reason: '', now: NOW })
+    return propose({ type: 'release', node: NODES[at]!, token, outcome: 'ok', reason: '', now: NOW })
   }
-  write(grantTo(4))
-  return { write, release, down, values: () => [...states.values()].map(({ value }) => value) }
+  /** A write that this proposer does not know of. */
+  const writeElsewhere = (action: LedgerAction) => {
+    const own = last
+    last = { round: own.round }
+    propose(action)
+    last = own
+  }
+  propose(grantTo(4))
+  return {
+    write: propose,
+    read: () => propose(null),
+    writeElsewhere,
+    permitsSeen: () => permitsSeen,
+    release,
+    down,
+    values: () => [...states.values()].map(({ value }) => value),
+  }
 }
 
 test('a busy ledger is written to the majority that answered first', () => {
@@ -96,4 +113,25 @@ test('every eighth ballot goes to every voter', () => {
 
 test("the proposer's own voter is asked even if it did not answer among the first", () => {
   expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
+})
+
+test('a busy ledger is read from the majority that accepted the last write', () => {
+  expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
+})
+
+test('a read from that majority does not miss a write to another majority', () => {
+  const ledger = busyLedger()
+  for (const voter of VOTERS.slice(0, 2)) ledger.down.add(voter)
+  ledger.writeElsewhere(grantTo(5))
+  ledger.down.clear()
+  expect(ledger.read().asked).toEqual([0, 1, 2, 3, 4])
+  expect(ledger.permitsSeen()).toBe(6)
+})
+
+test('a read succeeds if one of that majority has failed since the write', () => {
+  const ledger = busyLedger()
+  ledger.write(grantTo(5))
+  ledger.down.add(VOTERS[1]!)
+  ledger.read()
+  expect(ledger.permitsSeen()).toBe(6)
 })
