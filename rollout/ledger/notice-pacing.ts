@@ -1,3 +1,4 @@
+import { preDeployOf } from './apps/runs.ts'
 import { permitsByApp, takesBatches } from './batch.ts'
 import { appsOf } from './read.ts'
 import type { LedgerValue } from './value.ts'
@@ -6,7 +7,7 @@ import type { LedgerValue } from './value.ts'
 const stagesIn = (value: LedgerValue): string =>
   JSON.stringify([
     [value.epoch, value.successors, value.generation, value.fenced.length],
-    appsOf(value).map(({ phase, wave, assignment }) => [phase, wave, assignment]),
+    appsOf(value).map(app => [app.phase, app.wave, app.assignment, preDeployOf(app)]),
   ])
 
 const SPACING_MS = { perPermit: 200, most: 4_000 }
@@ -17,6 +18,14 @@ const FREED_SHARE = 1 / 4
 export const noticeSpacingMs = (permits: number): number =>
   Math.min(SPACING_MS.most, SPACING_MS.perPermit * Math.max(0, permits - 1))
 
+/** How many permits each app's rollout can use at once. While it has far fewer, no host waits for one to become free. */
+const budgetsIn = (value: LedgerValue): Map<string, number> =>
+  new Map(
+    appsOf(value)
+      .filter(({ phase, local }) => !local && (phase === 'rolling' || phase === 'reversing'))
+      .map(({ layer, budget }) => [layer, Math.min(budget.hosts, budget.perZone ?? budget.hosts)]),
+  )
+
 /** How long after the notice of `last` a voter gossips `value`. One notice covers all the writes in between. */
 export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
@@ -24,7 +33,9 @@ export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]
   // These were granted and released since the last notice, so their app is not known.
   const unseen = last.permits.length + value.nextToken - last.nextToken - tokens.size - freed.length
-  const isMuch = ([app, count]: [string, number]): boolean => count >= FREED_SHARE * (count + (held.get(app) ?? 0))
+  const budgets = budgetsIn(value)
+  const isMuch = ([app, count]: [string, number]): boolean =>
+    count >= FREED_SHARE * Math.max(count + (held.get(app) ?? 0), budgets.get(app) ?? 0)
   const makesRoom = unseen > 0 || freed.some(({ app }) => app === undefined) || [...permitsByApp(freed)].some(isMuch)
-  return makesRoom ? 0 : noticeSpacingMs(Math.max(0, ...held.values()))
+  return makesRoom ? 0 : noticeSpacingMs(Math.max(0, ...held.values(), ...budgets.values()))
 }

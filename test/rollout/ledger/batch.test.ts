@@ -205,10 +205,10 @@ test('a batch fits in one message when every request lists 400 hosts that are do
   expect(encodeRequest({ type: 'accept', change, plan: null } as never).byteLength).toBeLessThan(512 * 1024)
 })
 
-test('a notice waits while several hosts are at work, unless the rollout changes its phase', () => {
+test('a notice waits while several hosts may be at work, unless the rollout changes its phase', () => {
   const one = applied(started(), grant(0))
   const three = applied(one, grant(1), grant(2))
-  expect(noticeDelayMs(started(), one)).toBe(0)
+  expect(noticeDelayMs(ledgerWith({}, 'per-app'), started())).toBe(0)
   expect(noticeDelayMs(one, three)).toBeGreaterThan(0)
   expect(noticeDelayMs(one, applied(three, { type: 'pause', reason: '', now: NOW }))).toBe(0)
 })
@@ -221,6 +221,34 @@ const withPermits = (count: number) => {
 test('a notice does not wait once a quarter of the permits have been released', () => {
   expect(noticeDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
   expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
+})
+
+const withBudget = (permits: number, app: object = {}) => {
+  const value = withPermits(permits)
+  return { ...value, apps: value.apps.map(each => ({ ...each, budget: { hosts: 20, perZone: null }, ...app })) }
+}
+
+test('the first and last hosts of a large rollout share notices, since nobody waits for their permits', () => {
+  expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(3_800)
+  expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(3_800)
+})
+
+test('the start and the end of a pre-deploy command are announced at once', () => {
+  const withRun = (end: object | null) => withBudget(0, { jobs: [{ name: 'preDeploy', runs: [{ due: 1, end }] }] })
+  expect(noticeDelayMs(withBudget(0), withRun(null))).toBe(0)
+  expect(noticeDelayMs(withRun(null), withRun({ at: NOW }))).toBe(0)
+})
+
+test('a rollout to one host at a time announces each permit at once', () => {
+  const app = { budget: { hosts: 1, perZone: null } }
+  expect(noticeDelayMs(withBudget(0, app), withBudget(1, app))).toBe(0)
+})
+
+test.each([
+  ['its zone has only one', { budget: { hosts: 20, perZone: 1 } }],
+  ['the rollout is over', { phase: 'done' }],
+])('a released permit is announced at once if %s', (_, app) => {
+  expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
 test('a write waits for more requests until it has one for every three permits', () => {
