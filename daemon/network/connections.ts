@@ -10,13 +10,12 @@ import type { FindEndpoints } from './peer-endpoints.ts'
 import { HOP_PROTOCOL, type RelayedAddress, type Relaying } from './relay/index.ts'
 import { hasRequests } from './rpc.ts'
 import type { Session, Sessions } from './sessions.ts'
+import { isDeadAfterTimeout } from './silence.ts'
 
 /** A connection with no link or stream is closed after one to two of these intervals. */
 const IDLE_SWEEP_MS = 30_000
 /** Existing connections to try for a link before the dial fails. A simultaneous open can leave two. */
 const MAX_STALE = 2
-/** A connection that stays silent this long while a request times out is presumed dead. */
-const SILENCE_MS = 1_000
 
 interface CallOptions {
   readonly signal: AbortSignal
@@ -132,8 +131,8 @@ export function createConnections(init: ConnectionsInit): Connections {
    * take 15 minutes to notice. Connections with a link are left to the failure detector.
    */
   function retireIfSilent(session: Session, since: number, { aborted }: AbortSignal): void {
-    const isSilent = session.heardAt() < since && performance.now() - since > SILENCE_MS
-    if (aborted && isSilent && linked.get(session.peer) !== session) session.retire()
+    if (!aborted || linked.get(session.peer) === session) return
+    if (isDeadAfterTimeout(session, since, performance.now())) session.retire()
   }
 
   return {

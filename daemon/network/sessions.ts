@@ -26,6 +26,8 @@ export interface Session extends PeerCredentials {
   readonly closed: AbortSignal
   /** True once this side has chosen to end the connection. */
   readonly endedByUs: boolean
+  /** The time from the TCP connection to the peer's admission. */
+  readonly handshakeMs: number
   /** When the last byte came over it, as `performance.now()`. */
   heardAt(): number
   /** Sends a heartbeat at the muxer level. */
@@ -175,6 +177,8 @@ function createSessionTable(log: Logger): SessionTable {
         get endedByUs() {
           return endedByUs
         },
+        // The timeline is on the wall clock, which may have been set meanwhile.
+        handshakeMs: Math.min(LIMITS.admission, Date.now() - connection.timeline.open),
         heardAt,
         beat() {
           if (shortcut?.send() !== true) guard?.beat()
