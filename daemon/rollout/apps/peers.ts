@@ -16,7 +16,6 @@ import {
   layerStatusSchema,
   type Manifest,
   type NodeId,
-  openManifest,
   type Preflight,
   preflightSchema,
   type Random,
@@ -26,15 +25,14 @@ import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
+import { createManifestLookup } from './manifest-lookup.ts'
 import { type ProgramUsers, programUsersSchema } from './program-users.ts'
 import { createProgressFeed, type ProgressFeed } from './progress-feed.ts'
 
 const REPORT_TIMEOUT_MS = 2_000
 const USERS_TIMEOUT_MS = 5_000
 const PREFLIGHT_TIMEOUT_MS = 20_000
-/** How many of the members that have an image are asked for its manifest. */
-const MANIFEST_SOURCES = 3
-const MAX_MANIFESTS = 256
+const MANIFEST_TIMEOUT_MS = 20_000
 const MAX_WARNINGS = 8
 
 const reportSchema = z.object({
@@ -109,10 +107,16 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
 
   const manifestBytes = rpc(
     'manifest',
-    { question: fields.digest, answer: fields.bytes(LIMITS.manifest).nullable(), timeoutMs: REPORT_TIMEOUT_MS },
+    { question: fields.digest, answer: fields.bytes(LIMITS.manifest).nullable(), timeoutMs: MANIFEST_TIMEOUT_MS },
     async image => (await store.manifestBytes(image)) ?? null,
   )
-  const fetched = new Map<Digest, Manifest>()
+  const lookUp = createManifestLookup({
+    holders: image =>
+      members().flatMap(member => (canBeAsked(member) && member.images.includes(image) ? member.id : [])),
+    isConnected: node => network.routeTo(node) !== undefined,
+    request: (node, image) => manifestBytes(node, image, new AbortController().signal),
+    random,
+  })
 
   return {
     progress: createProgressFeed(network, layers),
@@ -144,21 +148,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
       { question: preflightSchema.nullable(), answer: programUsersSchema, timeoutMs: USERS_TIMEOUT_MS },
       programUsers,
     ),
-    async manifest(image, signal) {
-      const known = store.image(image)?.manifest ?? fetched.get(image)
-      if (known !== undefined) return known
-      const holders = members().filter(member => canBeAsked(member) && member.images.includes(image))
-      for (const { id } of random.shuffle(holders).slice(0, MANIFEST_SOURCES)) {
-        const manifest = await manifestBytes(id, image, signal)
-          .then(bytes => (bytes === null ? undefined : openManifest(bytes, image)))
-          .catch(() => undefined)
-        if (manifest === undefined) continue
-        if (fetched.size >= MAX_MANIFESTS) fetched.clear()
-        fetched.set(image, manifest)
-        return manifest
-      }
-      return undefined
-    },
+    manifest: async (image, signal) => store.image(image)?.manifest ?? lookUp(image, signal),
   }
 }
 

@@ -1,0 +1,65 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createManifestLookup } from '../../../../daemon/rollout/apps/manifest-lookup.ts'
+import { encodeManifest, type Manifest, type NodeId, sha256 } from '../../../../protocol/index.ts'
+import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+const MANIFEST: Manifest = {
+  ...{ format: 1, name: 'shop', version: '1', kind: 'file', size: 1, chunks: 1, index: image('index') },
+  ...{ labels: {}, provenance: {}, requires: {}, barrier: false, reversible: true },
+}
+const BYTES = encodeManifest(MANIFEST)
+const after = (ms: number) => () => new Promise<Uint8Array>(resolve => setTimeout(resolve, ms, BYTES))
+
+/** One holder for each answer. Each lookup is given three seconds. */
+function holders(answers: (() => Promise<Uint8Array | null>)[], connected?: NodeId) {
+  const asked: number[] = []
+  const lookUp = createManifestLookup({
+    holders: () => NODES.slice(0, answers.length),
+    isConnected: node => node === connected,
+    request(node) {
+      asked.push(NODES.indexOf(node))
+      return answers[NODES.indexOf(node)]!()
+    },
+    random: { shuffle: (nodes: NodeId[]) => nodes } as never,
+  })
+  async function get() {
+    const found = lookUp(sha256(BYTES), new AbortController().signal)
+    await vi.advanceTimersByTimeAsync(3_000)
+    return found
+  }
+  return { asked, get }
+}
+
+test('a busy holder is asked once, and its late answer is kept', async () => {
+  const { asked, get } = holders([after(5_500)])
+  expect([await get(), await get(), await get()]).toEqual([undefined, undefined, MANIFEST])
+  expect(asked).toEqual([0])
+})
+
+test('a connected holder is asked first', async () => {
+  const { asked, get } = holders([after(1), after(1), after(1)], NODES[2])
+  expect(await get()).toEqual(MANIFEST)
+  expect(asked).toEqual([2])
+})
+
+test.each([
+  ['is silent', after(60_000)],
+  ['no longer has the image', async () => null],
+  ['sends another manifest', async () => encodeManifest({ ...MANIFEST, version: '2' })],
+])('the next holder is asked if one %s', async (_, answer) => {
+  expect(await holders([answer, after(1)]).get()).toEqual(MANIFEST)
+})
+
+test('a request that failed is repeated by the next lookup', async () => {
+  const { get } = holders([vi.fn().mockRejectedValueOnce(new Error('unreachable')).mockResolvedValue(BYTES)])
+  expect([await get(), await get()]).toEqual([undefined, MANIFEST])
+})
+
+test('no other holder is dialled while a connected one is only slow', async () => {
+  const { asked, get } = holders([after(2_900), after(1)], NODES[0])
+  expect(await get()).toEqual(MANIFEST)
+  expect(asked).toEqual([0])
+})
