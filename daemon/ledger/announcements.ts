@@ -22,7 +22,8 @@ import type { SignedValue } from './notices.ts'
 const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
-const REQUEST_TIMEOUT_MS = 5_000
+/** The neighbour may be waiting for the notice itself. A timeout loses it for every node behind this one. */
+const REQUEST_TIMEOUT_MS = 20_000
 // Both limits apply to voters and to other signers separately, so that the others cannot displace a voter's notice.
 /** Notices that are kept for each group, as bases and for neighbours that are behind. Several voters may publish. */
 const MAX_KEPT = 6

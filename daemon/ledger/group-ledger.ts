@@ -7,6 +7,7 @@ import {
   noticeSpacingMs,
   type Position,
   type ProposerOutcome,
+  spacingOf,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { Announcements } from './announcements.ts'
@@ -24,6 +25,10 @@ import { Quorum, type QuorumDeps } from './quorum.ts'
  */
 const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
+/** A slow poll puts the next off by a multiple of its duration, so that polls cannot keep a busy fleet busy. */
+const POLL_BACKOFF = { factor: 8, mostMs: 15_000 }
+/** How many polls may fail to bring a value that is known to exist, before the voters are asked. */
+const POLLS_BEFORE_READ = 3
 /** Timeouts of successive reads from voters that may have been replaced. Neighbours are asked again before each. */
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
 /** How long a proposal waits for neighbours to name the voters. */
@@ -52,8 +57,9 @@ export class GroupLedger {
   /** Set once the ledger is followed. */
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
-  /** The first announced value that this node could not get. */
-  #lacking: Position | undefined
+  /** The first value that this node has heard of and has no voter's notice for, and the polls answered since. */
+  #lacking: { readonly position: Position; polls: number } | undefined
+  #lastPollMs = 0
 
   constructor(group: string, deps: GroupLedgerDeps) {
     this.view = new GroupView(group, deps.trust)
@@ -117,7 +123,7 @@ export class GroupLedger {
   }
 
   /** Returns whether to pass the notice on. */
-  receive(notice: SignedValue, source: 'gossip' | 'poll' = 'gossip'): boolean {
+  receive(notice: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
     const { view } = this
     const { value, signer } = notice
     if (!view.isKnownEra(value)) return false
@@ -129,6 +135,11 @@ export class GroupLedger {
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
+    // A neighbour learns values from its own requests before the voter's notice is due.
+    if (source === 'poll' && value.epoch === epoch && spacingOf(value) > 0) {
+      this.#missed(value)
+      return false
+    }
     // A node that does not follow the group has lost track of its voters. It leaves the judgement to those that do.
     if (this.#isFollowed) this.verifySoon()
     else view.forgetValue()
@@ -196,7 +207,8 @@ export class GroupLedger {
     const { members, stopping } = this.#deps
     const { value } = this.view
     const notice = value && (await this.news.askNeighbour(value, stopping, peer))
-    if (notice !== undefined && members.isGroup(this.view.group)) this.receive(notice, 'poll')
+    if (notice !== undefined && members.isGroup(this.view.group))
+      this.receive(notice, peer === undefined ? 'poll' : 'link')
   }
 
   /** Follows the ledger, and has its next poll soon and by quorum. */
@@ -218,12 +230,12 @@ export class GroupLedger {
   /** Asks another neighbour soon. The sender may only be busy, and then so are the voters that a read would dial. */
   #missed(position: Position): void {
     if (this.#isLacking) return
-    this.#lacking = position
+    this.#lacking = { position, polls: 0 }
     this.#schedulePoll()
   }
 
   get #isLacking(): boolean {
-    return this.#lacking !== undefined && this.view.isBehind(this.#lacking)
+    return this.#lacking !== undefined && this.view.isBehind(this.#lacking.position)
   }
 
   #emit(value: LedgerValue): void {
@@ -271,7 +283,8 @@ export class GroupLedger {
     if (this.#needsQuorumRead) return random.int(VERIFY_JITTER_MS)
     const intervalMs = isActive(value) || this.#isLacking ? ACTIVE_POLL_MS : IDLE_POLL_MS
     const budget = value.plan === null ? 0 : (plans.get(value.plan)?.body.maxUnavailable ?? 0)
-    return noticeSpacingMs(budget) + intervalMs / 2 + random.int(intervalMs)
+    const backoffMs = Math.min(POLL_BACKOFF.mostMs, POLL_BACKOFF.factor * this.#lastPollMs)
+    return noticeSpacingMs(budget) + backoffMs + intervalMs / 2 + random.int(intervalMs)
   }
 
   #schedulePoll(): void {
@@ -292,15 +305,23 @@ export class GroupLedger {
 
   async #poll(known: LedgerValue | undefined): Promise<void> {
     const { network, stopping } = this.#deps
+    this.#lastPollMs = 0
     // While no value is known, use a short timeout so that discovery is repeated soon.
     if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
     else if (this.#needsQuorumRead || (isActive(known) && known.voters.includes(network.self)))
       await this.read(stopping)
-    else {
+    else await this.#pollNeighbour()
+  }
+
+  async #pollNeighbour(): Promise<void> {
+    const began = performance.now()
+    try {
       await this.catchUp()
-      // A neighbour has answered, and lacks the value too.
-      if (this.#isLacking) this.verifySoon()
-      this.#lacking = undefined
+    } finally {
+      this.#lastPollMs = performance.now() - began
     }
+    if (!this.#isLacking || ++this.#lacking!.polls < POLLS_BEFORE_READ) return
+    this.#lacking = undefined
+    this.verifySoon()
   }
 }

@@ -1,5 +1,5 @@
 import { ANNOUNCEMENT } from '../../protocol/index.ts'
-import { isNewer, type LedgerValue, noticeDelayMs, takesBatches } from '../../rollout/index.ts'
+import { isNewer, type LedgerValue, noticeDelayMs, spacingOf, takesBatches } from '../../rollout/index.ts'
 import { encodeDeltaMessage } from '../network/deltas-topic.ts'
 import type { Announcements } from './announcements.ts'
 import type { GroupNews } from './news.ts'
@@ -14,6 +14,8 @@ export interface NoticePublisherDeps extends NoticeDeps {
 
 /** How long a voter waits for the writer's notice to arrive, after that was due. */
 const BACKUP_MS = 1_500
+/** Gossip takes longer in a large rollout, and a second signer's notice has a base that members may have to fetch. */
+const BACKUP_SPACINGS = 3
 
 /** Gossips the values that this node has written to one ledger. While that is busy, one notice covers several. */
 export class NoticePublisher {
@@ -40,7 +42,7 @@ export class NoticePublisher {
 
   /** Gossips another voter's write unless that voter does, which may have crashed. Voters of 0.1 leave it to others. */
   backUp(value: LedgerValue): void {
-    this.#schedule(value, takesBatches(value) ? BACKUP_MS : 0)
+    this.#schedule(value, takesBatches(value) ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0)
   }
 
   /** Another voter has gossiped this value. */

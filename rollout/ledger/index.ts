@@ -47,7 +47,7 @@ export {
   type VoterReply,
   type VoterRequest,
 } from './messages.ts'
-export { noticeDelayMs, noticeSpacingMs } from './notice-pacing.ts'
+export { noticeDelayMs, noticeSpacingMs, spacingOf } from './notice-pacing.ts'
 export { isNewer, type Position } from './position.ts'
 export {
   createProposer,

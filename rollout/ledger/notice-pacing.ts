@@ -26,6 +26,10 @@ const budgetsIn = (value: LedgerValue): Map<string, number> =>
       .map(({ layer, budget }) => [layer, Math.min(budget.hosts, budget.perZone ?? budget.hosts)]),
   )
 
+/** The time between a ledger's notices, which its busiest app decides. */
+export const spacingOf = (value: LedgerValue): number =>
+  noticeSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
+
 /** How long after the notice of `last` a voter gossips `value`. One notice covers all the writes in between. */
 export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
@@ -37,5 +41,5 @@ export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   const isMuch = ([app, count]: [string, number]): boolean =>
     count >= FREED_SHARE * Math.max(count + (held.get(app) ?? 0), budgets.get(app) ?? 0)
   const makesRoom = unseen > 0 || freed.some(({ app }) => app === undefined) || [...permitsByApp(freed)].some(isMuch)
-  return makesRoom ? 0 : noticeSpacingMs(Math.max(0, ...held.values(), ...budgets.values()))
+  return makesRoom ? 0 : spacingOf(value)
 }

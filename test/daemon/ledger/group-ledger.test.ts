@@ -1,8 +1,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { GroupLedger } from '../../../daemon/ledger/group-ledger.ts'
 import { NoticePublisher } from '../../../daemon/ledger/notice-publisher.ts'
-import { genesis } from '../../../rollout/index.ts'
-import { NODES, NOW } from '../../rollout/ledger/fixtures.ts'
+import { genesis, type LedgerValue } from '../../../rollout/index.ts'
+import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
+import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
 test('a voter gossips the value of a batch even if it first sees it in a refusal', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
@@ -30,21 +31,73 @@ test('a voter gossips the value of a batch even if it first sees it in a refusal
   expect(publish.mock.calls).toEqual([[value]])
 })
 
-test('a host that cannot get an announced value asks a neighbour before it reads from the voters', async () => {
+const rolling = applied(
+  { ...ledgerWith({}, 'per-app'), voters: NODES.slice(0, 3) },
+  { type: 'start', plan: plan({ maxUnavailable: 3 }), now: NOW },
+)
+const newer = { ...rolling, version: rolling.version + 1 }
+
+/** A host that is no voter, and whose neighbours answer its polls like this. Polls are 2.5 s apart. */
+function follower(value: LedgerValue, answer: () => Promise<object | undefined> = async () => undefined) {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
-  const value = genesis('web', NODES.slice(0, 3))
-  const deps = { network: { self: NODES[3] }, random: { int: () => 1 }, stopping: {}, onValue() {} }
+  const deps = {
+    ...{ network: { self: NODES[3] }, random: { int: () => 1 }, stopping: {}, onValue() {}, log: { debug() {} } },
+    members: { isGroup: () => true, isOldRelease: () => false },
+    plans: new Map(),
+  }
   const asked: string[] = []
+  const view = {
+    ...{ value, lastVoters: () => value, isKnownEra: () => true },
+    isBehind: ({ version }: LedgerValue): boolean => version > view.value.version,
+  }
   const ledger = Object.assign(new GroupLedger('web', deps as never), {
-    view: { value, lastVoters: () => value, isKnownEra: () => true, isBehind: () => true },
+    view,
     announcements: { take: async () => undefined },
+    news: { askNeighbour: () => asked.push('neighbour') && answer() },
     useVotersOf() {},
-    catchUp: async () => asked.push('neighbour'),
     read: () => new Promise(() => asked.push('voters')),
   })
   ledger.follow()
+  return { ledger, view, asked }
+}
+
+test('a host that cannot get an announced value asks three neighbours before it reads from the voters', async () => {
+  const value = genesis('web', NODES.slice(0, 3))
+  const { ledger, asked } = follower(value)
   ledger.hear({ body: { ...value, version: 5 }, signer: NODES[0] } as never, NODES[4]!)
   await vi.advanceTimersByTimeAsync(10_000)
+  expect(asked).toEqual(['neighbour', 'neighbour', 'neighbour', 'voters'])
+})
+
+test("a neighbour that is ahead of the voter's notice causes no read if the notice follows", async () => {
+  const { view, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
+  await vi.advanceTimersByTimeAsync(4_000)
+  view.value = newer
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(new Set(asked)).toEqual(new Set(['neighbour']))
+})
+
+test('a neighbour that is ahead causes a read if no notice follows', async () => {
+  const { asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
+  await vi.advanceTimersByTimeAsync(10_000)
+  expect(asked.at(-1)).toBe('voters')
+})
+
+test('a device that meets a neighbour that is ahead does not wait for a notice', async () => {
+  const { ledger, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
+  await ledger.catchUp(NODES[4])
+  await vi.advanceTimersByTimeAsync(10)
   expect(asked).toEqual(['neighbour', 'voters'])
+})
+
+test('a host polls less often while its neighbours time out, and as before once they answer', async () => {
+  let isSlow = true
+  const timeOut = () => new Promise<never>((_, reject) => setTimeout(reject, 5_000, new Error('timeout')))
+  const { asked } = follower(rolling, async () => (isSlow ? timeOut() : undefined))
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(asked.splice(0)).toHaveLength(3)
+  isSlow = false
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(asked).toHaveLength(20)
 })

@@ -51,3 +51,12 @@ test("another voter's write to a ledger in the old format is gossiped at once", 
   publisher.backUp({ ...ledgerWith({}, 'legacy'), version: 5 })
   expect(gossiped).toEqual([5])
 })
+
+test("in a large rollout a voter waits longer for the writer's notice", () => {
+  const { gossiped, publisher } = voter()
+  publisher.backUp({ ...at(5), apps: started.apps.map(app => ({ ...app, budget: { hosts: 25, perZone: null } })) })
+  vi.advanceTimersByTime(11_000)
+  expect(gossiped).toEqual([])
+  vi.advanceTimersByTime(1_000)
+  expect(gossiped).toEqual([5])
+})
