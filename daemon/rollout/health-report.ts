@@ -94,13 +94,17 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
   }
 }
 
-/** A host that waits for its turn is not stuck while the queue moves. */
-const stepsOf = ({ layers }: HealthSources): string[] =>
+/**
+ * A host that waits for its turn is not stuck while the queue moves. A fetch has three steps: the manifest, the chunks,
+ * and unpacking.
+ */
+const stepsOf = ({ layers, images, replicator }: HealthSources): string[] =>
   layers
     .filter(layer => layer.wanted() !== null)
     .map(layer => {
-      const { state } = layer.status()
-      return `${layer.name} ${layer.holdsPermit() || state === 'fetching' ? state : layer.updatedHosts()}`
+      const [{ state }, image] = [layer.status(), layer.wanted()!]
+      if (state === 'fetching') return `${layer.name} ${images.get(image) !== undefined} ${replicator.isWhole(image)}`
+      return `${layer.name} ${layer.holdsPermit() ? state : layer.updatedHosts()}`
     })
 
 function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfVitals, isSpare: boolean): Incoming {

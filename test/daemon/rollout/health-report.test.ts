@@ -163,6 +163,12 @@ test('a host that cannot fetch its image reports that while other hosts are upda
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
+test('the time for downloading does not count towards the time for unpacking', async () => {
+  const { reports, change } = await host(20)
+  await change(...Array(12).fill(STEPS[0]), ...Array(12).fill({ ...STEPS[0], progress: 1 }))
+  expect(reports).toEqual([])
+})
+
 test('a host reports only the result of the first rollout of an app', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change(...STEPS.map(step => ({ ...step, updated: 0 })), { ...STEPS[4], wanted: null })
