@@ -13,6 +13,11 @@ const UNPACED_WINDOW_BYTES = 256 * 1024
 const TRIAL = { bytes: 128 * 1024, samples: 4, proof: 750 } as const
 /** The target queueing delay, above the fastest delivery seen. Probes share the link and wait in the same queue. */
 const TARGET_DELAY_MS = 250
+/**
+ * A host that waits for a processor sees delays that are not the link's, and would stay at the smallest window, where a
+ * byte costs the most processor time. So the target grows by a multiple of the median lateness of its last timers.
+ */
+const LATENESS = { samples: 5, factor: 8, mostMs: 2_000 } as const
 /** The smallest grant, unless less is wanted: one packet. */
 const QUANTUM_BYTES = 1_400
 /** A sender that leaves its credit unused for this long stops blocking others. */
@@ -51,6 +56,8 @@ export interface CongestionControl<Id> {
   settled(id: Id): void
   /** Reports any received bytes. `busy`: more are expected. */
   heard(now: Millis, bytes: number, busy: boolean): void
+  /** Reports how late a timer of this node was. */
+  woke(lateMs: number): void
 }
 
 interface Grant {
@@ -80,6 +87,7 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
   let latestInTime: Millis = millis(0)
   let recent = { bytes: 0, at: millis(0) }
   let sample = { since: millis(0), bytes: 0 }
+  const lateness: number[] = Array(LATENESS.samples).fill(0)
 
   const restart = (): void => {
     window = INITIAL_WINDOW_BYTES
@@ -98,7 +106,8 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
   const adjustWindow = (now: Millis, { at, queue, bytes }: Grant): void => {
     const took = Math.max(1, now - at)
     baseDelay = Math.min(baseDelay, took)
-    const allowed = baseDelay + TARGET_DELAY_MS
+    const usuallyLateMs = lateness.toSorted((a, b) => a - b)[LATENESS.samples >> 1]!
+    const allowed = baseDelay + TARGET_DELAY_MS + Math.min(LATENESS.mostMs, LATENESS.factor * usuallyLateMs)
     const room = (queue / took) * allowed
     // The link is FIFO: if a later grant arrived first, the delay was at the sender and not on the link.
     const isOvertaken = at < latest
@@ -170,6 +179,10 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
         sender.grants.shift()
         adjustWindow(now, oldest)
       }
+    },
+    woke(lateMs) {
+      lateness.shift()
+      lateness.push(lateMs)
     },
     settled: id => void senders.delete(id),
     heard(now, bytes, busy) {

@@ -47,11 +47,12 @@ export function createPacer(now: () => Millis): Pacer {
       ([id, { since, wanted }]): CreditRequest<PacerLane> => ({ id, since, bytes: wanted() }),
     )
     for (const [lane, bytes] of pace.grant(now(), wants)) serve(lane, bytes)
-    if (waiting.size > 0) timer ??= setInterval(share, TICK_MS)
-    else {
-      clearInterval(timer)
-      timer = undefined
-    }
+    if (waiting.size > 0 && timer === undefined) timer = setTimeout(tick, TICK_MS, now() + TICK_MS)
+  }
+  const tick = (dueAt: number): void => {
+    timer = undefined
+    pace.woke(Math.max(0, now() - dueAt))
+    share()
   }
 
   return {

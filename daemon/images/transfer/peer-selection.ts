@@ -25,7 +25,9 @@ const STUCK_AFTER_POLLS = 6
  * A small download that waits for seeds dials another peer after 2, 8, 18 and 32 s. Seeds that send nothing are usually
  * busy, or this node is, and the handshakes of a whole group would make that worse.
  */
-const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(idlePolls / 4))
+const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
+/** If a neighbour is among those seeds, the image is spreading along the links, and each link is another chance. */
+const IDLE_POLLS_PER_LINK = 3
 
 /** The state of a download, as input to peer selection. */
 export interface DownloadState {
@@ -99,7 +101,8 @@ export function createPeerSelector(init: {
     const links = new Set(init.network.links())
     const awaited = providers.filter(peer => open.has(peer) || connecting.has(peer) || backoff.wasLate(peer))
     const tried = awaited.filter(peer => init.isSeed(peer) || !links.has(peer)).length
-    let dials = isSmall && awaited.some(init.isSeed) ? peersWorthDialling(idle) - tried : MAX_PEERS
+    const grace = awaited.some(peer => init.isSeed(peer) && links.has(peer)) ? IDLE_POLLS_PER_LINK * links.size : 0
+    let dials = isSmall && awaited.some(init.isSeed) ? peersWorthDialling(idle - grace) - tried : MAX_PEERS
     const mayConnect = (peer: NodeId): boolean => links.has(peer) || backoff.wasLate(peer) || dials-- > 0
     const own = [...new Set([...seed, ...others, ...retried])]
       .filter(mayConnect)

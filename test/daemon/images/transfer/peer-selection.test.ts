@@ -97,3 +97,19 @@ test('a small download whose seeds are slow dials more of them ever more rarely'
   })
   expect([0, 4, 16, 64].map(idle => dialled[idle])).toEqual([1, 2, 3, 5])
 })
+
+test.each([
+  [10, 17],
+  [2, 5],
+])('a small download from one of %i neighbours dials another seed after %i s', (links, seconds) => {
+  const open = new Set([SEED])
+  const select = createPeerSelector({
+    ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },
+    network: { links: () => [SEED, ...nodes(links - 1, 'neighbour')] },
+  })
+  const state = { open, downloaders: [], connecting: new Set<NodeId>(), missing: 2 ** 20, paced: false }
+  const dials = Array.from({ length: 65 }, (_, idle) =>
+    select(millis(500 * idle), { ...state, providers: [SEED, ...nodes(30)], idle }),
+  )
+  expect(dials.findIndex(peers => peers.length > 0)).toBe(2 * seconds)
+})
