@@ -3,6 +3,7 @@ import { request as plain } from 'node:http'
 import { Agent, request } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { createSecureContext } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { ServiceInstance } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -71,7 +72,8 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const DNS = `127.0.0.1:${await freePort()}`
     first = await box.start({ name: 'n0', group: 'prod', init: true, flags: ['--dns', DNS] })
     pebble = await startPebble(box.dir, DNS, ports.http)
-    agent = new Agent({ keepAlive: true, ca: pebble.root })
+    // Each request that the ingress holds needs a connection, and `ca` would make a context for each.
+    agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: pebble.root }) })
     const listen = { BIND: '${FLEET_ADDRESS}', HTTP_PORT: ports.http, HTTPS_PORT: ports.https }
     const ingress = copyIngress(join(box.dir, 'ingress'), { DOMAIN, SERVICE: 'web', DNS, ...listen, ...pebble.env })
     expectExit(await release('v1'), 0)
@@ -98,8 +100,9 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const bodyOf = (index: number): string => (index % 2 === 0 ? '' : `post-${index}`)
     const began = performance.now()
     const load = setInterval(() => {
-      while (sent.length < ((performance.now() - began) / 1000) * PER_SECOND)
-        sent.push(send(sent.length % 2 === 0 ? 'GET' : 'POST', bodyOf(sent.length)))
+      // Read once: a slow machine would otherwise never leave the loop to take the answers.
+      const due = ((performance.now() - began) / 1000) * PER_SECOND
+      while (sent.length < due) sent.push(send(sent.length % 2 === 0 ? 'GET' : 'POST', bodyOf(sent.length)))
     }, 10)
     onTestFinished(() => clearInterval(load))
     expectExit(await release('v2'), 0)
