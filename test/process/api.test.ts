@@ -13,9 +13,9 @@ import { sandbox } from '../support/daemons.ts'
 // `npm run fuzz:api` sends many more, by another seed each time.
 const CALLS = Number(process.env.API_CALLS ?? 400)
 const SEED = Number(process.env.API_SEED ?? (process.env.API_CALLS === undefined ? 1 : Date.now() % 2 ** 31))
-/** How long a stream is read, and how long an answer is waited for. Milliseconds. */
-const LOOK = 20
-const PATIENCE = 500
+const STREAM_READ_MS = 20
+/** Only for calls that block on purpose. An answer that takes longer is neither checked nor counted. */
+const ANSWER_TIMEOUT_MS = 10_000
 
 test(`a daemon that is asked ${CALLS} things out of its own description, right and wrong, answers each with no status 500`, async () => {
   const box = await sandbox()
@@ -91,12 +91,12 @@ function send(socketPath: string, agent: Agent, call: Call): Promise<{ status: n
       if (!ended) asked.destroy()
     }
     let ended = false
-    let timer = setTimeout(finish, PATIENCE)
+    let timer = setTimeout(finish, ANSWER_TIMEOUT_MS)
     asked.once('response', response => {
       status = response.statusCode
       if (response.headers['content-type'] === 'text/event-stream') {
         clearTimeout(timer)
-        timer = setTimeout(finish, LOOK)
+        timer = setTimeout(finish, STREAM_READ_MS)
       }
       response.on('data', part => {
         body += part
