@@ -13,6 +13,8 @@ import { freePort } from '../../support/ports.ts'
 import { addressOf, deploy, expectExit, httpCheck, LONG_ENOUGH_TO_FAIL, untilAlive, writeFiles } from './fleet.ts'
 
 const PER_SECOND = 100
+/** Enough for an outage of ten seconds. Without a limit, a busy machine answers late, opens more, and gets busier. */
+const CONNECTIONS = 10 * PER_SECOND
 const SOON = { timeout: 90_000, interval: 200 }
 /** It leads to the first host only, so the certificate authority sends every challenge there. */
 const DOMAIN = 'n0.node.fleet'
@@ -73,7 +75,8 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     first = await box.start({ name: 'n0', group: 'prod', init: true, flags: ['--dns', DNS] })
     pebble = await startPebble(box.dir, DNS, ports.http)
     // Each request that the ingress holds needs a connection, and `ca` would make a context for each.
-    agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: pebble.root }) })
+    const secureContext = createSecureContext({ ca: pebble.root })
+    agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS, maxFreeSockets: CONNECTIONS, secureContext })
     const listen = { BIND: '${FLEET_ADDRESS}', HTTP_PORT: ports.http, HTTPS_PORT: ports.https }
     const ingress = copyIngress(join(box.dir, 'ingress'), { DOMAIN, SERVICE: 'web', DNS, ...listen, ...pebble.env })
     expectExit(await release('v1'), 0)
