@@ -5,9 +5,12 @@ interface RawMessage {
 }
 
 /** Private members of gossipsub. */
-interface GossipSubInternals {
+export interface ForwardingInternals {
   forwardMessage(id: string, message: RawMessage, source?: string, except?: Set<string>): void
-  readonly mcache: { observeDuplicate(id: string, from: string): void }
+  readonly mcache: {
+    readonly msgs: ReadonlyMap<string, { readonly message: RawMessage }>
+    observeDuplicate(id: string, from: string): void
+  }
 }
 
 interface Held {
@@ -25,7 +28,7 @@ const HOLD_MS = { least: 5, most: 30 }
  * Most links of the mesh then carry a message once. Without the wait, both ends send it before the other's copy arrives.
  */
 export function skipCrossingCopies(pubsub: GossipSub, topic: string): void {
-  const internals = pubsub as unknown as GossipSubInternals
+  const internals = pubsub as unknown as ForwardingInternals
   const forward = internals.forwardMessage.bind(pubsub)
   const observeDuplicate = internals.mcache.observeDuplicate.bind(internals.mcache)
   const held = new Map<string, Held>()

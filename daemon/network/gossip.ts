@@ -6,6 +6,7 @@ import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology }
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { createGossipBacklog } from './gossip-backlog.ts'
+import { CHOKE_TOPIC, chokeRedundantPeers } from './gossip-choking.ts'
 import { skipCrossingCopies } from './gossip-forwarding.ts'
 import { restWhileQuiet } from './gossip-heartbeat.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
@@ -94,7 +95,7 @@ export async function createGossip(
     doPX: false,
     ignoreDuplicatePublishError: true,
     allowPublishToZeroTopicPeers: true,
-    allowedTopics: [...names.keys()],
+    allowedTopics: [...names.keys(), CHOKE_TOPIC],
     maxInboundStreams: 4,
     maxOutboundStreams: 4,
     runOnLimitedConnection: true,
@@ -118,6 +119,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
+  chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
   skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
   await pubsub.start()

@@ -54,10 +54,14 @@ export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void
 
 /** Sends `peer` an IHAVE for the last three seconds of `topic`. */
 function announce(pubsub: GossipSub, peer: string, topic: string): void {
+  const { mcache } = pubsub as unknown as GossipSubInternals
+  sendIHave(pubsub, peer, topic, mcache.getGossipIDs(new Set([topic])).get(topic) ?? [])
+}
+
+export function sendIHave(pubsub: GossipSub, peer: string, topic: string, ids: readonly Uint8Array[]): void {
   const internals = pubsub as unknown as GossipSubInternals
-  if (!internals.streamsOutbound.has(peer)) return
-  const messageIDs = (internals.mcache.getGossipIDs(new Set([topic])).get(topic) ?? []).slice(0, MAX_ANNOUNCED)
-  if (messageIDs.length === 0) return
+  if (ids.length === 0 || !internals.streamsOutbound.has(peer)) return
+  const messageIDs = ids.slice(0, MAX_ANNOUNCED)
   const control = { ihave: [{ topicID: topic, messageIDs }], iwant: [], graft: [], prune: [], idontwant: [] }
   internals.sendRpc(peer, { subscriptions: [], messages: [], control })
 }

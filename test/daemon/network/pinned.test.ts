@@ -8,7 +8,7 @@ import { expect, test } from 'vitest'
 const PINNED: Record<string, readonly [version: string, users: string]> = {
   '@chainsafe/libp2p-gossipsub': [
     '14.1.2',
-    'gossip-forwarding.ts, gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts',
+    'gossip-choking.ts, gossip-forwarding.ts, gossip-heartbeat.ts, gossip-limits.ts, latecomers.ts',
   ],
   '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
   '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],

@@ -1,0 +1,127 @@
+import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import { StrictNoSign } from '@libp2p/interface'
+import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { CHOKE_TOPIC, chokeRedundantPeers } from '../../../daemon/network/gossip-choking.ts'
+import { silentLogger } from '../../../daemon/network/silent-logger.ts'
+
+const peers = await Promise.all([0, 1, 2, 3].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
+const names = peers.map(String)
+let pubsub: GossipSub
+/** What the node has sent, such as "message 7 to 2". A message has one byte, which is also its id. */
+let sent: string[]
+
+function connect(peer: number) {
+  pubsub.addPeer(peers[peer], 'outbound', { tuples: () => [], stringTuples: () => [], getComponents: () => [] })
+  pubsub.streamsOutbound.set(names[peer], { close: async () => {} })
+  for (const topic of ['deltas', 'other']) pubsub.mesh.get(topic).add(names[peer])
+}
+
+beforeEach(async () => {
+  const privateKey = await generateKeyPair('Ed25519')
+  const nothing = async () => {}
+  pubsub = gossipsub({ globalSignaturePolicy: StrictNoSign, msgIdFn: ({ data }) => data })({
+    privateKey,
+    peerId: peerIdFromPrivateKey(privateKey),
+    registrar: { handle: nothing, unhandle: nothing, register: nothing, unregister: nothing },
+    logger: silentLogger,
+  } as never) as GossipSub
+  pubsub.runHeartbeat = nothing
+  chokeRedundantPeers(pubsub, 'deltas')
+  await pubsub.start()
+  for (const topic of ['deltas', 'other']) pubsub.mesh.set(topic, new Set())
+  for (const peer of peers.keys()) connect(peer)
+  sent = []
+  pubsub.sendRpc = (name, { subscriptions, messages, control }) => {
+    const peer = names.indexOf(name)
+    for (const { subscribe } of subscriptions) sent.push(`${subscribe ? 'choke' : 'unchoke'} ${peer}`)
+    for (const { data } of messages) sent.push(`message ${data[0]} to ${peer}`)
+    for (const { messageIDs } of control?.ihave ?? []) sent.push(`ids ${messageIDs.map(id => id[0])} to ${peer}`)
+    return true
+  }
+})
+afterEach(() => pubsub.stop())
+
+async function receive(byte: number, senders: number[], topic = 'deltas') {
+  for (const from of senders) await pubsub.handleReceivedMessage(peers[from], { topic, data: Uint8Array.of(byte) })
+}
+const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbeat'))
+const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
+
+describe('a node that receives duplicates', () => {
+  test('chokes their senders until two neighbours are left', async () => {
+    await receive(7, [0, 1, 2, 3])
+    heartbeat()
+    expect(taken('choke')).toEqual(['choke 1', 'choke 2'])
+  })
+
+  test('chokes nobody for another topic, and nobody outside the mesh', async () => {
+    pubsub.mesh.get('deltas').delete(names[1])
+    await receive(7, [0, 1])
+    await receive(8, [0, 2], 'other')
+    expect(taken('choke')).toEqual([])
+  })
+
+  test('unchokes a neighbour that delivers a message first', async () => {
+    await receive(7, [0, 1, 2])
+    await receive(8, [2])
+    expect(taken('unchoke')).toEqual(['unchoke 2'])
+  })
+
+  test('unchokes a neighbour when it loses an unchoked one', async () => {
+    await receive(7, [0, 1, 2])
+    pubsub.removePeer(peers[0])
+    heartbeat()
+    expect(taken('unchoke')).toEqual(['unchoke 1'])
+  })
+
+  test('chokes a neighbour again after it has reconnected', async () => {
+    await receive(7, [0, 1])
+    pubsub.removePeer(peers[1])
+    connect(1)
+    await receive(8, [0, 1])
+    expect(taken('choke')).toEqual(['choke 1', 'choke 1'])
+  })
+})
+
+describe('a node that a neighbour has choked', () => {
+  beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
+
+  test('sends it only the ids, at the second heartbeat', async () => {
+    await receive(7, [0])
+    await receive(255, [0])
+    heartbeat()
+    expect(taken('to')).toEqual(['message 7 to 1', 'message 7 to 2', 'message 255 to 1', 'message 255 to 2'])
+    heartbeat()
+    heartbeat()
+    expect(taken('to')).toEqual(['ids 7,255 to 3'])
+  })
+
+  test('leaves out the messages that the neighbour has sent or announced', async () => {
+    await receive(6, [3])
+    await receive(7, [0, 3])
+    await receive(8, [0])
+    await receive(9, [0])
+    heartbeat()
+    pubsub.handleIHave(names[3], [{ topicID: 'deltas', messageIDs: [Uint8Array.of(8)] }])
+    heartbeat()
+    expect(taken('to 3')).toEqual(['ids 9 to 3'])
+  })
+
+  test('still sends it the messages of other topics', async () => {
+    await receive(7, [0], 'other')
+    expect(taken('to 3')).toEqual(['message 7 to 3'])
+  })
+
+  test('sends it messages again once it is unchoked', async () => {
+    pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, false)
+    await receive(7, [0])
+    expect(taken('to 3')).toEqual(['message 7 to 3'])
+  })
+
+  test('does not keep a message that is sent on the choke topic', async () => {
+    await receive(7, [0], CHOKE_TOPIC)
+    expect(pubsub.mcache.size).toBe(0)
+  })
+})
