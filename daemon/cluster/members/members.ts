@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import {
   createMembership,
@@ -208,6 +209,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const stored = await store.documents.load()
   await mapInTurns(stored, bytes => machine.step(exactNow(), { type: 'document', bytes }))
   for (const document of stored) void applyDocument(init, document, true, runner.signal)
+  // The network has been running meanwhile, and its events had nowhere to go.
+  if (!isDeepStrictEqual(own.addresses, network.addresses())) changeRecord({ addresses: [...network.addresses()] })
+  for (const peer of network.links()) input({ type: 'linkUp', peer })
   input({ type: 'wake', late: 0 })
 
   return {

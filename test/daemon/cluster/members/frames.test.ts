@@ -8,8 +8,7 @@ import { quiet } from '../../network/support.ts'
 
 const [SELF, PEER] = [nodeNumber(0), nodeNumber(1)]
 
-/** What a daemon does on the network when these bytes come over a link. */
-async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: NodeId[] }> {
+async function start(network = {}) {
   const sent: Frame[] = []
   const disconnected: NodeId[] = []
   const members = await createMembers({
@@ -17,6 +16,10 @@ async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: N
       self: SELF,
       send: (_peer: NodeId, frame: Uint8Array) => sent.push(decodeFrame(frame)),
       disconnect: (peer: NodeId) => disconnected.push(peer),
+      links: () => [],
+      addresses: () => record(SELF).body.addresses,
+      publish: () => {},
+      ...network,
     },
     trust: { sign: unsigned },
     store: { peers: { load: async () => [] }, documents: { load: async () => [] } },
@@ -29,9 +32,27 @@ async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: N
     log: quiet,
   } as unknown as MembersInit)
   onTestFinished(members.stop)
+  return { members, sent, disconnected }
+}
+
+/** What a daemon does on the network when these bytes come over a link. */
+async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: NodeId[] }> {
+  const { members, sent, disconnected } = await start()
   members.events.frame(PEER, bytes)
   return { sent, disconnected }
 }
+
+test('syncs with a peer that connected while membership was starting', async () => {
+  const { members, sent } = await start({ links: () => [PEER] })
+  expect(members.links()).toEqual([PEER])
+  expect(sent).toMatchObject([{ type: 'digest' }])
+})
+
+test('advertises an address that the host got while membership was starting', async () => {
+  const addresses = ['/ip4/192.0.2.9/tcp/7946']
+  const { members } = await start({ addresses: () => addresses })
+  expect(members.record().addresses).toEqual(addresses)
+})
 
 test('a probe is answered', async () => {
   const probe = encodeFrame({ type: 'probe', serial: 7 })

@@ -31,7 +31,7 @@ const nextPolicy = (key = home.operator) =>
 /** Gossips these messages to a member of group `default`, and returns what it then says about itself. */
 async function needAfter(...messages: Uint8Array[]): Promise<string | undefined> {
   const members = await createMembers({
-    network: { self: self.id, publish: () => {} },
+    network: { self: self.id, publish: () => {}, links: () => [], addresses: () => record(self).addresses },
     trust: {
       demand: () => home.authority,
       sign: <T>(kind: StatementKind<T>, body: T) => sign(kind, home.id, NOW, body, [self.key]),
