@@ -143,50 +143,31 @@ async function story(): Promise<void> {
   )
 
   act('5. back to v1, and a daemon is killed with -9 while it holds a permit')
-  // Asked before, so that the permit is not given back while they are.
-  const ids = await Promise.all(
-    daemons.map(async daemon => ({ daemon, id: (await daemon.json<{ id: string }>('info')).id })),
-  )
-  const firstId = ids.find(({ daemon }) => daemon === first)!.id
-  await run(first, 'rollback', 'shop', '--detach')
-  const victimPermit = await eventually(
-    'a node other than the first to hold a permit',
-    async () => {
-      const status = await first.json<Status>('rollout', 'status', '--group', 'web')
-      return status.permits.find(permit => permit.node !== firstId && permit.node !== 'n0')
-    },
-    { seconds: 60, everyMs: 30 },
-  )
-  const victim = ids.find(({ daemon, id }) => id === victimPermit.node || daemon.name === victimPermit.node)!
-  // A daemon that is killed before it has stored its permit gives that one back, and asks for another.
-  const begun = `"token":${victimPermit.token},"event":"disrupt-begin"`
-  await eventually('the holder to begin', () => victim.daemon.log().includes(begun), { everyMs: 10 })
-  victim.daemon.kill('SIGKILL')
-  await victim.daemon.exited()
+  const [victim] = await Promise.all([killNextHolder(daemons.slice(1)), run(first, 'rollback', 'shop', '--detach')])
   await eventually('the killed node to be seen as failed', async () => {
     const { members } = await first.json<{ members: { name: string; status: string }[] }>('members')
     return members.some(member => member.name === victim.daemon.name && member.status === 'failed')
   })
   const whileDown = await first.json<Status>('rollout', 'status', '--group', 'web')
-  const kept = whileDown.permits.some(permit => permit.token === victimPermit.token)
+  const kept = whileDown.permits.find(permit => permit.token === victim.token)
   record(
     'permit of the killed node',
-    kept ? `token ${victimPermit.token} still held while it is down` : `token ${victimPermit.token} is gone`,
+    kept ? `token ${victim.token} still held while it is down` : `token ${victim.token} is gone`,
     'it never expires',
-    kept,
+    kept !== undefined,
   )
   const revived = await victim.daemon.restart()
-  const tokens = new Set<number>([victimPermit.token])
+  const tokens = new Set<number>([victim.token])
   await eventually(
     'the rollout to be done',
     async () => {
       const status = await first.json<Status>('rollout', 'status', '--group', 'web')
-      for (const permit of status.permits) if (permit.node === victimPermit.node) tokens.add(permit.token)
+      for (const permit of status.permits) if (permit.node === kept?.node) tokens.add(permit.token)
       return status.phase === 'done'
     },
     { seconds: 90, everyMs: 50 },
   )
-  const resumed = revived.log().includes(`"token":${victimPermit.token}`)
+  const resumed = revived.log().includes(`"token":${victim.token}`)
   record(
     'the killed node finished',
     `under token ${[...tokens].join(', ')}${resumed ? ', as its log says' : ''}`,
@@ -202,6 +183,21 @@ async function story(): Promise<void> {
     end.every(body => body === 'v1') && last.maxDown <= K,
   )
   await client.stop()
+}
+
+/** Follows the logs, because on a busy machine a host can finish its update before fleetctl has listed its permit. */
+async function killNextHolder(daemons: readonly Daemon[]): Promise<{ daemon: Daemon; token: number }> {
+  const offsets = daemons.map(daemon => daemon.log().length)
+  // A daemon that is killed before it has stored its permit gives that one back, and asks for another.
+  const holders = () =>
+    daemons.flatMap((daemon, at) => {
+      const begun = /"token":(\d+),"event":"disrupt-begin"/.exec(daemon.log().slice(offsets[at]))
+      return begun === null ? [] : [{ daemon, token: Number(begun[1]) }]
+    })
+  const holder = await eventually('a host to begin its update', () => holders()[0], { seconds: 60, everyMs: 10 })
+  holder.daemon.kill('SIGKILL')
+  await holder.daemon.exited()
+  return holder
 }
 
 async function run(through: Daemon, ...args: string[]): Promise<void> {
