@@ -5,7 +5,7 @@ import { encodeProposal, encodeReply, encodeRequest, encodeValue, type LedgerVal
 import type { LedgerMessage } from '../../test/sim/ledger/types.ts'
 import { type Figure, median } from '../report.ts'
 
-/** How many copies of a gossiped message a host sends: one to each other peer of its mesh. */
+/** The most copies of a gossiped message that a host forwards: one to each other peer of its mesh, if none chokes it. */
 const GOSSIP_COPIES = 4
 /** An announcement without its delta, and a health report's delta with its audit head, as real daemons send them. */
 const ANNOUNCEMENT_BYTES = 420

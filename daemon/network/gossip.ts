@@ -119,6 +119,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
+  // In this order, so that a message is held first, and its id is not announced to those who send a copy meanwhile.
   chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
   skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
