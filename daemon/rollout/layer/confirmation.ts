@@ -20,7 +20,7 @@ const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see a replaced node alive and healthy before it releases its permit. */
 const CONFIRMATIONS = 2
-/** How long the first peers have to confirm before two more are asked. */
+/** How long the first peers have to answer before more are asked. */
 const HEDGE_MS = 500
 
 const reportedHealthSchema = layerStatusSchema.pick({ layer: true, health: true })
@@ -104,12 +104,18 @@ export async function askForConfirmation(
 }
 
 /** Whether any of the first few neighbours answers, whatever it says. */
-export const reachesAny = (network: Network, neighbours: readonly NodeId[], signal: AbortSignal): Promise<boolean> =>
-  Promise.any(
-    neighbours
-      .slice(0, CONFIRMATIONS * 2)
-      .map(peer => network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })),
-  ).then(
+export async function reachesAny(
+  network: Network,
+  neighbours: readonly NodeId[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }
+  const ask = (peer: NodeId): Promise<Uint8Array> => network.request(peer, SERVICE, new Uint8Array(), options)
+  const first = Promise.any(neighbours.slice(0, 1).map(ask))
+  const early = await unlessAborted(first, timeLimit(HEDGE_MS, signal)).catch(() => undefined)
+  if (early !== undefined) return true
+  return Promise.any([first, ...neighbours.slice(1, CONFIRMATIONS * 2).map(ask)]).then(
     () => true,
     () => false,
   )
+}

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { askForConfirmation } from '../../../../daemon/rollout/layer/confirmation.ts'
+import { askForConfirmation, reachesAny } from '../../../../daemon/rollout/layer/confirmation.ts'
 import { encode } from '../../../../protocol/index.ts'
 
 const yes = async () => encode(true)
@@ -27,4 +27,19 @@ test.each([
     { alone: false, hasQuorum: async () => true },
   )
   expect({ asked, enough }).toEqual(expected)
+})
+
+test.each([
+  ['the first answers', [no, yes, yes, yes], { asked: 1, reached: true }],
+  ['the first is unreachable', [unreachable, unreachable, unreachable, yes], { asked: 4, reached: true }],
+  ['the first is silent', [silent, yes, silent, silent], { asked: 4, reached: true }],
+  ['none of four answers', [silent, unreachable, silent, unreachable, yes], { asked: 4, reached: false }],
+])('a host checks its network with one neighbour before it asks more: %s', async (_, peers, expected) => {
+  let asked = 0
+  const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
+    asked += 1
+    return peers[peer]!(signal)
+  }
+  const reached = await reachesAny({ request } as never, [...peers.keys()] as never, new AbortController().signal)
+  expect({ asked, reached }).toEqual(expected)
 })
