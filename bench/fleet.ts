@@ -117,6 +117,7 @@ function trafficOf(count: number, [outsider, ...hosts]: readonly Samples[]): Fig
     },
     { what: 'new connections of the median host', value: typical('fleet_connections_total'), unit: '' },
     { what: 'ledger rounds of the leading voter', value: total(leader, 'fleet_ledger_rounds_total'), unit: '' },
+    { what: 'its notices', value: total(leader, 'fleet_ledger_notices_total'), unit: '' },
     atMost('its requests for each host', total(leader, 'fleet_requests_total') / count, '', 4),
     atMost('received by a host of another group, for each host', received / count, 'kB', 4),
   ]

@@ -10,7 +10,7 @@ const stagesIn = (value: LedgerValue): string =>
     appsOf(value).map(app => [app.phase, app.wave, app.assignment, preDeployOf(app)]),
   ])
 
-const SPACING_MS = { perPermit: 200, most: 4_000 }
+const SPACING_MS = { perPermit: 300, most: 8_000 }
 /** Waiting hosts are woken at once when this share of their app's permits has become free. */
 const FREED_SHARE = 1 / 4
 

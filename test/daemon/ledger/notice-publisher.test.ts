@@ -55,7 +55,7 @@ test("another voter's write to a ledger in the old format is gossiped at once", 
 test("in a large rollout a voter waits longer for the writer's notice", () => {
   const { gossiped, publisher } = voter()
   publisher.backUp({ ...at(5), apps: started.apps.map(app => ({ ...app, budget: { hosts: 25, perZone: null } })) })
-  vi.advanceTimersByTime(11_000)
+  vi.advanceTimersByTime(21_000)
   expect(gossiped).toEqual([])
   vi.advanceTimersByTime(1_000)
   expect(gossiped).toEqual([5])

@@ -229,8 +229,8 @@ const withBudget = (permits: number, app: object = {}) => {
 }
 
 test('the first and last hosts of a large rollout share notices, since nobody waits for their permits', () => {
-  expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(3_800)
-  expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(3_800)
+  expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(5_700)
+  expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(5_700)
 })
 
 test('the start and the end of a pre-deploy command are announced at once', () => {
