@@ -13,7 +13,7 @@ export interface Output {
   emit(effect: MembershipEffect): void
   send(peer: NodeId, frame: Frame): void
   heartbeat(peer: NodeId): void
-  publish(kind: GossipKind, bytes: Uint8Array): void
+  publish(kind: GossipKind, bytes: Uint8Array, nextReportOf?: NodeId): void
 }
 
 export function createOutput(start: Millis): Output {
@@ -36,7 +36,8 @@ export function createOutput(start: Millis): Output {
       sentAt.set(peer, output.now)
       effects.push({ type: 'heartbeat', peer })
     },
-    publish: (kind, bytes) => void effects.push({ type: 'publish', message: encodeGossip(kind, bytes) }),
+    publish: (kind, bytes, nextReportOf) =>
+      void effects.push({ type: 'publish', message: encodeGossip(kind, bytes), ...(nextReportOf && { nextReportOf }) }),
   }
   return output
 }

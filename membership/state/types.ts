@@ -111,7 +111,8 @@ export type MembershipEffect =
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Frame }
   /** A heartbeat, which the peer receives as `heard` and which saves it a probe. Most of an idle fleet's traffic. */
   | { readonly type: 'heartbeat'; readonly peer: NodeId }
-  | { readonly type: 'publish'; readonly message: Uint8Array }
+  /** `nextReportOf`: a sync brought this member's next health report, and may only have overtaken its gossip. */
+  | { readonly type: 'publish'; readonly message: Uint8Array; readonly nextReportOf?: NodeId }
   | { readonly type: 'connect'; readonly peer: NodeId | undefined; readonly addresses: readonly Address[] }
   /** Opens and at once closes a connection to each address, to see whether the host answers within `timeout` ms. */
   | {

@@ -64,12 +64,14 @@ export interface SyncSchedulerInit {
   send(peer: NodeId, frame: Frame): void
   /** Like `send`, but the frame does not replace a heartbeat. */
   sendAside(peer: NodeId, frame: Frame): void
-  publish(kind: Item[0], bytes: Uint8Array): void
+  publish(kind: Item[0], bytes: Uint8Array, nextReportOf?: NodeId): void
   /** True for a member that is only kept so that late gossip does not reintroduce it. */
   isReaped(node: NodeId): boolean
   /** Merges verified statements, and calls `onNews` with the index of each new one. */
   take(now: Millis, items: readonly VerifiedStatement[], onNews: (index: number) => void): void
 }
+
+type Publication = Parameters<SyncSchedulerInit['publish']>
 
 export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const { self, table, profile, random, revoked, send } = init
@@ -87,7 +89,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
   const recent = { since: 0, news: 0, calmAt: 0 }
   /** The new statements in the pieces of a peer's frame that have been taken so far. */
-  const freshInFrame = new Map<NodeId, Item[]>()
+  const freshInFrame = new Map<NodeId, Publication[]>()
   let syncedAt = NEVER
 
   const noteComparison = (now: Millis): void => {
@@ -153,12 +155,12 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   }
   const takeItems = (now: Millis, peer: NodeId, { items, continues }: Extract<Frame, { type: 'items' }>): void => {
     const verified: VerifiedStatement[] = []
-    const raw: Item[] = []
+    const raw: Publication[] = []
     for (const item of items) {
       const heard = init.open(...item)
       if (heard !== undefined) {
         verified.push(heard)
-        raw.push(item)
+        raw.push([...item, authorIfNextReport(table, heard)])
       } else if (item[0] === 'document') putOff(declined, `${peer} ${documentId(item[1])}`, now + DECLINED_MS)
     }
     const news: number[] = []
@@ -256,4 +258,12 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     },
     nextAt: () => Math.min(roundAt, deferred.at, puller.nextAt()),
   }
+}
+
+/** The author of a health report that directly follows the one in the table. */
+function authorIfNextReport(table: MembershipTable, heard: VerifiedStatement): NodeId | undefined {
+  if (heard.kind !== 'vitals') return undefined
+  const { node, epoch, seq } = heard.statement.body
+  const held = table.entries.get(node)?.vitals?.body
+  return held?.epoch === epoch && held.seq === seq - 1 ? node : undefined
 }

@@ -186,7 +186,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const runner: Runner = runOnNetwork(machine, init, effect => {
     switch (effect.type) {
       case 'publish':
-        return deltas.publish(effect.message)
+        return deltas.publish(effect.message, effect.nextReportOf)
       case 'peers':
         store.peers.save(effect.peers).catch(error => log.error({ err: error }, 'failed to save peer addresses'))
         return
@@ -252,7 +252,10 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       input({ type: 'leave' })
       await new Promise(resolve => setTimeout(resolve, LEAVE_GRACE_MS))
     },
-    stop: runner.stop,
+    stop() {
+      runner.stop()
+      deltas.stop()
+    },
     events: runner.events,
     gossip,
     gossipDelta: deltas.receive,

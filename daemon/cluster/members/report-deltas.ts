@@ -31,6 +31,9 @@ const schema = z.tuple([
 ])
 const parse = messageParser('health report delta', 4 * LIMITS.vitals)
 
+/** How long a synced report waits for its delta. Gossip takes longer in a larger fleet. */
+const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
+
 /** The heads of audit logs. */
 export interface HeadCarrier {
   /** Signs this node's head if its log has grown. The caller must gossip it. */
@@ -40,7 +43,7 @@ export interface HeadCarrier {
 
 export interface ReportDeltasInit {
   readonly network: Pick<Network, 'self' | 'publish'>
-  readonly machine: Pick<Membership, 'vitals'>
+  readonly machine: Pick<Membership, 'vitals' | 'stats'>
   /** Whether every member reads deltas. */
   takesDeltas(): boolean
   readonly heads: HeadCarrier | undefined
@@ -51,14 +54,34 @@ export interface ReportDeltasInit {
 }
 
 export interface ReportDeltas {
-  /** Gossips a message of the membership machine, as a delta if it is this node's next report. */
-  publish(message: Uint8Array): void
+  /**
+   * Gossips a message of the membership machine, as a delta if it is this node's next report. Another member's next
+   * report is gossiped only if its delta does not pass through here soon.
+   */
+  publish(message: Uint8Array, nextReportOf?: NodeId): void
   receive(message: Uint8Array, from: NodeId): GossipVerdict
+  stop(): void
 }
 
 export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
   const { network, machine, heads } = init
+  const awaitingDelta = new Map<NodeId, NodeJS.Timeout>()
   let published: Statement<Vitals> | undefined
+
+  function cancelWhole(node: NodeId): void {
+    clearTimeout(awaitingDelta.get(node))
+    awaitingDelta.delete(node)
+  }
+
+  function publishWholeLater(node: NodeId, message: Uint8Array): void {
+    const publish = (): void => {
+      awaitingDelta.delete(node)
+      network.publish('members', message)
+    }
+    cancelWhole(node)
+    const delayMs = Math.min(OVERTAKEN_MS.most, OVERTAKEN_MS.perMember * machine.stats().alive)
+    awaitingDelta.set(node, setTimeout(publish, delayMs))
+  }
 
   function deltaOf(message: Uint8Array): Uint8Array | undefined {
     const [kind, bytes] = decodeGossip(message)
@@ -89,18 +112,22 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
     if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
     // The held report may be another of that number, so a head that does not verify is not the sender's fault.
-    return attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) === 'accept'
-      ? 'accept'
-      : 'ignore'
+    if (attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) !== 'accept') return 'ignore'
+    cancelWhole(node)
+    return 'accept'
   }
 
   return {
-    publish(message) {
+    publish(message, nextReportOf) {
+      if (nextReportOf !== undefined && init.takesDeltas()) return publishWholeLater(nextReportOf, message)
       const body = deltaOf(message)
       if (body === undefined) network.publish('members', message)
       else network.publish('deltas', encodeDeltaMessage('report', body))
     },
     receive: (message, from) => attempt(() => receive(message, from)),
+    stop() {
+      for (const node of awaitingDelta.keys()) cancelWhole(node)
+    },
   }
 }
 

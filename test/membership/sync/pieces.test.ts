@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { bench, nodeNumber, record } from '../support.ts'
+import { bench, nodeNumber, record, vitals } from '../support.ts'
 
 test.each([
   [16, 16],
@@ -18,4 +18,23 @@ test.each([
     }),
   )
   expect(effects.filter(({ type }) => type === 'publish')).toHaveLength(gossiped)
+})
+
+test.each([
+  [{ seq: 2 }, true],
+  [{ seq: 3 }, false],
+  [{ epoch: 2, seq: 2 }, false],
+])('a synced report may have overtaken its delta only if it follows the known one: %o', (change, isNext) => {
+  const peer = nodeNumber(1)
+  const statement = vitals(peer, change)
+  const node = bench({ open: () => ({ kind: 'vitals', statement }) })
+  node.give({ type: 'linkUp', peer })
+  node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
+  node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
+  const effects = node.give({
+    type: 'frame',
+    peer,
+    frame: { type: 'items', items: [['vitals', statement.bytes]], last: true },
+  })
+  expect(effects.filter(each => each.type === 'publish').map(each => each.nextReportOf === peer)).toEqual([isNext])
 })

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { takeDeltas } from '../../../../daemon/cluster/legacy/whole-messages.ts'
 import { createReportDeltas } from '../../../../daemon/cluster/members/report-deltas.ts'
 import { decodeGossip, encodeGossip } from '../../../../membership/index.ts'
@@ -15,6 +15,7 @@ const images = Array.from({ length: 63 }, () => randomBytes(32).toString('hex') 
 function pair(features = ['deltas']) {
   const published: { topic: string; message: Uint8Array }[] = []
   const seen = { held: undefined as Statement<Vitals> | undefined, heads: [] as Uint8Array[], fetched: [] as string[] }
+  const relayed: string[] = []
   let own: Statement<Vitals> | undefined
   let head: Uint8Array | undefined
   const sender = createReportDeltas({
@@ -28,7 +29,9 @@ function pair(features = ['deltas']) {
     return 'accept'
   }
   const receiver = createReportDeltas({
-    machine: { vitals: () => seen.held },
+    network: { publish: (topic: string) => relayed.push(topic) },
+    machine: { vitals: () => seen.held, stats: () => ({ alive: 20 }) },
+    takesDeltas: () => true,
     heads: { gossip: (bytes: Uint8Array) => seen.heads.push(bytes) && 'accept' },
     fetch: (_peer: string, member: string) => seen.fetched.push(member),
     gossip,
@@ -45,7 +48,7 @@ function pair(features = ['deltas']) {
       topic === 'deltas' ? receiver.receive(bytes.subarray(1), NEIGHBOUR) : gossip(bytes)
     return { topic, message, statement: own, deliver }
   }
-  return { report, seen }
+  return { report, seen, receiver, relayed }
 }
 
 test('a report that lists 64 images is gossiped in under 300 bytes, and arrives whole', () => {
@@ -88,4 +91,21 @@ test.each([false, true])('the audit head travels with the report (anti-entropy w
   if (wasSynced) seen.held = next.statement
   expect(next.deliver()).toBe('accept')
   expect(seen.heads).toEqual([head])
+})
+
+test.each([
+  ['is not gossiped again if its delta follows', true, []],
+  ['is gossiped whole if its delta never comes', false, ['members']],
+])('a report that anti-entropy brought %s', (_, deltaArrives, expected) => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const { report, seen, receiver, relayed } = pair()
+  report().deliver()
+  const next = report(randomBytes(200))
+  seen.held = next.statement
+  receiver.publish(encodeGossip('vitals', next.statement.bytes), author.id)
+  vi.advanceTimersByTime(1_000)
+  if (deltaArrives) expect(next.deliver()).toBe('accept')
+  vi.advanceTimersByTime(1_000)
+  expect(relayed).toEqual(expected)
 })
