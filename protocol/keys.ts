@@ -33,8 +33,8 @@ export function keyPairFromSeed(seed: Uint8Array): KeyPair {
   const spki = createPublicKey(privateKey).export({ type: 'spki', format: 'der' })
   return {
     publicKey: spki.subarray(SPKI_PREFIX.length).toString('hex') as PublicKey,
-    seed: Uint8Array.from(seed),
-    sign: bytes => Uint8Array.from(signWith(null, bytes, privateKey)),
+    seed: new Uint8Array(seed),
+    sign: bytes => new Uint8Array(signWith(null, bytes, privateKey)),
   }
 }
 

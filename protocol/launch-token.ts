@@ -29,7 +29,7 @@ export const formatLaunchToken = ({ launch, key }: LaunchToken): string =>
 /** Throws `bad-input` on an invalid or truncated token. */
 export function parseLaunchToken(text: string): LaunchToken {
   try {
-    const raw = Uint8Array.from(Buffer.from(text.slice(PREFIX.length), 'base64url'))
+    const raw = new Uint8Array(Buffer.from(text.slice(PREFIX.length), 'base64url'))
     const parsed = check(tokenSchema, text.startsWith(PREFIX) ? decode(raw, 2 * LIMITS.launch) : undefined)
     if (parsed.success) {
       const [fleet, statement, seed] = parsed.data

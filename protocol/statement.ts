@@ -101,7 +101,7 @@ function seal<T>(
 ): Statement<T> {
   const bytes = encode([
     signed,
-    signatures.map(([signer, signature]) => [Uint8Array.from(Buffer.from(signer, 'hex')), signature]),
+    signatures.map(([signer, signature]) => [new Uint8Array(Buffer.from(signer, 'hex')), signature]),
   ])
   if (bytes.byteLength > kind.maxBytes) throw tooLarge(kind, bytes.byteLength)
   return {

@@ -53,14 +53,13 @@ export function formatToken({
   return PREFIX + Buffer.from(content).toString('base64url')
 }
 
-export const packChain = (chain: readonly Uint8Array[]): Uint8Array =>
-  Uint8Array.from(brotliCompressSync(encode(chain)))
+export const packChain = (chain: readonly Uint8Array[]): Uint8Array => new Uint8Array(brotliCompressSync(encode(chain)))
 
 /** Undefined if the chain is invalid or too large when decompressed. */
 function unpackChain(packed: Uint8Array): readonly Uint8Array[] | undefined {
   try {
     const unpacked = brotliDecompressSync(packed, { maxOutputLength: MAX_CHAIN_BYTES })
-    return chainSchema.safeParse(decode(Uint8Array.from(unpacked), MAX_CHAIN_BYTES)).data
+    return chainSchema.safeParse(decode(new Uint8Array(unpacked), MAX_CHAIN_BYTES)).data
   } catch {
     return undefined
   }
@@ -120,7 +119,7 @@ function openParts(
 
 function decodeToken(text: string): unknown {
   try {
-    return decode(Uint8Array.from(Buffer.from(text.trim().slice(PREFIX.length), 'base64url')), MAX_TOKEN_BYTES)
+    return decode(new Uint8Array(Buffer.from(text.trim().slice(PREFIX.length), 'base64url')), MAX_TOKEN_BYTES)
   } catch {
     return undefined
   }

@@ -25,7 +25,7 @@ import type { Context } from '../context.ts'
 export async function readAuthority({ client }: Context): Promise<Authority> {
   const { fleet, chain } = await client.call('GET /v1/policy')
   return authorityFrom(
-    chain.map(text => Uint8Array.from(Buffer.from(text, 'base64url'))),
+    chain.map(text => new Uint8Array(Buffer.from(text, 'base64url'))),
     fleet as string as FleetId,
   )
 }

@@ -41,7 +41,7 @@ export async function readStatement<T>(
   })
   if (bytes === undefined) throw new FleetError('bad-input', `${file} is too large to be a ${what}`)
   try {
-    return open(kind, fleet, Uint8Array.from(Buffer.from(decodeText(bytes).trim(), 'base64url')))
+    return open(kind, fleet, new Uint8Array(Buffer.from(decodeText(bytes).trim(), 'base64url')))
   } catch (error) {
     if (error instanceof NeedsUpgradeError) throw error
     if (error instanceof FleetError && error.code !== 'unauthorized')

@@ -163,5 +163,5 @@ function parseShown(frame: Uint8Array): PeerCredentials {
   if (!(certificate instanceof Uint8Array) || typeof boot !== 'string' || boot.length > 64)
     throw new FleetError('corrupt', 'the peer sent a malformed certificate')
   // Copied, so that the certificate does not keep the stream's buffer alive for as long as the connection lasts.
-  return { certificate: Uint8Array.from(certificate), boot }
+  return { certificate: new Uint8Array(certificate), boot }
 }

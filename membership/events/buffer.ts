@@ -26,7 +26,7 @@ export const toBuffered = ({ cursor, told, statement: { body, bytes } }: Deliver
   told,
   node: body.node,
   seq: body.seq,
-  bytes: bytes.byteLength === bytes.buffer.byteLength ? bytes : Uint8Array.from(bytes),
+  bytes: bytes.byteLength === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes),
 })
 
 export interface BufferBounds {

@@ -11,7 +11,7 @@ const payload = z
 
 export const fireSchema = z.strictObject({
   name: eventName,
-  payload: payload.default('').transform(text => Uint8Array.from(Buffer.from(text, 'base64url'))),
+  payload: payload.default('').transform(text => new Uint8Array(Buffer.from(text, 'base64url'))),
   /** Consumers may skip this event if another with the same name follows soon. */
   coalesce: z.boolean().default(false),
 })

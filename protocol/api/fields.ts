@@ -8,7 +8,7 @@ export const document = (max: number) =>
     .string()
     .max(Math.ceil((max * 4) / 3))
     .regex(/^[A-Za-z0-9_-]+$/, 'expected base64url')
-    .transform(text => Uint8Array.from(Buffer.from(text, 'base64url')))
+    .transform(text => new Uint8Array(Buffer.from(text, 'base64url')))
 
 export const toDocument = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
 

@@ -11,7 +11,7 @@ const payloadOf = (max: number) =>
     .string()
     .max(Math.ceil((max * 4) / 3))
     .regex(/^[A-Za-z0-9_-]*$/, 'expected base64url')
-    .transform(text => Uint8Array.from(Buffer.from(text, 'base64url')))
+    .transform(text => new Uint8Array(Buffer.from(text, 'base64url')))
 
 /** A query to the nodes that match every filter. A `timeoutMs` of 0 selects a default that grows with the fleet. */
 export const queryRequestSchema = z.strictObject({

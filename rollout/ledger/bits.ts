@@ -5,13 +5,13 @@ export const emptyBits = (count: number): Uint8Array => new Uint8Array(Math.ceil
 export const hasBit = (bits: Uint8Array, index: number): boolean => ((bits[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
 
 export function setBit(bits: Uint8Array, index: number): Uint8Array {
-  const next = Uint8Array.from(bits)
+  const next = new Uint8Array(bits)
   next[index >> 3] = (next[index >> 3] ?? 0) | (1 << (index & 7))
   return next
 }
 
 export function clearBit(bits: Uint8Array, index: number): Uint8Array {
-  const next = Uint8Array.from(bits)
+  const next = new Uint8Array(bits)
   next[index >> 3] = (next[index >> 3] ?? 0) & ~(1 << (index & 7))
   return next
 }

@@ -55,7 +55,7 @@ async function verifyLines(lines: ReturnType<typeof linesOf>, file: string): Pro
   const signed: SignedHead[] = []
   for (const text of heads) {
     try {
-      const { body, clock, signers } = open(AUDIT_HEAD, fleet, Uint8Array.from(Buffer.from(text, 'base64url')))
+      const { body, clock, signers } = open(AUDIT_HEAD, fleet, new Uint8Array(Buffer.from(text, 'base64url')))
       if (body.node === node && signers.length === 1 && nodeIdOf(signers[0]!) === node)
         signed.push({ seq: body.seq, hash: body.hash, at: clock })
     } catch {

@@ -56,7 +56,7 @@ export function makeCertificate(names: readonly string[], now: number): { key: s
   const whole = new Certificate({
     tbsCertificate: body,
     signatureAlgorithm: algorithm,
-    signatureValue: Uint8Array.from(signature).buffer,
+    signatureValue: new Uint8Array(signature).buffer,
   })
   return {
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }) as string,
@@ -66,7 +66,7 @@ export function makeCertificate(names: readonly string[], now: number): { key: s
 
 /** A serial number must be positive and at most 20 bytes long (RFC 5280, 4.1.2.2). */
 function serial(): ArrayBuffer {
-  const bytes = Uint8Array.from(randomBytes(16))
+  const bytes = new Uint8Array(randomBytes(16))
   bytes[0] = (bytes[0]! & 0x7f) | 0x40
   return bytes.buffer
 }

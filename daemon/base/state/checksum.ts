@@ -12,6 +12,6 @@ export const withChecksum = (name: string, bytes: Uint8Array): Buffer =>
 
 /** The content without its checksum; undefined if they do not match. */
 export function verified(name: string, content: Buffer): Uint8Array | undefined {
-  const bytes = Uint8Array.from(content.subarray(HEADER_BYTES))
+  const bytes = new Uint8Array(content.subarray(HEADER_BYTES))
   return content.subarray(0, HEADER_BYTES).toString('latin1') === headerOf(name, bytes) ? bytes : undefined
 }

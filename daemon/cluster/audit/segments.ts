@@ -204,7 +204,7 @@ const NOTHING: Omit<End, 'tail'> = { torn: undefined, damaged: undefined, length
  */
 function endOf(content: Buffer, start: number): End {
   const length = content.lastIndexOf(10) + 1
-  const torn = length === content.byteLength ? undefined : Uint8Array.from(content.subarray(length))
+  const torn = length === content.byteLength ? undefined : new Uint8Array(content.subarray(length))
   const lines = content.subarray(0, length).toString().split('\n').slice(0, -1)
   const lastWhole = lines.findLastIndex(line => readLine(line).entry !== undefined)
   if (lines.length === 0) return { tail: undefined, torn, damaged: undefined, length }

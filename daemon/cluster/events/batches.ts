@@ -45,7 +45,7 @@ function batchAt(content: Buffer, at: number): Uint8Array | undefined {
   const end = at + HEADER + header.readUInt32BE(LENGTH)
   if (content.length < end) return undefined
   const body = content.subarray(at + HEADER, end)
-  return checksum(header, body).equals(header.subarray(CHECKSUM)) ? Uint8Array.from(body) : undefined
+  return checksum(header, body).equals(header.subarray(CHECKSUM)) ? new Uint8Array(body) : undefined
 }
 
 function wasSynced(content: Buffer, bad: number): boolean {
