@@ -26,6 +26,7 @@ export const DAEMON_HEADER = shellHeader(DAEMON_VARIABLES, DAEMON_FLAGS)
 const APART = {
   'daemon/network/relay/library.ts': 'fleetd-relay.js',
   'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
+  'daemon/api/http/fastify-library.ts': 'fleetd-fastify.js',
 }
 
 /** Programs that the daemon or systemd starts. Maps each source to its file beside the daemon. */
@@ -36,7 +37,7 @@ const HELPERS = {
 }
 
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
-const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty', 're2js']
+const LAZY_LIBRARIES = ['prom-client', 'pino-pretty', 're2js']
 
 /** In classic-level. The last exists where npm had to compile it. */
 const NATIVE_MODULES = [
@@ -158,7 +159,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       outfile: join(dirname(outfile), name),
       format: 'esm',
       banner: { js: FROM_COMMONJS },
-      plugins: [requiredBuiltins()],
+      plugins: [smallerFastify(), requiredBuiltins()],
     })
   await build({
     ...common(version),
@@ -166,7 +167,6 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     outdir: dirname(outfile),
     outExtension: { '.js': '.cjs' },
     format: 'cjs',
-    plugins: [smallerFastify()],
   })
   copyFileSync('node_modules/@bokuweb/zstd-wasm/dist/common/zstd.wasm', join(dirname(outfile), 'zstd.wasm'))
   await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
@@ -230,13 +230,13 @@ function requiredBuiltins() {
 }
 
 /**
- * Leaves out the JSON Schema compilers, logger, test client and HTTP/2 of Fastify. None is used, and loading them
- * would block the event loop for most of the first request.
+ * Leaves out the JSON Schema compilers, logger, test client, plugin version check and HTTP/2 of Fastify. None is used,
+ * and loading them would block the event loop for most of the first request.
  * @returns {import('esbuild').Plugin}
  */
 function smallerFastify() {
   const namespace = 'left-out'
-  const filter = /^(@fastify\/(ajv|fast-json-stringify)-compiler|light-my-request|pino|node:http2)$/
+  const filter = /^(@fastify\/(ajv|fast-json-stringify)-compiler|light-my-request|pino|semver|node:http2)$/
   return {
     name: 'smaller-fastify',
     setup({ onResolve, onLoad }) {

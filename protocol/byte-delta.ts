@@ -11,6 +11,7 @@ const COMPARE_BYTES = 64
 export const BASE_ID_BYTES = 16
 
 const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 function commonLength(base: Buffer, from: number, target: Buffer, at: number): number {
   const most = Math.min(base.length - from, target.length - at)
@@ -26,12 +27,13 @@ function commonLength(base: Buffer, from: number, target: Buffer, at: number): n
 }
 
 /** Returns a function that gives an offset in `base` at which the target's block may be. */
-function indexOf(base: Buffer): (target: Buffer, at: number) => number {
-  const bits = Math.max(4, Math.ceil(Math.log2(1 + base.length / BLOCK_BYTES)) + 1)
+function indexOf(base: DataView): (target: DataView, at: number) => number {
+  const bits = Math.max(4, Math.ceil(Math.log2(1 + base.byteLength / BLOCK_BYTES)) + 1)
   const offsets = new Int32Array(2 ** bits)
-  const slotOf = (bytes: Buffer, at: number): number =>
-    Math.imul(Math.imul(bytes.readInt32LE(at), 0x9e3779b1) ^ bytes.readInt32LE(at + 4), 0x85ebca6b) >>> (32 - bits)
-  for (let at = 0; at + BLOCK_BYTES <= base.length; at += BLOCK_BYTES) offsets[slotOf(base, at)] = at
+  const slotOf = (bytes: DataView, at: number): number =>
+    Math.imul(Math.imul(bytes.getInt32(at, true), 0x9e3779b1) ^ bytes.getInt32(at + 4, true), 0x85ebca6b) >>>
+    (32 - bits)
+  for (let at = 0; at + BLOCK_BYTES <= base.byteLength; at += BLOCK_BYTES) offsets[slotOf(base, at)] = at
   return (target, at) => offsets[slotOf(target, at)]!
 }
 
@@ -39,17 +41,19 @@ function indexOf(base: Buffer): (target: Buffer, at: number) => number {
 export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uint8Array {
   if (baseBytes.byteLength < BLOCK_BYTES) return encode([targetBytes])
   const [base, target] = [bufferOf(baseBytes), bufferOf(targetBytes)]
-  const find = indexOf(base)
+  const [baseWords, targetWords] = [viewOf(base), viewOf(target)]
+  const find = indexOf(baseWords)
   const isMatch = (from: number, at: number): boolean =>
     base[from] === target[at] &&
     from + BLOCK_BYTES <= base.length &&
-    base.readBigInt64LE(from) === target.readBigInt64LE(at)
+    baseWords.getInt32(from) === targetWords.getInt32(at) &&
+    baseWords.getInt32(from + 4) === targetWords.getInt32(at + 4)
   const parts: (Uint8Array | number)[] = []
   let done = 0
   /** Where the last copy ended in the base. A field often changes without changing its length. */
   let end = 0
   for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
-    let from = isMatch(end + at - done, at) ? end + at - done : find(target, at)
+    let from = isMatch(end + at - done, at) ? end + at - done : find(targetWords, at)
     if (!isMatch(from, at)) {
       at += 1
       continue

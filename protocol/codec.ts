@@ -1,6 +1,6 @@
 import { Packr } from 'msgpackr'
 import { FleetError } from './errors.ts'
-import { assertPlain } from './msgpack-guard.ts'
+import { assertPlain, plainLength } from './msgpack-guard.ts'
 
 // Plain msgpack: no records, no shared structures, no extension types beyond the standard ones. A peer written
 // in another language can speak it, and no state is carried from one frame to the next.
@@ -26,10 +26,35 @@ export function decode(bytes: Uint8Array, maxBytes: number, maxValues?: number):
   if (bytes.byteLength > maxBytes)
     throw new FleetError('too-large', `message of ${bytes.byteLength} bytes is over the limit of ${maxBytes}`)
   assertPlain(bytes, maxValues)
+  return unpack(bytes)
+}
+
+function unpack(bytes: Uint8Array): unknown {
   try {
     // msgpackr attaches a DataView to its input, so pass a new view instead of the caller's array.
     return packr.decode(bytes.subarray())
   } catch (cause) {
     throw new FleetError('corrupt', 'not valid msgpack', { cause })
   }
+}
+
+/** Decodes the elements of a list one at a time, so that the caller can pause. Throws `corrupt` like `decode`. */
+export function* decodeList(bytes: Uint8Array): Generator<unknown> {
+  const tag = bytes[0] ?? 0
+  let at = tag >> 4 === 0x9 ? 1 : tag === 0xdc ? 3 : tag === 0xdd ? 5 : Number.POSITIVE_INFINITY
+  if (at > bytes.byteLength) throw new FleetError('corrupt', 'message is not a list')
+  const count = at === 1 ? tag & 0x0f : bytes.subarray(1, at).reduce((sum, byte) => sum * 256 + byte, 0)
+  for (let index = 0; index < count; index++) {
+    const start = at
+    at += plainLength(bytes.subarray(start))
+    yield unpack(bytes.subarray(start, at))
+  }
+  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
+}
+
+/** Makes a list of values that are already encoded. */
+export function joinList(elements: readonly Uint8Array[]): Uint8Array {
+  const header = Buffer.alloc(5, 0xdd)
+  header.writeUInt32BE(elements.length, 1)
+  return Buffer.concat([header, ...elements])
 }

@@ -16,6 +16,11 @@ const MAX_ENTRIES = 32 * 1024
  * extension type: msgpackr's extensions would compile record readers from untrusted bytes.
  */
 export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
+  if (plainLength(bytes, maxValues) !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
+}
+
+/** The length of the value with which `bytes` begin. Throws like `assertPlain`. */
+export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   /** How many values remain in each open array or map, outermost first. */
   const remaining = [1]
@@ -78,5 +83,5 @@ export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
       enterMap(length(2 << (tag - 0xde))) // map
     else throw new FleetError('corrupt', 'message holds an extension type')
   }
-  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
+  return at
 }

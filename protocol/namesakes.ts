@@ -11,8 +11,9 @@ export const isLiving = ({ status }: Pick<Named, 'status'>): boolean =>
 
 /** Drops the failed, overdue and left members whose name a living member bears. */
 export function withoutSuperseded<T extends Named>(members: readonly T[]): readonly T[] {
-  if (members.every(isLiving)) return members
-  const borne = new Set(members.filter(isLiving).map(({ name }) => name))
+  const ofGone = new Set(members.filter(member => !isLiving(member)).map(({ name }) => name))
+  const borne = new Set(members.filter(member => ofGone.has(member.name) && isLiving(member)).map(({ name }) => name))
+  if (borne.size === 0) return members
   return members.filter(member => isLiving(member) || !borne.has(member.name))
 }
 

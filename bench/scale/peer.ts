@@ -14,7 +14,7 @@ import {
 } from '../../membership/index.ts'
 import { createNodeIndex } from '../../membership/state/node-index.ts'
 import { createTable, type MembershipTable } from '../../membership/state/table.ts'
-import { answerDigests, answerParts, itemFrames, offerFor } from '../../membership/sync/anti-entropy.ts'
+import { answerDigests, answerParts, itemFrames, offersFor } from '../../membership/sync/anti-entropy.ts'
 import { type Address, type FleetId, type LayerState, type NodeId, open, SUSPICION } from '../../protocol/index.ts'
 import type { MockHost, Release } from './hosts.ts'
 
@@ -118,7 +118,7 @@ function answersTo(frame: Frame, table: MembershipTable): readonly Frame[] {
     case 'parts':
       return answerParts(table, frame)
     case 'keys':
-      return [offerFor(table, frame)].filter(offer => offer !== undefined)
+      return offersFor(table, frame)
     case 'want':
       return withWholeMembers(itemFrames(table, frame))
     default:

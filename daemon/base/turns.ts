@@ -1,6 +1,7 @@
 // Work that grows with the fleet is done in turns, between which the event loop serves the network and the timers.
 
 import { setImmediate } from 'node:timers'
+import { yieldIfBusy } from './round-budget.ts'
 
 const TURN_MS = 4
 /** Work that took this long is followed by a pause, so that what the caller does next is not added to it. */
@@ -26,10 +27,11 @@ function giveTurn(): void {
 }
 
 /** Resolves in a later round of the event loop. Each round resumes one caller, so their turns do not add up. */
-export function nextTurn(): Promise<void> {
-  return new Promise(resolve => {
+export async function nextTurn(): Promise<void> {
+  await new Promise<void>(resolve => {
     if (waiting.push(resolve) === 1) setImmediate(inNextRound, giveTurn)
   })
+  await yieldIfBusy()
 }
 
 let shared: { readonly endsAt: number } | undefined

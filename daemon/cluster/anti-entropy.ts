@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import { type FleetError, type NodeId, toFleetError } from '../../protocol/index.ts'
+import { whenNotBusy } from '../base/round-budget.ts'
 
 /** A set that members copy from each other. It brings its own wire format and timing. */
 export interface ReplicatedSet {
@@ -58,7 +59,9 @@ export class AntiEntropy {
     this.state = this.isSampling || this.due.size > 0 ? 'busy' : 'idle'
     if (!this.isBusy) return
     after(this.set.gatherMs, () => {
-      if (!this.stopping.signal.aborted) this.running = this.round(failures)
+      whenNotBusy(() => {
+        if (!this.stopping.signal.aborted) this.running = this.round(failures)
+      })
     })
   }
 

@@ -1,5 +1,6 @@
 import { ANNOUNCEMENT } from '../../protocol/index.ts'
 import { isNewer, type LedgerValue, noticeDelayMs, spacingOf, takesBatches } from '../../rollout/index.ts'
+import { whenNotBusy } from '../base/round-budget.ts'
 import { encodeDeltaMessage } from '../network/deltas-topic.ts'
 import type { Announcements } from './announcements.ts'
 import type { GroupNews } from './news.ts'
@@ -59,8 +60,9 @@ export class NoticePublisher {
     const at = Math.min(dueAt + graceMs, graceMs > 0 && pending !== undefined ? pending.at : Number.POSITIVE_INFINITY)
     this.#pending = { value, at }
     clearTimeout(this.#timer)
-    if (at > now) this.#timer = setTimeout(() => this.flush(), at - now).unref()
-    else this.flush()
+    const flush = (): void => whenNotBusy(() => this.flush())
+    if (at > now) this.#timer = setTimeout(flush, at - now).unref()
+    else flush()
   }
 
   /** Gossips the value that is waiting, if there is one. */

@@ -13,6 +13,7 @@ import {
   type VoterReply,
   type VoterRequest,
 } from '../../rollout/index.ts'
+import { yieldIfBusy } from '../base/round-budget.ts'
 import { unlessAborted, withDeadline } from '../base/time-limit.ts'
 import { nextTurn } from '../base/turns.ts'
 import type { Forward } from './forwarder.ts'
@@ -121,6 +122,7 @@ export class Quorum {
   }
 
   async #propose(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    await yieldIfBusy()
     const outcome = await this.#ownClient().propose(action, signal)
     if (outcome.type !== 'no-quorum') this.#ownValues.add(outcome.value)
     return outcome
@@ -183,12 +185,14 @@ export class Quorum {
 
   async #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
     if (to !== this.#deps.network.self) return askRemoteVoter(this.#deps, to, request, signal)
-    // The proposer has just applied this batch, and the voter does so again.
-    if (request.type === 'accept' && request.change?.action.type === 'batch') await nextTurn()
+    // The proposer has just applied this change, and the voter does so again.
+    if (request.type === 'accept') await (request.change?.action.type === 'batch' ? nextTurn() : yieldIfBusy())
     return this.#voter.answer(request)
   }
 
   async #ask(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
-    return requireKnownEra(this.#view, await this.#askAnyEra(to, request, signal))
+    const reply = await this.#askAnyEra(to, request, signal)
+    await yieldIfBusy()
+    return requireKnownEra(this.#view, reply)
   }
 }

@@ -45,7 +45,7 @@ export function createVoterStore(
     let problem: string
     try {
       const bytes = await dataDir.ledger.load(group)
-      const epoch = bytes === undefined ? 0 : decodeState(bytes, openPlan).first.epoch
+      const epoch = bytes === undefined ? 0 : (await decodeState(bytes, openPlan, nextTurn)).first.epoch
       // The voter decodes it again, and in a large rollout each takes tens of milliseconds.
       await nextTurn()
       if (epoch >= (voted ?? 0)) {

@@ -1,6 +1,7 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../rollout/index.ts'
 import { everySeconds } from '../base/every.ts'
+import { yieldIfBusy } from '../base/round-budget.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { mapInTurns } from '../base/turns.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -115,8 +116,10 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   return {
     start() {
-      stopReviewing = everySeconds(RECONCILE_SECONDS, () => {
+      stopReviewing = everySeconds(RECONCILE_SECONDS, async () => {
+        await yieldIfBusy()
         void succession.spread()
+        await yieldIfBusy()
         forgetSettledOffers(upkeep, accepted)
         mapInTurns(registers.votedGroups(groupsOf(node)), group => {
           if (!offers.isLeaving() && !stopping.signal.aborted) reconcile(upkeep, group)
@@ -208,6 +211,7 @@ async function change(
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
   // Once the network has stopped, every member would decline at once, and the search would go through them all.
   const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
+  await yieldIfBusy()
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)
   if (voters === undefined) return
   if (voters.length < value.voters.length && (await hasAbsentVoterAnswered(upkeep, electorate))) return

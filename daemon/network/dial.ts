@@ -2,6 +2,7 @@ import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Libp2p } from 'libp2p'
 import { type Address, LIMITS, type NodeId } from '../../protocol/index.ts'
+import { yieldIfBusy } from '../base/round-budget.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
 import { addressOf, type Endpoint } from './address.ts'
 import { DialError, type DialFailure } from './network.ts'
@@ -52,6 +53,7 @@ export async function dial(
   const abort = () => race.abort()
   signal.addEventListener('abort', abort, { once: true })
   try {
+    await yieldIfBusy()
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled')
     const direct: Promise<Session>[] = []
     let relaysMayStart: Promise<void> | undefined

@@ -2,6 +2,7 @@ import './promise-with-resolvers.ts'
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf } from '../../protocol/index.ts'
+import { yieldIfBusy } from '../base/round-budget.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { addressOf, endpointOf } from './address.ts'
 import { type AdvertiseSettings, assertInterfacesExist } from './advertised.ts'
@@ -93,11 +94,13 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     }
     const events = guardEvents({ ...given, gossip }, log, () => running !== undefined)
     const sockets = followSockets(log)
+    await yieldIfBusy()
     const node = await createNode({ key, lanOnly, onConnection: each => meter.connected(each) }, socket =>
       running === undefined ? socket.destroy() : running.bulk.take(socket),
     )
     const unwatch = watchHostNetwork(sockets, move)
     try {
+      await yieldIfBusy()
       const heard = throttled(HEARD_INTERVAL_MS, events.heard)
       const sessions = await createSessions({ libp2p: node.libp2p, self, boot, admission, log, heard })
       const links = await createLinks(sessions, self, linkEvents(events), log)
@@ -131,6 +134,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       running = { node, own, unwatch, sessions, links, bulk, events, relaying, connections, presence }
       // Listen last, so that no peer connects before everything is ready.
       await presence.update()
+      await yieldIfBusy()
       const bound = await listen(node, options.listen, log)
       use().own.listening(bound)
     } catch (error) {

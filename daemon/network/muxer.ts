@@ -1,6 +1,7 @@
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { ComponentLogger, Stream, StreamMuxer, StreamMuxerFactory } from '@libp2p/interface'
 import type { Pushable } from 'it-pushable'
+import { yieldIfBusy } from '../base/round-budget.ts'
 import { BEAT, isBeat } from './heartbeat.ts'
 
 /** Controls one connection's muxer. */
@@ -108,7 +109,9 @@ function guarded(
         (async function* () {
           for await (const piece of source) {
             onBytes()
-            if (!isBeat(piece)) yield piece
+            if (isBeat(piece)) continue
+            await yieldIfBusy()
+            yield piece
           }
         })(),
       ),

@@ -2,6 +2,7 @@ import type { NodeId, Plan } from '../../protocol/index.ts'
 import { budgetOf } from '../../protocol/index.ts'
 import { type AppState, isOver, type LedgerValue, type Presence, rolloutsIn, skippable } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
+import { whenNotBusy } from '../base/round-budget.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
@@ -69,7 +70,7 @@ export function createVoterDuties(
   function skipAbsent(app: AppState): void {
     const { group, generation } = app
     const plan = ledger.plans.get(app.plan!)?.body
-    if (plan === undefined || skipping.has(plan)) return
+    if (isStopped || plan === undefined || skipping.has(plan)) return
     const nodes = skippable(app, plan).filter(presence(plan).isGone)
     if (nodes.length === 0) return
     skipping.add(plan)
@@ -96,7 +97,7 @@ export function createVoterDuties(
     observe(value) {
       if (isStopped || !runsTimers(value)) return stopTimers(value.group)
       const active = rolloutsIn(value, ledger.plans.get).filter(({ phase }) => !isOver(phase))
-      if (value.voters.includes(network.self)) active.forEach(skipAbsent)
+      if (value.voters.includes(network.self)) for (const app of active) whenNotBusy(() => skipAbsent(app))
       runTimers(
         value.group,
         active.map(app => withSharedProgress(app, value)),

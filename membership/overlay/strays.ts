@@ -11,10 +11,13 @@ export interface Strays {
 }
 
 export function createStrays(nodes: readonly NodeId[], random: Random, place: (node: NodeId) => void): Strays {
-  // Otherwise all hosts of a fleet that restarts would first dial the same few.
-  const left = nodes.length > BATCH ? random.shuffle(nodes) : [...nodes]
+  const left = [...nodes]
   return {
-    placeBatch: () => left.splice(0, BATCH).forEach(place),
+    placeBatch() {
+      if (left.length <= BATCH) return left.splice(0).forEach(place)
+      // At random, or all hosts of a fleet that restarts would first dial the same few.
+      for (let placed = 0; placed < BATCH; placed++) place(left.splice(random.int(left.length), 1)[0]!)
+    },
     nextAt: () => (left.length > 0 ? 0 : Number.POSITIVE_INFINITY),
   }
 }

@@ -11,8 +11,8 @@ import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table
 const FRAME_BYTES = 64 * 1024
 /** Limit on the answer to one `want`: a link's send queue holds no more. The remainder is requested again. */
 const ANSWER_BYTES = 2 * 1024 * 1024
-/** A `keys` frame is closed once it has this many keys. Its last bucket may exceed that. */
-const KEYS_PER_FRAME = 1_000
+/** A `keys` or `offer` frame is closed once it has this many keys. The last bucket of the former may exceed that. */
+const KEYS_PER_FRAME = 256
 /** A larger bucket is compared by parts, whose digests cost as much as seven keys plus an extra frame. */
 const MAX_LISTED = 32
 /** Limit on names queued per neighbour: one full table. Offering names costs a hostile peer nothing. */
@@ -81,7 +81,7 @@ function keysIn(table: TableDigests, buckets: Iterable<number>): Keys[] {
 }
 
 /** What this node has in the listed buckets and the sender of the keys lacks. */
-export function offerFor(table: TableDigests, theirs: Keys): Offer | undefined {
+export function offersFor(table: TableDigests, theirs: Keys): Offer[] {
   const known = new Map(theirs.members.map(key => [key.node, key]))
   const documentsKnown = new Set(theirs.documents)
   const members: Key[] = []
@@ -91,8 +91,12 @@ export function offerFor(table: TableDigests, theirs: Keys): Offer | undefined {
     members.push(...keys.members.filter(key => lacks(known.get(key.node), key)))
     documents.push(...keys.documents.filter(id => !documentsKnown.has(id)))
   }
-  if (members.length + documents.length === 0) return undefined
-  return { type: 'offer', members: members.slice(0, MAX_KEYS), documents: documents.slice(0, MAX_KEYS) }
+  const offers: Offer[] = []
+  for (let at = 0; at < Math.min(MAX_KEYS, Math.max(members.length, documents.length)); at += KEYS_PER_FRAME) {
+    const end = at + KEYS_PER_FRAME
+    offers.push({ type: 'offer', members: members.slice(at, end), documents: documents.slice(at, end) })
+  }
+  return offers
 }
 
 /** What the sender of the keys has and this node lacks. */

@@ -5,7 +5,7 @@ import { isOutdated, subjectOf } from '../state/statements.ts'
 import type { MembershipTable } from '../state/table.ts'
 import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
 import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
-import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './anti-entropy.ts'
+import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offersFor } from './anti-entropy.ts'
 
 /** Up to this many new statements from a sync are gossiped on. More spread through further syncs. */
 const MAX_REGOSSIPED = 16
@@ -225,8 +225,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
           return
         case 'keys': {
           pull(now, peer, frame)
-          const offer = offerFor(table, frame)
-          if (offer !== undefined) send(peer, offer)
+          for (const offer of offersFor(table, frame)) send(peer, offer)
           return
         }
         case 'offer':

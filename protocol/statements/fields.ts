@@ -68,3 +68,18 @@ export const knownClass = z.enum(['cloud', 'physical', 'intermittent'])
 /** A class in a statement. One from a later release is treated like `cloud`. */
 export const nodeClass = openEnum(knownClass)
 export type NodeClass = z.infer<typeof nodeClass>
+
+const LONG_LIST = 128
+
+/**
+ * For a list with an element for each host. A long one is parsed by compiled code, which is several times as fast. A
+ * small fleet never compiles it.
+ */
+export function fastIfLong<T extends z.ZodArray>(list: T): T {
+  let compiled: T | undefined
+  return z.withParser(list, input => {
+    if (!Array.isArray(input) || input.length < LONG_LIST) return z.INVALID
+    compiled ??= z.compile(list)
+    return compiled.safeParse(input).data ?? z.INVALID
+  })
+}

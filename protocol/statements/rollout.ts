@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
-import { counter, digest, label, nodeId, reason, time } from './fields.ts'
+import { counter, digest, fastIfLong, label, nodeId, reason, time } from './fields.ts'
 
 export const strategy = z.enum(['rolling', 'canary', 'waves', 'surge', 'at-once'])
 export type Strategy = z.infer<typeof strategy>
@@ -37,7 +37,7 @@ const zonesSchema = z.object({
   cap: z.number().int().min(1).max(LIMITS.roster),
   names: z.array(label).min(1).max(LIMITS.zones),
   /** For each node of the roster, where its zone is in `names`. */
-  of: z.array(counter).max(LIMITS.roster),
+  of: fastIfLong(z.array(counter).max(LIMITS.roster)),
 })
 
 /** An earlier image of the layer. A barrier may not be skipped on the way to a newer image. */
@@ -104,7 +104,7 @@ export const planSchema = z
     /** False if the image cannot be rolled back: a failed node stays on it, and the rollout pauses instead. */
     reversible: z.boolean().default(true),
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
-    roster: z.array(nodeId).min(1).max(LIMITS.roster),
+    roster: fastIfLong(z.array(nodeId).min(1).max(LIMITS.roster)),
     /**
      * The members that must run the image once the plan is done, whether or not the roster names them. Without it, the
      * plan binds only its roster: so do restarts, and all plans of fleetd 0.1.

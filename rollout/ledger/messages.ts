@@ -94,7 +94,9 @@ const grantSchema = z
     node,
     name: label.optional(),
     zone: label,
-    unavailable: z.array(z.object({ node, zone: label, apps: appNames.optional() })).max(LIMITS.roster),
+    unavailable: fields.fastIfLong(
+      z.array(z.object({ node, zone: label, apps: appNames.optional() })).max(LIMITS.roster),
+    ),
     app: label.optional(),
     apps: appNames.optional(),
     cap: count.optional(),

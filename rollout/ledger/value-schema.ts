@@ -27,10 +27,10 @@ const { counter: count, digest, label, nodeId: node, reason: text, time } = fiel
 // Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
 const bits = z
   .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.roster / 8)
-  .transform(value => Uint8Array.from(value))
+  .transform(value => new Uint8Array(value))
 const fingerprints = z
   .custom<Uint8Array>(value => value instanceof Uint8Array)
-  .transform(value => Uint8Array.from(value))
+  .transform(value => new Uint8Array(value))
 export const voters = z.array(node).min(1).max(7)
 /** A permit of a kind from a newer release counts against the budget like any other. */
 const kind = z
@@ -82,7 +82,7 @@ const register = {
   generation: count,
   plan: digest.nullable(),
   nextToken: count,
-  permits: z.array(permit).max(LIMITS.roster),
+  permits: fields.fastIfLong(z.array(permit).max(LIMITS.roster)),
   denied: z.array(digest).max(MAX_LISTED.denied),
   fenced: z.array(node).max(MAX_LISTED.fenced),
   overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),

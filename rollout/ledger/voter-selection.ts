@@ -100,7 +100,7 @@ export function chooseWithoutSilent(
   silent: readonly NodeId[],
 ): readonly NodeId[] | undefined {
   const wanted = choose(electorate)
-  if (wanted === undefined) return undefined
+  if (wanted === undefined || silent.length === 0) return wanted
   const next = choose(withGone(electorate, silent))
   return next !== undefined && next.length >= Math.min(wanted.length, electorate.voters.length) ? next : undefined
 }

@@ -35,7 +35,7 @@ export function createVoter(
     let state = states.get(group)
     if (state === undefined) {
       const bytes = await store.load(group)
-      state = bytes === undefined ? null : decodeState(bytes, openPlanBytes)
+      state = bytes === undefined ? null : await decodeState(bytes, openPlanBytes)
       states.set(group, state)
     }
     return state
@@ -96,8 +96,19 @@ export function encodeState(state: VoterState): Uint8Array {
   ])
 }
 
-/** Throws `corrupt` unless the bytes came from `encodeState`: a voter must not guess its state. */
-export function decodeState(bytes: Uint8Array, openPlanBytes: (bytes: Uint8Array) => VoterState['plan']): VoterState {
+/**
+ * Rejects with `corrupt` unless the bytes came from `encodeState`: a voter must not guess its state. It awaits `pause`
+ * before each large part.
+ */
+export async function decodeState(
+  bytes: Uint8Array,
+  openPlanBytes: (bytes: Uint8Array) => VoterState['plan'],
+  pause?: () => Promise<void> | undefined,
+): Promise<VoterState> {
+  const part = async <T>(parse: (bytes: Uint8Array) => T, encoded: Uint8Array): Promise<T> => {
+    await pause?.()
+    return parse(encoded)
+  }
   try {
     const [first, promised, accepted, value, plan] = decode(bytes, MAX_STATE_BYTES) as [
       Uint8Array,
@@ -107,11 +118,11 @@ export function decodeState(bytes: Uint8Array, openPlanBytes: (bytes: Uint8Array
       Uint8Array | null,
     ]
     return {
-      first: decodeValue(first),
+      first: await part(decodeValue, first),
       promised: { round: promised[0], node: promised[1] },
       accepted: { round: accepted[0], node: accepted[1] },
-      value: decodeValue(value),
-      plan: plan === null ? null : openPlanBytes(plan),
+      value: await part(decodeValue, value),
+      plan: plan === null ? null : await part(openPlanBytes, plan),
     }
   } catch (cause) {
     throw new FleetError('corrupt', 'cannot decode the ledger state on disk', { cause })

@@ -48,8 +48,16 @@ function nameOf(name: string, offsets: ReadonlyMap<string, number>): Buffer {
 
 /** All of a record but its name. Cached, because finding what fits encodes a response several times. */
 function bodyOf(record: Answer): Buffer {
+  if (record.type === 'A') return addressBody(record.data, record.ttl ?? 0)
   const body = bodies.get(record) ?? encode({ answers: [{ ...record, name: '.' }] }).subarray(HEADER_BYTES + 1)
   bodies.set(record, body)
   return body
 }
 const bodies = new WeakMap<Answer, Buffer>()
+
+/** Type A, class IN, TTL, length and address. Encoding a packet for each of hundreds would be most of a query's time. */
+function addressBody(address: string, ttl: number): Buffer {
+  const body = Buffer.from([0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address.split('.').map(Number)])
+  body.writeUInt32BE(ttl, 4)
+  return body
+}

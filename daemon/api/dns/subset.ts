@@ -40,16 +40,19 @@ const ID_CHARACTERS = 8
 
 /** Sorts plain numbers, which is several times faster than calling a comparator. */
 function rank(instances: readonly ServiceInstance[], seed: number): ServiceInstance[] {
-  const keys = Float64Array.from(instances, ({ node }, at) => hash(node.slice(-ID_CHARACTERS), seed) * POSITIONS + at)
-  return Array.from(keys.sort(), key => instances[key % POSITIONS]!)
+  const keys = new Float64Array(
+    instances.map(({ node }, at) => hash(node, seed, ID_CHARACTERS) * POSITIONS + at),
+  ).sort()
+  return instances.map((_, at) => instances[keys[at]! & (POSITIONS - 1)]!)
 }
 
 const FNV_OFFSET = 0x811c9dc5
 const FNV_PRIME = 0x01000193
 
 /** FNV-1a, mixed once more so that the last characters count too. SHA-256 is too slow for thousands of instances. */
-function hash(text: string, seed: number): number {
+function hash(text: string, seed: number, lastCharacters = text.length): number {
   let state = seed
-  for (let at = 0; at < text.length; at++) state = Math.imul(state ^ text.charCodeAt(at), FNV_PRIME)
+  for (let at = Math.max(0, text.length - lastCharacters); at < text.length; at++)
+    state = Math.imul(state ^ text.charCodeAt(at), FNV_PRIME)
   return Math.imul(state ^ (state >>> 16), 0x85ebca6b) >>> 0
 }

@@ -1,4 +1,4 @@
-import fastify, { type FastifyInstance, type FastifyReply } from 'fastify'
+import type { FastifyInstance, FastifyReply } from 'fastify'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import {
@@ -13,7 +13,7 @@ import {
 import { connectionLimit } from '../../base/descriptors.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Reboots } from '../../rollout/index.ts'
-import { assertNotFromAPage } from '../http/index.ts'
+import { assertNotFromAPage, loadFastify } from '../http/index.ts'
 
 const MAX_BODY_BYTES = 4 * 1024
 /** Shorter than clients' timeouts, so that they get an error with a reason and retry. */
@@ -45,6 +45,7 @@ const MAX_CONNECTIONS = 64
 
 /** Implements https://coreos.github.io/zincati/development/fleetlock/protocol for clients on this host. */
 export async function createFleetLock({ reboots, group, log }: FleetLockInit): Promise<FleetLock> {
+  const fastify = await loadFastify()
   const app = fastify({ logger: false, exposeHeadRoutes: false, bodyLimit: MAX_BODY_BYTES })
   app.server.maxConnections = connectionLimit(MAX_CONNECTIONS)
   // Parse every body as JSON: Zincati sends no content type, and the protocol's `curl -d` examples send a form's.

@@ -4,6 +4,8 @@ import type { Socket } from 'node:net'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 import { connectionLimit, hasFreeDescriptors } from '../../base/descriptors.ts'
 import { loadHttps } from '../../base/lazy-tls.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
+import { nextTurn } from '../../base/turns.ts'
 import type { Access } from './access.ts'
 import type { App, AppInit, Caller } from './app.ts'
 import { evictBeyond } from './connections.ts'
@@ -45,6 +47,14 @@ export interface ApiInit extends AppInit {
   readonly openTunnel?: OpenTunnel
 }
 
+async function loadApp(init: ApiInit): Promise<App> {
+  // Building the routes' schemas takes a turn of its own.
+  await import('../../../protocol/api/routes.ts')
+  await nextTurn()
+  const { createApp } = await import('./app.ts')
+  return createApp(init)
+}
+
 /** Creates the API server. It does not listen until `listen` is called. */
 export function createApi(init: ApiInit): Api {
   const { log, access } = init
@@ -54,9 +64,10 @@ export function createApi(init: ApiInit): Api {
     // Node never retries a module that failed to load.
     if (app === undefined && !hasFreeDescriptors(DESCRIPTORS_TO_LOAD))
       return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
-    app ??= import('./app.ts').then(({ createApp }) => createApp(init))
+    app ??= loadApp(init)
     app.then(
-      loaded => {
+      async loaded => {
+        await yieldIfBusy()
         // If the client went during the loading, its handler would miss that, and a watch would never end.
         if (!request.socket.destroyed) loaded.answer(request, response, caller)
       },

@@ -28,6 +28,7 @@ import { sendDownload } from './download.ts'
 import { filtered, type ResponseFilter } from './filter.ts'
 import type { ApiHandlers, Handler } from './handlers.ts'
 import { hasLongList, jsonInTurns } from './json.ts'
+import { loadFastify } from './load-fastify.ts'
 import { openapi } from './openapi.ts'
 import { serveStream } from './stream.ts'
 
@@ -62,9 +63,7 @@ export interface App {
  * module only when needed.
  */
 export async function createApp({ handlers: all, log, metrics, deployers }: AppInit): Promise<App> {
-  await nextTurn()
-  const { default: fastify } = await import('fastify')
-  await nextTurn()
+  const fastify = await loadFastify()
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,

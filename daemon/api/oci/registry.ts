@@ -1,6 +1,6 @@
 import { createServer, type Server } from 'node:http'
 import { join } from 'node:path'
-import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import type { NodeId } from '../../../protocol/index.ts'
 import type { ImageStore } from '../../../rollout/index.ts'
@@ -8,7 +8,7 @@ import { connectionLimit } from '../../base/descriptors.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Images } from '../../images/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
-import { assertNotFromAPage, listen } from '../http/index.ts'
+import { assertNotFromAPage, listen, loadFastify } from '../http/index.ts'
 import { BlobWriter } from './blob-writer.ts'
 import { bodyOf, OciError, toOciError } from './errors.ts'
 import { Expiry, type ExpiryPolicy } from './expiry.ts'
@@ -67,6 +67,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   const pull = createPull({ library, staging, pushes })
   const push = createPush({ uploads, staging, library, publisher, assertMayPush: init.assertMayPush })
 
+  const fastify = await loadFastify()
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,

@@ -15,6 +15,7 @@ import {
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { assertPerApp, readsAppLedger } from '../../ledger/index.ts'
 import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
@@ -100,6 +101,7 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     signal: AbortSignal,
   ): Promise<AppView[] | undefined> {
     const read = await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
+    await yieldIfBusy()
     const value = read ?? groups.known(group)
     const { self } = cluster.network
     const common = { now: node.now, memory: rollouts.memory, blockersOf: rollouts.rollouts.blockersOf }

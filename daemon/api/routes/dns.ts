@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { FleetError, seededRandom } from '../../../protocol/index.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import { nextTurn } from '../../base/turns.ts'
 import { instancesInTurns } from '../../host/services/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
@@ -28,7 +29,9 @@ export function dnsHandlers({ node: { now }, cluster }: Deps) {
   return {
     async 'GET /v1/dns'({ query: { query, transport } }) {
       responder ??= load()
-      const response = (await responder)(Buffer.from(query, 'base64url'), transport === 'udp' ? 'local-udp' : 'tcp')
+      const respond = await responder
+      await yieldIfBusy()
+      const response = respond(Buffer.from(query, 'base64url'), transport === 'udp' ? 'local-udp' : 'tcp')
       if (response === undefined) throw new FleetError('bad-input', 'query: expected a DNS query of up to 1,024 bytes')
       return { response: Buffer.from(response).toString('base64url'), starting: now() - startedAt < STARTING_MS }
     },

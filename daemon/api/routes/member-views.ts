@@ -1,7 +1,7 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type MemberView, type Millis, millis, type NodeId } from '../../../protocol/index.ts'
 import { leadMs } from '../../base/clock.ts'
-import { mapInTurns } from '../../base/turns.ts'
+import { mapInTurns, sortInTurns } from '../../base/turns.ts'
 import { estimatedRtt } from './rtt.ts'
 
 export interface ViewSource {
@@ -15,7 +15,9 @@ export async function memberViews(
   { self, members, now }: ViewSource,
   known?: WeakMap<MemberSnapshot, MemberView>,
 ): Promise<MemberView[]> {
-  const all = members().toSorted((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1))
+  const all = await sortInTurns(members(), (a, b) =>
+    a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1,
+  )
   const me = all.find(({ id }) => id === self)
   const lead = leadMs(now)
   return mapInTurns(all, member => {

@@ -8,6 +8,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { appState, isOver } from '../../../rollout/index.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
@@ -88,6 +89,7 @@ export function rolloutHandlers(deps: Deps) {
       }
     },
     async 'POST /v1/rollouts'({ body: { statement } }, signal) {
+      await yieldIfBusy()
       await assertDeployerMayRun(deps.cluster, images, statement, signal)
       trust.demand()
       return rollouts.submit(statement, signal)
@@ -137,6 +139,7 @@ async function* watchRollout(
   let readAt = Number.NEGATIVE_INFINITY
   let seen: unknown
   for (; !signal.aborted; await sleep(POLL_INTERVAL_MS)) {
+    await yieldIfBusy()
     const known = groups.known(group)
     if (performance.now() - readAt < (known === seen ? READ_INTERVAL_MS : MIN_INTERVAL_MS)) continue
     readAt = performance.now()

@@ -1,6 +1,16 @@
 import { join } from 'node:path'
 import * as z from 'zod'
-import { type Address, type Digest, decode, encode, LIMITS, type NodeId, parseNodeId } from '../../../protocol/index.ts'
+import {
+  type Address,
+  type Digest,
+  decode,
+  decodeList,
+  encode,
+  joinList,
+  LIMITS,
+  type NodeId,
+  parseNodeId,
+} from '../../../protocol/index.ts'
 import { createSerialQueue } from '../serial-queue.ts'
 import { mapInTurns } from '../turns.ts'
 import { damagedFileError, type Files } from './files.ts'
@@ -67,25 +77,28 @@ export const FOLDERS = ['documents', 'ledger', 'local', 'intent'] as const
 const envelope = (max: number) =>
   z
     .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= max)
-    .transform(bytes => Uint8Array.from(bytes))
+    .transform(bytes => new Uint8Array(bytes))
 const fleetSchema = z.tuple([z.array(envelope(LIMITS.policy)).min(1), envelope(LIMITS.certificate)])
 const revocationsSchema = z.array(envelope(LIMITS.revocation))
 const addressesSchema = z.array(z.string().transform(text => text as Address))
 const peerSchema = z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema])
-const parsePeers = (raw: unknown) => mapInTurns(z.instanceof(Array).parse(raw), peer => peerSchema.parse(peer))
+const parsePeers = (bytes: Uint8Array) => mapInTurns(decodeList(bytes), peer => peerSchema.parse(peer))
 
 /** `root` is only for messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
   /** Reads and validates a file. Throws `corrupt`. */
-  const load = async <T>(name: string, schema: { parse(raw: unknown): T | Promise<T> }): Promise<T | undefined> => {
+  const read = async <T>(name: string, parse: (bytes: Uint8Array) => T | Promise<T>): Promise<T | undefined> => {
     const bytes = await files.readFile(name)
     if (bytes === undefined) return undefined
     try {
-      return await schema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
+      return await parse(bytes)
     } catch {
       throw damagedFileError(name, join(root, name))
     }
   }
+  const load = <T>(name: string, schema: z.ZodType<T>): Promise<T | undefined> =>
+    read(name, bytes => schema.parse(decode(bytes, Number.MAX_SAFE_INTEGER)))
+  const peerEncodings = createSerialQueue()
   const revocationWrites = createSerialQueue()
 
   return {
@@ -108,8 +121,8 @@ export function createStores(files: Omit<Files, 'check' | 'close'>, root: string
         }),
     },
     peers: {
-      load: async () => (await load('peers', { parse: parsePeers })) ?? [],
-      save: peers => files.writeDurably('peers', encode(peers)),
+      load: async () => (await read('peers', parsePeers)) ?? [],
+      save: async peers => files.writeDurably('peers', joinList(await peerEncodings(() => mapInTurns(peers, encode)))),
     },
     bootstrap: {
       load: async () => (await load('bootstrap', addressesSchema)) ?? [],

@@ -5,7 +5,7 @@ import { nextTurn } from '../../base/turns.ts'
 /** Smaller frames, which include all probes, are cheap enough to handle as they arrive. */
 const SMALL_BYTES = 4 * 1024
 /** How many statements are verified in one turn. */
-const PIECE_ITEMS = 8
+const PIECE_ITEMS = 4
 /** Twice what an honest peer sends in answer to one request. What is dropped is requested again. */
 const MAX_QUEUED_BYTES = 4 * 1024 * 1024
 

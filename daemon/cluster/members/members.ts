@@ -23,6 +23,7 @@ import {
   RECORD,
 } from '../../../protocol/index.ts'
 import { leadMs } from '../../base/clock.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { mapInTurns } from '../../base/turns.ts'
@@ -208,7 +209,11 @@ export async function createMembers(init: MembersInit): Promise<Members> {
 
   const stored = await store.documents.load()
   await mapInTurns(stored, bytes => machine.step(exactNow(), { type: 'document', bytes }))
-  for (const document of stored) void applyDocument(init, document, true, runner.signal)
+  for (const document of stored) {
+    await yieldIfBusy()
+    void applyDocument(init, document, true, runner.signal)
+  }
+  await yieldIfBusy()
   // The network has been running meanwhile, and its events had nowhere to go.
   if (!isDeepStrictEqual(own.addresses, network.addresses())) changeRecord({ addresses: [...network.addresses()] })
   for (const peer of network.links()) input({ type: 'linkUp', peer })

@@ -8,6 +8,7 @@ import {
   type MembershipInput,
 } from '../../../membership/index.ts'
 import { type Millis, toFleetError } from '../../../protocol/index.ts'
+import { whenNotBusy } from '../../base/round-budget.ts'
 import { DialError, type Network, type NetworkEvents } from '../../network/index.ts'
 import { createFrameQueue } from './frame-queue.ts'
 import { watchLoopDelay } from './loop-delay.ts'
@@ -57,7 +58,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
     const expectedAt = performance.now() + delayMs
     timer = setTimeout(() => {
       timer = undefined
-      input({ type: 'wake', late: loop.worst(performance.now() - expectedAt) })
+      whenNotBusy(() => input({ type: 'wake', late: loop.worst(performance.now() - expectedAt) }))
     }, delayMs)
   }
 

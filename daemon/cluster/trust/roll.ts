@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { check, decode, encode, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { check, decodeList, encode, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import type { Files } from '../../base/state/files.ts'
 import { mapInTurns } from '../../base/turns.ts'
 
@@ -85,8 +85,8 @@ async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readon
   try {
     const bytes = await store.readFile(FILE)
     if (bytes === undefined) return []
-    const parsed = check(rollSchema, decode(bytes, Number.MAX_SAFE_INTEGER))
-    if (parsed.success) return parsed.data as NodeId[]
+    const ids = await mapInTurns(decodeList(bytes), id => check(rollSchema.element, id))
+    if (ids.every(id => id.success)) return ids.map(({ data }) => data as NodeId)
   } catch (error) {
     if (toFleetError(error).code !== 'corrupt') throw error
   }

@@ -7,7 +7,7 @@ import {
   type ServiceInstance,
   withoutSuperseded,
 } from '../../../protocol/index.ts'
-import { mapInTurns } from '../../base/turns.ts'
+import { mapInTurns, sortInTurns } from '../../base/turns.ts'
 import { endpointOf } from '../../network/index.ts'
 
 /** The first IPv4 and the first IPv6 address that a member advertises. */
@@ -46,7 +46,7 @@ export const isAvailable = ({
  * Cached for each member list.
  */
 export function instancesOf(members: readonly MemberSnapshot[]): readonly ServiceInstance[] {
-  const known = found.get(members) ?? findInstances(members)
+  const known = found.get(members) ?? listed(members).flatMap(instancesOn).sort(byServiceAndHost)
   found.set(members, known)
   return known
 }
@@ -54,7 +54,8 @@ const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>
 
 /** `instancesOf` for callers that can wait. */
 export async function instancesInTurns(members: readonly MemberSnapshot[]): Promise<readonly ServiceInstance[]> {
-  if (!found.has(members)) await mapInTurns(members, instancesOn)
+  if (!found.has(members))
+    found.set(members, await sortInTurns((await mapInTurns(listed(members), instancesOn)).flat(), byServiceAndHost))
   return instancesOf(members)
 }
 
@@ -69,11 +70,8 @@ export function instancesOfService(members: readonly MemberSnapshot[], service: 
 const listed = (members: readonly MemberSnapshot[]): MemberSnapshot[] =>
   withoutSuperseded(members).filter(({ status }) => status !== 'left')
 
-function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
-  return listed(members)
-    .flatMap(instancesOn)
-    .sort((a, b) => order(a.service, b.service) || order(a.nodeName, b.nodeName) || order(a.node, b.node))
-}
+const byServiceAndHost = (a: ServiceInstance, b: ServiceInstance): number =>
+  order(a.service, b.service) || order(a.nodeName, b.nodeName) || order(a.node, b.node)
 
 /** Cached, since a new list differs from the last in a few members. */
 function instancesOn(member: MemberSnapshot): readonly ServiceInstance[] {

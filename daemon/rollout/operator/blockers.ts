@@ -123,9 +123,13 @@ function budgetBlockers(
   }
   // The hosts of a zone get the same answer.
   const byZone = new Map<string, NodeId>()
-  for (const node of candidates) byZone.set(zoneOf(node), node)
+  for (const node of candidates.toReversed()) {
+    const zone = zoneOf(node)
+    if (byZone.has(zone)) continue
+    if (refusalOf(node, unavailableFor(node)) === undefined) return undefined
+    byZone.set(zone, node)
+  }
   const askers = [...byZone.values()]
-  if (askers.some(node => refusalOf(node, unavailableFor(node)) === undefined)) return undefined
   const counted = unavailableFor(askers[0]!)
   const unavailable = counted.map(({ node }) => node)
   if (candidates.some(goesFirst) || unavailable.some(goesFirst)) return undefined

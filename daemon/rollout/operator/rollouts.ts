@@ -29,6 +29,7 @@ import {
   rostersOf,
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
@@ -142,6 +143,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       ? ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
       : readOrThrow(ledger, group, signal))
     if (value === null) return submitLocally(plan)
+    await yieldIfBusy()
     const rejection = validator.check(plan, value, true)
     if (rejection !== undefined) {
       validator.logRefusal(plan, rejection)
@@ -228,6 +230,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     },
 
     async submit(bytes, signal) {
+      await yieldIfBusy()
       let plan: Statement<Plan> | undefined
       try {
         plan = openPlan(trust.demand(), bytes)

@@ -9,7 +9,7 @@ import {
   createPuller,
   itemFrames,
   lackedBy,
-  offerFor,
+  offersFor,
 } from '../../../membership/sync/anti-entropy.ts'
 import {
   type Digest,
@@ -55,7 +55,7 @@ function exchange(
         break
       case 'keys':
         reply(puller.ask(now, other, lackedBy(table, frame)))
-        reply(offerFor(table, frame))
+        offersFor(table, frame).forEach(reply)
         break
       case 'offer':
         reply(puller.ask(now, other, lackedBy(table, frame)))

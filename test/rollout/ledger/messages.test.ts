@@ -180,11 +180,11 @@ describe('what was encoded is decoded', () => {
       }),
     )
   })
-  test("a voter's state", () => {
-    fc.assert(
-      fc.property(value, value, ballot, ballot, fc.boolean(), (first, now, promised, accepted, hasPlan) => {
+  test("a voter's state", async () => {
+    await fc.assert(
+      fc.asyncProperty(value, value, ballot, ballot, fc.boolean(), async (first, now, promised, accepted, hasPlan) => {
         const state: VoterState = { first, promised, accepted, value: now, plan: hasPlan ? p : null }
-        const back = decodeState(encodeState(state), bytes => (Buffer.from(bytes).equals(p.bytes) ? p : null))
+        const back = await decodeState(encodeState(state), bytes => (Buffer.from(bytes).equals(p.bytes) ? p : null))
         expect(back).toEqual(state)
       }),
     )
@@ -192,12 +192,12 @@ describe('what was encoded is decoded', () => {
 })
 
 describe('what is no message is refused, and never more than that', () => {
-  test('bytes of any kind', () => {
-    fc.assert(
-      fc.property(fc.uint8Array({ maxLength: 200 }), bytes => {
+  test('bytes of any kind', async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async bytes => {
         expect(() => decodeRequest(bytes, opened)).toThrow()
         expect(() => decodeReply(bytes)).toThrow()
-        expect(() => decodeState(bytes, () => null)).toThrow(/cannot decode the ledger state/)
+        await expect(decodeState(bytes, () => null)).rejects.toThrow(/cannot decode the ledger state/)
       }),
     )
   })

@@ -1,0 +1,52 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { whenNotBusy, yieldIfBusy } from '../../../daemon/base/round-budget.ts'
+
+const fleet = vi.hoisted(() => ({ isLarge: true }))
+vi.mock('../../../daemon/base/large-fleet.ts', () => ({ isTunedForLargeFleet: () => fleet.isLarge }))
+
+let clockMs = 0
+beforeEach(() => {
+  fleet.isLarge = true
+  vi.spyOn(performance, 'now').mockImplementation(() => clockMs)
+})
+afterEach(async () => {
+  await new Promise(resolve => setTimeout(resolve))
+  vi.restoreAllMocks()
+})
+
+/** Starts a step of each duration. Returns the steps that ran in each round of the event loop. */
+async function roundsOf(durationsMs: number[]) {
+  const rounds: number[][] = [[]]
+  for (const [step, ms] of durationsMs.entries())
+    whenNotBusy(() => {
+      clockMs += ms
+      rounds.at(-1)!.push(step)
+    })
+  while (rounds.flat().length < durationsMs.length) {
+    rounds.push([])
+    await new Promise(setImmediate)
+  }
+  return rounds.filter(steps => steps.length > 0)
+}
+
+test('in a large fleet a long step ends its round of the event loop, and short ones share one', async () => {
+  expect(await roundsOf([20, 20, 1, 1, 20, 1])).toEqual([[0], [1], [2, 3, 4], [5]])
+})
+
+test('in a small fleet no step waits', async () => {
+  fleet.isLarge = false
+  expect(await roundsOf([20, 20, 20])).toEqual([[0, 1, 2]])
+})
+
+test('a task that is always ready does not starve another', async () => {
+  const steps: string[] = []
+  const task = async (name: string) => {
+    for (let step = 0; step < 3; step++) {
+      await yieldIfBusy()
+      clockMs += 20
+      steps.push(name)
+    }
+  }
+  await Promise.all([task('a'), task('b')])
+  expect(steps.join('')).toBe('ababab')
+})
