@@ -15,9 +15,13 @@ export type CheckedValue<T> =
  * Validates an untrusted value. Never throws, though zod can: it compares the `length` of a map given in place of a
  * list, and `{ length: { toString: 1 } }` is not comparable.
  */
-export function check<T>(schema: z.ZodType<T>, value: unknown): CheckedValue<T> {
+export function check<T>(
+  schema: z.ZodType<T>,
+  value: unknown,
+  options?: { readonly jitless: boolean },
+): CheckedValue<T> {
   try {
-    const parsed = schema.safeParse(value)
+    const parsed = schema.safeParse(value, options)
     if (parsed.success) return parsed
     const [issue] = parsed.error.issues
     return {

@@ -4,6 +4,7 @@ import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf } from '../../protocol/index.ts'
 import { yieldIfBusy } from '../base/round-budget.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { nextTurn } from '../base/turns.ts'
 import { addressOf, endpointOf } from './address.ts'
 import { type AdvertiseSettings, assertInterfacesExist } from './advertised.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
@@ -134,7 +135,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       running = { node, own, unwatch, sessions, links, bulk, events, relaying, connections, presence }
       // Listen last, so that no peer connects before everything is ready.
       await presence.update()
-      await yieldIfBusy()
+      await nextTurn()
       const bound = await listen(node, options.listen, log)
       use().own.listening(bound)
     } catch (error) {

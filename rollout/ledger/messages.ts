@@ -272,7 +272,8 @@ export const encodeReply = (reply: VoterReply): Uint8Array => encode(reply)
 export const decodeReply = (bytes: Uint8Array): VoterReply => parse(replySchema, bytes, LIMITS.rpcMessage)
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T {
-  const parsed = check(schema, decode(bytes, maxBytes))
+  // Compiling each of a value's many small object schemas would take half of the first parse.
+  const parsed = check(schema, decode(bytes, maxBytes), { jitless: true })
   if (parsed.success) return parsed.data
   const hint = 'if a newer fleetd sent it, upgrade this daemon'
   throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.issue)}; ${hint}`)
