@@ -1,5 +1,7 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Millis, Random } from '../../../protocol/index.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
+import { indexServices } from '../../host/services/index.ts'
 import { answer } from './answer.ts'
 import { respond, type Transport } from './packets.ts'
 
@@ -15,13 +17,26 @@ export interface ResponderInit {
 }
 
 /** Returns the response to a packet, or undefined if it deserves none. */
-export type Responder = (packet: Uint8Array, transport: Transport) => Uint8Array | undefined
+export type Responder = (packet: Uint8Array, transport: Transport) => Promise<Uint8Array | undefined>
 
 export function createResponder({ self, members, now, random }: ResponderInit): Responder {
-  let known: { readonly at: Millis; readonly members: readonly MemberSnapshot[] } | undefined
-  const recent = (): readonly MemberSnapshot[] => {
-    if (known === undefined || now() - known.at >= MEMBERS_CACHE_MS) known = { at: now(), members: members() }
-    return known.members
+  let known: Promise<readonly MemberSnapshot[]> | undefined
+  let expiresAt = Number.NEGATIVE_INFINITY
+  async function refresh(): Promise<readonly MemberSnapshot[]> {
+    const began = now()
+    expiresAt = Number.POSITIVE_INFINITY
+    try {
+      const list = members()
+      await indexServices(list)
+      return list
+    } finally {
+      expiresAt = began + MEMBERS_CACHE_MS
+    }
   }
-  return (packet, transport) => respond(packet, transport, question => answer(question, recent(), random, self))
+  return async (packet, transport) => {
+    if (known === undefined || now() >= expiresAt) known = refresh()
+    const list = await known
+    await yieldIfBusy()
+    return respond(packet, transport, question => answer(question, list, random, self))
+  }
 }

@@ -1,4 +1,5 @@
 import { createSocket, type RemoteInfo } from 'node:dgram'
+import { once } from 'node:events'
 import { type AddressInfo, createServer, isIPv6, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { FleetError } from '../../../protocol/index.ts'
@@ -33,14 +34,18 @@ export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns
   const { host, port } = endpointOf(parseAddress(address))
   const limiters = { localTcp: createRateLimiter(LOCAL_TCP_RATES), other: createRateLimiter(RATES) }
   const respond = createResponder(init)
-  const reply = (packet: Uint8Array, transport: 'udp' | 'tcp', from: string | undefined): Uint8Array | undefined => {
+  const reply = async (
+    packet: Uint8Array,
+    transport: 'udp' | 'tcp',
+    from: string | undefined,
+  ): Promise<Uint8Array | undefined> => {
     // Ignore public source addresses: they may be spoofed for a reflection attack, and the member list is private.
     const client = from?.replace(/%.*$/, '').replace(/^::ffff:/, '')
     if (client === undefined || !isLocalHost(client)) return undefined
     const limiter = transport === 'tcp' && isLoopback(client) ? limiters.localTcp : limiters.other
     if (!limiter.take(init.now(), client)) return undefined
     try {
-      return respond(packet, transport === 'udp' && isLoopback(client) ? 'local-udp' : transport)
+      return await respond(packet, transport === 'udp' && isLoopback(client) ? 'local-udp' : transport)
     } catch (error) {
       log.error({ err: error }, 'failed to answer a DNS query')
       return undefined
@@ -48,10 +53,10 @@ export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns
   }
 
   const sockets = new Set<Socket>()
-  const server = createServer(socket => {
+  const server = createServer({ allowHalfOpen: true }, socket => {
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
-    serve(socket, packet => reply(packet, 'tcp', socket.remoteAddress))
+    serve(socket, packet => reply(packet, 'tcp', socket.remoteAddress)).catch(() => socket.destroy())
   })
   server.maxConnections = connectionLimit(TCP.connections)
   await listening(address, server, done => server.listen({ host, port }, done))
@@ -59,10 +64,10 @@ export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns
   const bound = (server.address() as AddressInfo).port
 
   const udp = createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4' })
-  udp.on('message', (packet: Uint8Array, { address: to, port: toPort }: RemoteInfo) => {
-    const made = reply(packet, 'udp', to)
+  udp.on('message', async (packet: Uint8Array, { address: to, port: toPort }: RemoteInfo) => {
+    const made = await reply(packet, 'udp', to)
     // Send errors are ignored; the resolver retries.
-    if (made !== undefined) udp.send(made, toPort, to, () => undefined)
+    if (made !== undefined && server.listening) udp.send(made, toPort, to, () => undefined)
   })
   try {
     await listening(address, udp, done => udp.bind({ port: bound, address: host }, done))
@@ -108,24 +113,24 @@ function listening(address: string, listener: Listener, start: (done: () => void
 }
 
 /** Answers the queries on one TCP connection in order. Each has a two-byte length prefix (RFC 1035, 4.2.2). */
-function serve(socket: Socket, reply: (packet: Uint8Array) => Uint8Array | undefined): void {
+async function serve(socket: Socket, reply: (packet: Uint8Array) => Promise<Uint8Array | undefined>): Promise<void> {
   let held = Buffer.alloc(0)
   socket.setTimeout(TCP.idle, () => socket.destroy())
   socket.on('error', () => undefined)
-  socket.on('drain', () => socket.resume())
-  socket.on('data', (part: Buffer) => {
+  for await (const part of socket.iterator({ destroyOnReturn: false })) {
     held = Buffer.concat([held, part])
     while (held.byteLength >= 2) {
       const length = held.readUInt16BE(0)
       if (length > MAX_QUERY_BYTES) return void socket.destroy()
-      if (held.byteLength < 2 + length) return
-      const made = reply(held.subarray(2, 2 + length))
+      if (held.byteLength < 2 + length) break
+      const made = await reply(held.subarray(2, 2 + length))
       held = held.subarray(2 + length)
       if (made === undefined) return void socket.destroy()
       const head = Buffer.alloc(2)
       head.writeUInt16BE(made.byteLength)
       // Backpressure: stop reading queries until the client has read the responses.
-      if (!socket.write(Buffer.concat([head, made]))) socket.pause()
+      if (!socket.write(Buffer.concat([head, made]))) await once(socket, 'drain')
     }
-  })
+  }
+  socket.end()
 }

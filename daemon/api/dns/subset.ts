@@ -14,24 +14,14 @@ export function rankedInstances(
   const known = rankings.get(members) ?? new Map<string, readonly ServiceInstance[]>()
   rankings.set(members, known)
   const key = `${self} ${service}`
-  if (!servicesOf(members).has(service)) return []
-  const ranked = known.get(key) ?? rank(instancesOfService(members, service), hash(key, FNV_OFFSET))
+  const instances = instancesOfService(members, service)
+  // Any client can ask for services that do not exist, which must cost no memory.
+  if (instances.length === 0) return instances
+  const ranked = known.get(key) ?? rank(instances, hash(key, FNV_OFFSET))
   known.set(key, ranked)
   return ranked
 }
 const rankings = new WeakMap<readonly MemberSnapshot[], Map<string, readonly ServiceInstance[]>>()
-
-/** Any client can ask for services that do not exist, which must cost neither time nor memory. */
-function servicesOf(members: readonly MemberSnapshot[]): ReadonlySet<string> {
-  let names = serviceNames.get(members)
-  if (names === undefined) {
-    names = new Set()
-    for (const { services } of members) for (const { name } of services) names.add(name)
-    serviceNames.set(members, names)
-  }
-  return names
-}
-const serviceNames = new WeakMap<readonly MemberSnapshot[], Set<string>>()
 
 /** More than there can be instances. With a 32-bit score in front, a position still fits a double. */
 const POSITIONS = 2 ** 20

@@ -1,8 +1,5 @@
 import { randomInt } from 'node:crypto'
 import { FleetError, seededRandom } from '../../../protocol/index.ts'
-import { yieldIfBusy } from '../../base/round-budget.ts'
-import { nextTurn } from '../../base/turns.ts'
-import { instancesInTurns } from '../../host/services/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import type { Responder } from '../dns/responder.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -22,16 +19,13 @@ export function dnsHandlers({ node: { now }, cluster }: Deps) {
   let responder: Promise<Responder> | undefined
   const load = async (): Promise<Responder> => {
     const { createResponder } = await import('../dns/responder.ts')
-    // Fills a cache that the first answer would otherwise fill at once.
-    await instancesInTurns(members()).then(nextTurn)
     return createResponder({ self: cluster.network.self, members, now, random: seededRandom(randomInt(2 ** 32)) })
   }
   return {
     async 'GET /v1/dns'({ query: { query, transport } }) {
       responder ??= load()
       const respond = await responder
-      await yieldIfBusy()
-      const response = respond(Buffer.from(query, 'base64url'), transport === 'udp' ? 'local-udp' : 'tcp')
+      const response = await respond(Buffer.from(query, 'base64url'), transport === 'udp' ? 'local-udp' : 'tcp')
       if (response === undefined) throw new FleetError('bad-input', 'query: expected a DNS query of up to 1,024 bytes')
       return { response: Buffer.from(response).toString('base64url'), starting: now() - startedAt < STARTING_MS }
     },

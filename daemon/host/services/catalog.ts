@@ -59,12 +59,29 @@ export async function instancesInTurns(members: readonly MemberSnapshot[]): Prom
   return instancesOf(members)
 }
 
+type ServiceIndex = Map<string, ServiceInstance[]>
+const indexes = new WeakMap<readonly MemberSnapshot[], ServiceIndex>()
+
+function addInstances(index: ServiceIndex, member: MemberSnapshot): ServiceIndex {
+  for (const instance of instancesOn(member)) {
+    if (!index.has(instance.service)) index.set(instance.service, [])
+    index.get(instance.service)!.push(instance)
+  }
+  return index
+}
+
 /** One service's part of `instancesOf`, in no particular order. */
-export function instancesOfService(members: readonly MemberSnapshot[], service: string): ServiceInstance[] {
-  const instances: ServiceInstance[] = []
-  for (const member of listed(members))
-    for (const instance of instancesOn(member)) if (instance.service === service) instances.push(instance)
-  return instances
+export function instancesOfService(members: readonly MemberSnapshot[], service: string): readonly ServiceInstance[] {
+  if (!indexes.has(members)) indexes.set(members, listed(members).reduce(addInstances, new Map()))
+  return indexes.get(members)!.get(service) ?? []
+}
+
+/** Does the work of `instancesOfService` for this list in advance, and in turns. */
+export async function indexServices(members: readonly MemberSnapshot[]): Promise<void> {
+  if (indexes.has(members)) return
+  const index: ServiceIndex = new Map()
+  await mapInTurns(listed(members), member => addInstances(index, member))
+  indexes.set(members, index)
 }
 
 const listed = (members: readonly MemberSnapshot[]): MemberSnapshot[] =>

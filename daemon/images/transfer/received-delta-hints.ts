@@ -71,7 +71,7 @@ export function createReceivedHints(now: () => Millis): ReceivedHints {
           if (hints.size >= MAX_HINTS || peer.held + bytes > MAX_BYTES_PER_PEER) return
           peer.held += bytes
           // Copy, because the decoded views would keep the whole frame alive.
-          hints.set(index, { salt: new Uint8Array(salt), names: Uint8Array.from(names) })
+          hints.set(index, { salt: new Uint8Array(salt), names: new Uint8Array(names) })
         },
         patch(index, chunk) {
           const like = take(index)
