@@ -13,6 +13,8 @@ const stagesIn = (value: LedgerValue): string =>
 const SPACING_MS = { perPermit: 300, most: 8_000 }
 /** Waiting hosts are woken at once when this share of their app's permits has become free. */
 const FREED_SHARE = 1 / 4
+/** A notice of this many grants and releases costs little for each host, so it waits a third as long. */
+const MANY_CHANGES = 48
 
 /** The longest time for which a write stays unannounced while so many permits are held. */
 export const noticeSpacingMs = (permits: number): number =>
@@ -41,5 +43,6 @@ export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   const isMuch = ([app, count]: [string, number]): boolean =>
     count >= FREED_SHARE * Math.max(count + (held.get(app) ?? 0), budgets.get(app) ?? 0)
   const makesRoom = unseen > 0 || freed.some(({ app }) => app === undefined) || [...permitsByApp(freed)].some(isMuch)
-  return makesRoom ? 0 : spacingOf(value)
+  if (makesRoom) return 0
+  return spacingOf(value) / (freed.length + value.nextToken - last.nextToken >= MANY_CHANGES ? 3 : 1)
 }

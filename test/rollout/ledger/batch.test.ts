@@ -223,6 +223,11 @@ test('a notice does not wait once a quarter of the permits have been released', 
   expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
 })
 
+test('a notice that covers many hosts waits less than one that covers few', () => {
+  expect(noticeDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
+  expect(noticeDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
+})
+
 const withBudget = (permits: number, app: object = {}) => {
   const value = withPermits(permits)
   return { ...value, apps: value.apps.map(each => ({ ...each, budget: { hosts: 20, perZone: null }, ...app })) }
