@@ -148,7 +148,8 @@ const SECTIONS: readonly Section[] = [
     method:
       'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`. The ' +
       'small app is a Node server with 1 MiB of data. A daemon’s processor time includes its children that have ended. ' +
-      'rsync’s time for the first deploy varies between 2.8 and 7 s on this machine, and the ratio varies with it.',
+      'The first deploy is limited by the two cores that `fleetctl` and both daemons share. Each of the three hashes the ' +
+      'tree, and this processor has no SHA instructions. On an AMD EPYC the ratio is 1.9, and varies with rsync’s time.',
     files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },
