@@ -19,51 +19,47 @@ function inNextRound(work: () => void): void {
   setImmediate(() => (performance.now() - since > BUSY_ROUND_MS ? setImmediate(work) : work()))
 }
 
-const waiting: (() => void)[] = []
+/** Resumes one caller in each round of the event loop, in order of arrival. */
+class RoundQueue {
+  readonly #waiting: (() => void)[] = []
 
-function giveTurn(): void {
-  waiting.shift()!()
-  if (waiting.length > 0) inNextRound(giveTurn)
+  get isEmpty(): boolean {
+    return this.#waiting.length === 0
+  }
+
+  wait(): Promise<void> {
+    return new Promise(resolve => {
+      if (this.#waiting.push(resolve) === 1) setImmediate(inNextRound, this.#resumeOne)
+    })
+  }
+
+  readonly #resumeOne = (): void => {
+    this.#waiting.shift()!()
+    if (!this.isEmpty) inNextRound(this.#resumeOne)
+  }
 }
+
+const tasks = new RoundQueue()
 
 /** Resolves in a later round of the event loop. Each round resumes one caller, so their turns do not add up. */
 export async function nextTurn(): Promise<void> {
-  await new Promise<void>(resolve => {
-    if (waiting.push(resolve) === 1) setImmediate(inNextRound, giveTurn)
-  })
+  await tasks.wait()
   await yieldIfBusy()
 }
 
-let shared: { readonly endsAt: number } | undefined
-const queued: (() => void)[] = []
-
-/** Begins a turn that pieces of work share, and that lasts until the event loop has gone round. */
-function share(): void {
-  shared = { endsAt: performance.now() + TURN_MS }
-  setImmediate(() => {
-    shared = undefined
-    if (queued.length > 0) workOff()
-  })
-}
-
-let isWorkingOff = false
-
-/** A piece resumes its caller, whose work is not counted. So a backlog gets one piece in each round. */
-function workOff(): void {
-  if (isWorkingOff) return
-  isWorkingOff = true
-  inNextRound(() => {
-    isWorkingOff = false
-    queued.shift()!()
-    if (queued.length > 0) workOff()
-  })
-}
+/** Peers can queue thousands of pieces. In a queue of their own they delay neither tasks nor the answers to probes. */
+const backlog = new RoundQueue()
+let sharedTurnEnd: number | undefined
 
 /** Does a small piece of work at once, unless others have used up this round of the event loop. Keeps their order. */
 export function inTurn<T>(work: () => T): T | Promise<T> {
-  if (shared === undefined) share()
-  if (queued.length === 0 && performance.now() < shared!.endsAt) return work()
-  return new Promise<void>(resolve => queued.push(resolve)).then(work)
+  if (sharedTurnEnd === undefined) {
+    sharedTurnEnd = performance.now() + TURN_MS
+    setImmediate(() => {
+      sharedTurnEnd = undefined
+    })
+  }
+  return backlog.isEmpty && performance.now() < sharedTurnEnd ? work() : backlog.wait().then(work)
 }
 
 /** `Array.map` in turns. A short list is mapped at once. */

@@ -33,6 +33,15 @@ test('work that arrives in a burst waits for later rounds, in order', async () =
   expect(done).toEqual([0, 'returned', 1, 2])
 })
 
+test('a task gets its turn without waiting for a backlog', async () => {
+  let done = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => 5 * done)
+  const backlog = Promise.all(Array.from({ length: 100 }, () => inTurn(() => done++)))
+  await nextTurn()
+  expect(done).toBeLessThan(5)
+  await backlog
+})
+
 /** Counts the rounds of the event loop until `work` has resolved. Each takes `roundMs` on the mocked clock. */
 async function roundsUntil(work: () => Promise<unknown>, roundMs: number): Promise<number> {
   let rounds = 0
