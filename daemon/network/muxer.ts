@@ -1,8 +1,8 @@
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { ComponentLogger, Stream, StreamMuxer, StreamMuxerFactory } from '@libp2p/interface'
 import type { Pushable } from 'it-pushable'
-import { yieldIfBusy } from '../base/round-budget.ts'
 import { BEAT, isBeat } from './heartbeat.ts'
+import { createReadPacer } from './read-pacer.ts'
 
 /** Controls one connection's muxer. */
 export interface MuxerGuard {
@@ -98,6 +98,7 @@ function guarded(
   onBytes: () => void,
   filter: (source: Source) => Source,
 ): StreamMuxer {
+  const pacer = createReadPacer()
   return {
     protocol: muxer.protocol,
     source: filter(muxer.source),
@@ -110,7 +111,7 @@ function guarded(
           for await (const piece of source) {
             onBytes()
             if (isBeat(piece)) continue
-            await yieldIfBusy()
+            await pacer.wait()
             yield piece
           }
         })(),
@@ -120,7 +121,7 @@ function guarded(
       guards.set(stream, guard)
       return stream
     },
-    close: options => muxer.close(options),
+    close: options => pacer.flushBefore(() => muxer.close(options)),
     abort: error => muxer.abort(error),
   }
 }

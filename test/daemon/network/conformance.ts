@@ -145,6 +145,21 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.links.at(-1)).toBe(`up ${a.id}`)
     })
 
+    test.each(['disconnects', 'stops'])('frames that a peer sent just before it %s arrive', async how => {
+      const [a, b] = [await member(), await member()]
+      await linked(a, b)
+      // A busy host takes longer to read these than the peer waits for an answer to its goodbye.
+      for (let i = 0; i < 1_000; i++) {
+        a.network.send(b.id, bytes(`frame ${i}`))
+        await new Promise(setImmediate)
+      }
+      if (how === 'stops') await a.network.stop()
+      else a.network.disconnect(b.id)
+      await eventually('the link to end', () => b.events.links.length === 2, { everyMs: 2 })
+      expect(b.events.frames).toHaveLength(1_000)
+      expect(b.events.links.at(-1)).toBe(`closed ${a.id}`)
+    })
+
     test('a network that stops says goodbye to its peers and is told nothing more', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)

@@ -1,0 +1,34 @@
+import { setImmediate } from 'node:timers/promises'
+import { yieldIfBusy } from '../base/round-budget.ts'
+
+/** Delays a connection's incoming frames while the event loop is busy. */
+export interface ReadPacer {
+  /** Await this before each frame. */
+  wait(): Promise<void> | undefined
+  /**
+   * Lets all delayed frames through, then calls `close`. libp2p closes a connection as soon as its socket ends, which
+   * would lose the peer's last frames, such as the notice that it is leaving.
+   */
+  flushBefore(close: () => Promise<void>): Promise<void>
+}
+
+export function createReadPacer(): ReadPacer {
+  let isClosing = false
+  let resume: (() => void) | undefined
+  return {
+    wait() {
+      const turn = isClosing ? undefined : yieldIfBusy()
+      if (turn === undefined) return undefined
+      return new Promise(resolve => {
+        resume = resolve
+        void turn.then(resolve)
+      })
+    },
+    flushBefore(close) {
+      isClosing = true
+      if (resume === undefined) return close()
+      resume()
+      return setImmediate().then(close)
+    },
+  }
+}
