@@ -99,9 +99,13 @@ function guarded(
   filter: (source: Source) => Source,
 ): StreamMuxer {
   const pacer = createReadPacer()
+  const outgoing = filter(muxer.source)
+  const stopWriting = outgoing.return.bind(outgoing)
+  // A failed write ends the source, and yamux then destroys every stream.
+  outgoing.return = value => pacer.flushBefore(() => stopWriting(value))
   return {
     protocol: muxer.protocol,
-    source: filter(muxer.source),
+    source: outgoing,
     get streams() {
       return muxer.streams
     },

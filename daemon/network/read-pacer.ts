@@ -9,7 +9,7 @@ export interface ReadPacer {
    * Lets all delayed frames through, then calls `close`. libp2p closes a connection as soon as its socket ends, which
    * would lose the peer's last frames, such as the notice that it is leaving.
    */
-  flushBefore(close: () => Promise<void>): Promise<void>
+  flushBefore<T>(close: () => Promise<T>): Promise<T>
 }
 
 export function createReadPacer(): ReadPacer {

@@ -1,6 +1,6 @@
 import '../../../daemon/network/promise-with-resolvers.ts'
 import { spawn } from 'node:child_process'
-import { connect, createServer, type Socket } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test } from 'vitest'
@@ -9,6 +9,7 @@ import { type Address, generateKeyPair, LIMITS } from '../../../protocol/index.t
 import { eventually } from '../../support/wait.ts'
 import { type Libp2pMember, libp2pMember, libp2pNetwork } from './fixtures.ts'
 import { admissionOf, bytes, recorder, soon } from './support.ts'
+import { createProxy } from './tcp-proxy.ts'
 
 const ends: (() => unknown)[] = []
 afterEach(async () => {
@@ -84,7 +85,7 @@ describe('a peer whose process dies', () => {
 describe('a connection whose far end went without a word', () => {
   test('is replaced by the link that the peer opens when it comes again', async () => {
     const [a, b] = [await member(), await member()]
-    const proxy = await createProxy(portOf(a.addresses[0]))
+    const proxy = await createProxy(a.addresses)
     ends.push(proxy.close)
     await b.network.connect(a.id, [proxy.address], soon())
     await eventually('both links', () => a.events.links.length === 1)
@@ -102,7 +103,7 @@ describe('a connection that ends while a link is opened over it', () => {
   test('is replaced by a new one before the dial counts as failed', async () => {
     const a = await member('fleet-one', { prepare: network => network.serve('any', async () => bytes('')) })
     const b = await member()
-    const proxy = await createProxy(portOf(a.addresses[0]))
+    const proxy = await createProxy(a.addresses)
     ends.push(proxy.close)
     // A request makes a connection and no link.
     await b.network.request(a.id, 'any', bytes(''), { signal: soon(), addresses: [proxy.address] })
@@ -281,29 +282,3 @@ describe('gossip', () => {
     expect(b.network.links()).toEqual([a.id])
   })
 })
-
-/** A TCP relay in front of a port on loopback, one of whose sides can be cut while the other stays open. */
-async function createProxy(port: number) {
-  const pairs: { dialer: Socket; listener: Socket }[] = []
-  const server = createServer(dialer => {
-    const listener = connect(port, '127.0.0.1')
-    for (const socket of [dialer, listener]) socket.on('error', () => {})
-    dialer.on('data', data => listener.write(data))
-    listener.on('data', data => dialer.write(data))
-    pairs.push({ dialer, listener })
-  })
-  await new Promise<void>(done => server.listen(0, '127.0.0.1', done))
-  return {
-    address: `/ip4/127.0.0.1/tcp/${(server.address() as { port: number }).port}` as Address,
-    cutTowards(side: 'dialer' | 'listener') {
-      for (const pair of pairs) pair[side].resetAndDestroy()
-    },
-    close() {
-      for (const { dialer, listener } of pairs) {
-        dialer.destroy()
-        listener.destroy()
-      }
-      return new Promise(done => server.close(done))
-    },
-  }
-}
