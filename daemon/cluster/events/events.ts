@@ -84,6 +84,8 @@ export async function createEvents(init: EventsInit): Promise<Events> {
   const listeners = new Set<() => void>()
   const timer = createWakeTimer(now, () => input({ type: 'wake' }))
   let durable = journal.state.cursor
+  /** By cursor, for the readers that wake in this round of the event loop. Later ones decode and verify an event again. */
+  const justWritten = new Map<number, UserEvent>()
 
   const verify = (bytes: Uint8Array) => {
     try {
@@ -122,6 +124,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
         if (item.type === 'settled') hasHistory = true
       }
       for (const listener of [...listeners]) listener()
+      setImmediate(() => justWritten.clear())
     },
     onError: error => outbox.writeFailed(error),
   })
@@ -129,6 +132,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     durable = cursor
     const { body } = statement
     const event = viewOf(cursor, statement)
+    justWritten.set(cursor, event)
     if (body.node === network.self && told) {
       network.publish('events', encodeEvents('event', statement.bytes))
       outbox.written(event)
@@ -136,7 +140,8 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     if (told) init.bus.publish({ type: 'event', event })
   }
 
-  const view = ({ cursor, bytes }: BufferedEvent): UserEvent => viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))
+  const view = ({ cursor, bytes }: BufferedEvent): UserEvent =>
+    justWritten.get(cursor) ?? viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))
 
   const source: ReplaySource = {
     buffer: machine.buffer,
