@@ -21,14 +21,14 @@ const setupFiles = ['test/support/seed-properties.ts']
 /** Fake time starts at a fixed moment, since some timers are aligned with the seconds of the clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
 
-/** Tests of real daemons wait for much of their time, so it takes three to keep two cores busy. */
-const SLOW: ProjectConfig = { maxWorkers: 3, testTimeout: 90_000, hookTimeout: 120_000 }
+const SLOW: ProjectConfig = { testTimeout: 90_000, hookTimeout: 120_000 }
 
 /** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: {
     name,
-    maxWorkers: 2,
+    // All but the pure tests wait for much of their time, so it takes three to keep two cores busy.
+    maxWorkers: groupOrder === 0 ? 2 : 3,
     sequence: { groupOrder },
     testTimeout: 30_000,
     hookTimeout: 60_000,
@@ -50,7 +50,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
     ...(mode === 'ci'
-      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 2, { ...SLOW, include: [...CI_FILES] })] }
       : {
           projects: [
             project('pure', 0, { include: PURE, isolate: false, setupFiles, testTimeout: 120_000 }),

@@ -24,13 +24,12 @@ const PARTS: Readonly<Record<string, RegExp>> = {
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',
-  'process/convergence/autoscaling',
   'docs/guides',
   'netns/doctor',
+  'process/convergence/targets',
   'packaging/first-fleet',
   'packaging/deb',
   'docs/stack',
-  'process/convergence/targets',
   'process/convergence/undo',
   'docs/from-serf',
   'packaging/self-contained',

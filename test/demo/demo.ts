@@ -7,7 +7,9 @@ import { cp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import Table from 'cli-table3'
 import pc from 'picocolors'
+import { getJson } from '../compat/support.ts'
 import { type Daemon, sandbox } from '../support/daemons.ts'
+import { membersAt } from '../support/http.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { answersOf, startClient } from './client.ts'
@@ -61,8 +63,8 @@ async function story(): Promise<void> {
   const [first] = daemons as [Daemon, ...Daemon[]]
   const up = performance.now()
   await eventually('all to see all alive', async () => {
-    const views = await Promise.all(daemons.map(daemon => daemon.json<{ members: { status: string }[] }>('members')))
-    return views.every(view => view.members.filter(member => member.status === 'alive').length === NODES)
+    const views = await Promise.all(daemons.map(membersAt))
+    return views.every(view => view.filter(member => member.status === 'alive').length === NODES)
   })
   record(
     'members converged',
@@ -114,7 +116,7 @@ async function story(): Promise<void> {
   await eventually(
     'v3 to be undone',
     async () => {
-      const status = await first.json<Status>('rollout', 'status', '--group', 'web')
+      const status = await getJson<Status>(first, '/v1/rollouts/web')
       if (
         Number.isNaN(detected) &&
         (status.failed > 0 || status.phase === 'reversing' || status.phase === 'rolled-back')
@@ -122,7 +124,7 @@ async function story(): Promise<void> {
         detected = performance.now()
       return status.phase === 'rolled-back'
     },
-    { seconds: 90, everyMs: 100 },
+    { seconds: 90, everyMs: 250 },
   )
   const undone = performance.now()
   const v3 = client.reset()
@@ -145,7 +147,7 @@ async function story(): Promise<void> {
   act('5. back to v1, and a daemon is killed with -9 while it holds a permit')
   const [victim] = await Promise.all([killNextHolder(daemons.slice(1)), run(first, 'rollback', 'shop', '--detach')])
   await eventually('the killed node to be seen as failed', async () => {
-    const { members } = await first.json<{ members: { name: string; status: string }[] }>('members')
+    const members = await membersAt(first)
     return members.some(member => member.name === victim.daemon.name && member.status === 'failed')
   })
   const whileDown = await first.json<Status>('rollout', 'status', '--group', 'web')
@@ -161,11 +163,11 @@ async function story(): Promise<void> {
   await eventually(
     'the rollout to be done',
     async () => {
-      const status = await first.json<Status>('rollout', 'status', '--group', 'web')
+      const status = await getJson<Status>(first, '/v1/rollouts/web')
       for (const permit of status.permits) if (permit.node === kept?.node) tokens.add(permit.token)
       return status.phase === 'done'
     },
-    { seconds: 90, everyMs: 50 },
+    { seconds: 90, everyMs: 250 },
   )
   const resumed = revived.log().includes(`"token":${victim.token}`)
   record(
@@ -209,13 +211,13 @@ function deploy(through: Daemon, version: string, ...flags: string[]): Promise<v
   return run(through, 'deploy', join(box.dir, 'shop', version), '--version', version, ...flags)
 }
 
-/** The three versions of the shop, each with 32 MiB of assets, of which 24 never change. Each host's port is a tag. */
+/** The three versions of the shop, each with 8 MiB of assets, of which 6 never change. Each host's port is a tag. */
 async function writeReleases(): Promise<void> {
-  const shared = randomBytes(24 * 2 ** 20)
+  const shared = randomBytes(6 * 2 ** 20)
   for (const version of ['v1', 'v2', 'v3']) {
     const dir = join(box.dir, 'shop', version)
     await cp(join(import.meta.dirname, 'app', version), dir, { recursive: true })
-    await writeFile(join(dir, 'assets.bin'), Buffer.concat([shared, randomBytes(8 * 2 ** 20)]))
+    await writeFile(join(dir, 'assets.bin'), Buffer.concat([shared, randomBytes(2 * 2 ** 20)]))
     await writeFile(
       join(dir, 'deploy.yaml'),
       `name: shop
@@ -225,7 +227,7 @@ run:
   command: node server.js
   env: { PORT: "\${FLEET_TAG_PORT}" }
   checks:
-    - { http: "http://127.0.0.1:\${FLEET_TAG_PORT}/", interval: 200ms }
+    - { http: "http://127.0.0.1:\${FLEET_TAG_PORT}/", interval: 500ms }
 rollout:
   strategy: ${version === 'v3' ? 'canary' : 'rolling'}
   maxUnavailable: ${K}

@@ -1,5 +1,6 @@
 import type { Daemon, DaemonOptions, Sandbox } from '../support/daemons.ts'
 import { FULL } from '../support/full.ts'
+import { membersAt } from '../support/http.ts'
 import type { Host, Lan, World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -40,7 +41,7 @@ export async function fleetOn(
 }
 
 export async function statuses(daemon: Daemon): Promise<Map<string, string>> {
-  const { members } = await daemon.json<{ members: { name: string; status: string }[] }>('members')
+  const members = await membersAt(daemon)
   return new Map(members.map(({ name, status }) => [name, status]))
 }
 

@@ -21,7 +21,7 @@ beforeAll(async () => {
         driver: 'process',
         command: ['sleep', '3600'],
         stopTimeout: '1s',
-        checks: [{ name: 'well', exec: `test ! -e ${sick(at)}`, interval: '100ms', timeout: '5s', failures: 1 }],
+        checks: [{ name: 'well', exec: `test ! -e ${sick(at)}`, interval: '500ms', timeout: '5s', failures: 1 }],
       },
     },
   }))

@@ -17,7 +17,7 @@ function layerOf(at: number) {
   return {
     driver: 'process',
     command: ['sh', '-c', `trap '${note('stop')}; exit' TERM; ${note('start')}; sleep 3600 & wait`],
-    checks: [{ name: 'up', exec: `! ${has('slow')}`, interval: '100ms', timeout: '5s', failures: 1 }],
+    checks: [{ name: 'up', exec: `! ${has('slow')}`, interval: '500ms', timeout: '5s', failures: 1 }],
     hooks: {
       drain: `${note('drain')}; while ${has('hold')}; do sleep 0.05; done; ! ${has('no-drain')}`,
       undrain: `! ${has('no-undrain')} && ${note('undrain')}`,

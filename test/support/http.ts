@@ -1,4 +1,5 @@
 import { request } from 'node:http'
+import type { MemberView } from '../../protocol/index.ts'
 
 export interface HttpAnswer {
   readonly status: number
@@ -21,4 +22,9 @@ export function fetchFrom(socketPath: string, path: string, method: 'GET' | 'POS
     })
     asked.once('error', fail).end()
   })
+}
+
+/** For polling: starting fleetctl costs far more than the answer. */
+export async function membersAt({ socket }: { socket: string }): Promise<MemberView[]> {
+  return JSON.parse((await fetchFrom(socket, '/v1/members')).body).members
 }

@@ -1,7 +1,9 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AppView, MemberView, RolloutStatusView } from '../../../protocol/index.ts'
+import { getJson } from '../../compat/support.ts'
 import type { CtlResult, Daemon, Sandbox } from '../../support/daemons.ts'
+import { membersAt } from '../../support/http.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit, writeFiles } from '../deploy/fleet.ts'
 
@@ -41,7 +43,7 @@ export async function startGroup(box: Sandbox, count: number): Promise<Group> {
   const optionsOf = (index: number) => {
     const name = `n${index}`
     const checks = [
-      { name: 'up', exec: `test ! -e ${brokenFile(name)}`, interval: '200ms', timeout: '5s', failures: 1 },
+      { name: 'up', exec: `test ! -e ${brokenFile(name)}`, interval: '500ms', timeout: '5s', failures: 1 },
     ]
     const hooks = { drain: `rm -f ${brokenFile(name)}` }
     const app = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s', checks, hooks }
@@ -65,7 +67,7 @@ export async function startGroup(box: Sandbox, count: number): Promise<Group> {
       seen = await read()
       return holds(seen)
     }
-    await eventually(what, check, { seconds: 45, everyMs: 100, seen: () => seen })
+    await eventually(what, check, { seconds: 45, everyMs: 300, seen: () => seen })
     return seen!
   }
   const group: Group = {
@@ -86,7 +88,7 @@ export async function startGroup(box: Sandbox, count: number): Promise<Group> {
       expectExit(result, 0)
       return result
     },
-    status: () => first.json<RolloutStatusView>('rollout', 'status'),
+    status: () => getJson<RolloutStatusView>(first, '/v1/rollouts/web'),
     untilPhase: phase => until(`the rollout to be ${phase}`, group.status, status => status.phase === phase),
     async untilRunning(...versions) {
       const read = async () => (await first.json<{ apps: AppView[] }>('status')).apps[0]?.hosts.map(h => h.version)
@@ -95,7 +97,7 @@ export async function startGroup(box: Sandbox, count: number): Promise<Group> {
       await until('all permits to be released', group.status, ({ permits }) => permits.length === 0)
     },
     async untilMember(name, holds) {
-      const read = async () => (await first.json<{ members: MemberView[] }>('members')).members
+      const read = () => membersAt(first)
       await until(`${name} to change`, read, members => members.some(each => each.name === name && holds(each)))
     },
     async drain(name) {

@@ -125,7 +125,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
   test("that was pushed to the fleet's registry is deployed from fleet://", async () => {
     const port = await freePort()
     await push('v3', `${ownRegistry}/team/shop:v3`)
-    const checks = [{ exec: 'test -w "$FLEET_DATA"', interval: '200ms', timeout: '10s', failures: 20 }, httpCheck(port)]
+    const checks = [{ exec: 'test -w "$FLEET_DATA"', interval: '1s', timeout: '10s', failures: 10 }, httpCheck(port)]
     const file = { name: 'pushed', source: 'fleet://team/shop:v3', run: { ...runOn(port), checks } }
     expectExit(await deploy(hosts[0], join(box.dir, 'apps'), file), 0)
     expect(await answers(port)).toEqual(['v3', 'v3'])

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { expect } from 'vitest'
 import { stringify } from 'yaml'
 import type { Daemon, DaemonOptions, Sandbox } from '../../support/daemons.ts'
+import { membersAt } from '../../support/http.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 
@@ -23,7 +24,7 @@ export async function webFleet(box: Sandbox, count: number, more = (_index: numb
 
 export const untilAlive = (through: Daemon, count: number) =>
   eventually(`${count} members`, async () => {
-    const { members } = await through.json<{ members: { status: string }[] }>('members')
+    const members = await membersAt(through)
     return members.filter(({ status }) => status === 'alive').length === count
   })
 
@@ -57,7 +58,7 @@ export const bodyAt = async (index: number, port: number, path = '/'): Promise<s
 
 export const httpCheck = (port: number) => ({
   http: `http://\${FLEET_ADDRESS}:${port}/`,
-  interval: '100ms',
+  interval: '500ms',
   timeout: '5s',
-  failures: 10,
+  failures: 3,
 })

@@ -43,7 +43,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     const run = {
       command: 'echo "connecting with $PASSWORD"; exec sleep 3600',
       env: { PASSWORD: PRIVATE },
-      checks: [{ exec: 'echo "$PASSWORD"; test ! -e "$FLEET_DATA/broken"', interval: '100ms', failures: 1 }],
+      checks: [{ exec: 'echo "$PASSWORD"; test ! -e "$FLEET_DATA/broken"', interval: '500ms', failures: 1 }],
     }
     const shop = { name: 'shop', group: 'web' }
     expectExit(await deploy(viewer, directory, { ...shop, run }, '--version', '1'), 0)

@@ -1,5 +1,6 @@
-import { type MemberView, millis, parseToken } from '../../../protocol/index.ts'
+import { millis, parseToken } from '../../../protocol/index.ts'
 import type { Daemon } from '../../support/daemons.ts'
+import { membersAt } from '../../support/http.ts'
 import { eventually } from '../../support/wait.ts'
 
 /** Waits until the daemon lists exactly these members, each as `name:status`. */
@@ -8,7 +9,7 @@ export async function lists(daemon: Daemon, ...wanted: string[]): Promise<void> 
   await eventually(
     `${daemon.name} to list ${wanted}`,
     async () => {
-      const { members } = await daemon.json<{ members: MemberView[] }>('members')
+      const members = await membersAt(daemon)
       seen = members.map(({ name, status }) => `${name}:${status}`).sort()
       return seen.join() === wanted.join()
     },
