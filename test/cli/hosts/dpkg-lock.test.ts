@@ -33,7 +33,7 @@ async function lockedHost(lock: string) {
   return {
     ...{ world, root, deb, holder },
     add: () => world.ctl(['host', 'add', 'alpha', '--key', join(world.dir, 'key'), '--package', deb]),
-    wasRefused: () => existsSync(join(root, 'refusals')),
+    refusals: () => readFileSync(join(root, 'refusals')).length,
     isInstalled: () => existsSync(join(root, 'system/installed')),
     uploads: () => readdirSync(root).filter(name => name.startsWith('fleetd-')),
   }
@@ -43,7 +43,8 @@ describe.skipIf(lacks('dpkg', 'python3'))("while another process holds dpkg's lo
   test.each(['lock-frontend', 'lock'])('host add names the holder of %s, waits and installs', async lock => {
     const host = await lockedHost(lock)
     const adding = host.add()
-    await expect.poll(host.wasRefused, { timeout: 20_000 }).toBe(true)
+    // The holder's name is looked up after the first refusal, so it has to live until the second.
+    await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
     host.holder.kill()
     const { code, stdout, stderr } = await adding
     expect([code, host.isInstalled()], stderr).toEqual([0, true])
