@@ -28,7 +28,7 @@ const project = (name: string, groupOrder: number, options: ProjectConfig): { te
   test: {
     name,
     // All but the pure tests wait for much of their time, so it takes three to keep two cores busy.
-    maxWorkers: groupOrder === 0 ? 2 : 3,
+    maxWorkers: 3,
     sequence: { groupOrder },
     testTimeout: 30_000,
     hookTimeout: 60_000,
@@ -50,12 +50,13 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
     ...(mode === 'ci'
-      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 2, { ...SLOW, include: [...CI_FILES] })] }
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
       : {
           projects: [
-            project('pure', 0, { include: PURE, isolate: false, setupFiles, testTimeout: 120_000 }),
+            project('pure', 0, { include: PURE, maxWorkers: 2, isolate: false, setupFiles, testTimeout: 120_000 }),
             project('pure-legacy', 0, {
               include: BOTH_FORMATS,
+              maxWorkers: 2,
               isolate: false,
               setupFiles,
               env: { TEST_LEDGER_FORMAT: 'legacy' },
