@@ -86,7 +86,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   return { reports, hinted, change }
 }
 
-test('in a large fleet a host reports only the result of a replacement, before it releases its permit', async () => {
+test("in a large fleet, reports only an update's result, before releasing the permit", async () => {
   const { reports, change } = await host(100)
   await change(...STEPS, { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])
@@ -95,26 +95,26 @@ test('in a large fleet a host reports only the result of a replacement, before i
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('in a fleet of three a host reports every step', async () => {
+test('in a fleet of three, reports every step of an update', async () => {
   const { reports, change } = await host(3)
   await change(...STEPS)
   expect(reports).toHaveLength(STEPS.length)
 })
 
-test('a host that stays in a step reports it', async () => {
+test('reports an update step that lasts a long time', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS.slice(0, 2))
   await vi.advanceTimersByTimeAsync(100_000)
   expect(reports).toEqual(['waiting v1 passing'])
 })
 
-test('a host reports at once that a layer fails while it waits, and that it has recovered', async () => {
+test('reports the failure and recovery of a waiting layer immediately', async () => {
   const { reports, change } = await host(100)
   await change(STEPS[1]!, { ...STEPS[1], health: 'failing' }, STEPS[4]!)
   expect(reports).toEqual(['waiting v1 failing', 'verifying v2 passing'])
 })
 
-test('a layer that fails under its permit is reported when it goes back', async () => {
+test('defers reporting a failed update until the layer starts reverting', async () => {
   const { reports, change } = await host(100)
   await change({ ...STEPS[3], health: 'failing' }, { ...STEPS[4], health: 'failing' })
   expect(reports).toEqual([])
@@ -128,7 +128,7 @@ test('a host reports at once that it has withdrawn a service', async () => {
   expect(reports).toEqual(['draining v1 passing'])
 })
 
-test('a host tells only its neighbours of a small image, once it has all of it', async () => {
+test('announces a small image only to neighbours, once it is fully downloaded', async () => {
   const { reports, hinted, change } = await host(100)
   await change(STEPS[0]!)
   expect([...hinted]).toEqual([])
@@ -136,19 +136,19 @@ test('a host tells only its neighbours of a small image, once it has all of it',
   expect({ reports, hinted: [...hinted] }).toEqual({ reports: [], hinted: ['v2'] })
 })
 
-test('a host tells the whole fleet once of a large download', async () => {
+test('reports a large download to the whole fleet once', async () => {
   const { reports, change } = await host(100, 2 ** 30)
   await change(STEPS[0]!, { ...STEPS[0], progress: 0.6 }, STEPS[1]!)
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('a host does not report that it has the manifest of a release, or waits to fetch it', async () => {
+test('sends no report for a fetched manifest or a download that has not started', async () => {
   const { reports, change } = await host(100)
   await change({ held: TO_V2.held, lacks: 'v2' }, { ...TO_V2, state: 'empty', health: 'unknown', lacks: 'v2' })
   expect(reports).toEqual([])
 })
 
-test('a host does not report that it waits while other hosts are updated, for five minutes', async () => {
+test('suppresses the waiting report for five minutes while the rollout progresses', async () => {
   const { reports, change } = await host(20)
   const waiting = Array.from({ length: 310 }, (_, updated) => ({ ...STEPS[1], updated }))
   await change(...waiting.slice(0, 290))
@@ -157,13 +157,13 @@ test('a host does not report that it waits while other hosts are updated, for fi
   expect(reports).toEqual(['waiting v1 passing'])
 })
 
-test('a host that cannot fetch its image reports that while other hosts are updated', async () => {
+test('reports a stuck download even while the rollout progresses', async () => {
   const { reports, change } = await host(20)
   await change(...Array.from({ length: 20 }, (_, updated) => ({ ...STEPS[0], updated })))
   expect(reports).toEqual(['fetching v1 passing'])
 })
 
-test('the time for downloading does not count towards the time for unpacking', async () => {
+test('restarts the report delay when the download ends and unpacking begins', async () => {
   const { reports, change } = await host(20)
   await change(...Array(12).fill(STEPS[0]), ...Array(12).fill({ ...STEPS[0], progress: 1 }))
   expect(reports).toEqual([])
@@ -175,7 +175,7 @@ test('a host reports only the result of the first rollout of an app', async () =
   expect(reports).toEqual(['running v2 passing'])
 })
 
-test('a successor reports a new layer at once, so that its predecessor does not take it for ready', async () => {
+test('a replacement host reports a new layer immediately, so it is not mistaken for ready', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change({ ...STEPS[0], health: 'unknown', updated: 0, replaces: { node: 'predecessor' } })
   expect(reports).toEqual(['fetching v1 unknown'])

@@ -3,7 +3,7 @@ import { createHostLock, HOST, lockModeFor, permitOfLayer } from '../../../daemo
 import { NODES } from '../../rollout/ledger/fixtures.ts'
 import { grant, group } from '../../rollout/ledger/group.ts'
 
-test('one layer of a host has the turn until it is done, and may ask again meanwhile', () => {
+test('the lock is exclusive and reentrant, and only its holder can release it', () => {
   const turns = createHostLock()
   expect(turns.take('os')).toBeUndefined()
   expect(turns.take('app')).toBe('layer os of this host is replaced first')
@@ -14,7 +14,7 @@ test('one layer of a host has the turn until it is done, and may ask again meanw
   expect(turns.take('app')).toBeUndefined()
 })
 
-test('who was bound when the daemon started has it, and of two that were both are waited for', () => {
+test('stays locked until every layer that resumed it at startup has released it', () => {
   const turns = createHostLock()
   turns.resume('os')
   turns.resume('app')
@@ -25,7 +25,7 @@ test('who was bound when the daemon started has it, and of two that were both ar
   expect(turns.take('web')).toBeUndefined()
 })
 
-test('no layer has it while the host is drained as a whole', () => {
+test('a host drain and a layer update exclude each other', () => {
   const turns = createHostLock()
   expect(turns.take(HOST)).toBeUndefined()
   expect(turns.take('os')).toBe('the host is drained')
@@ -46,7 +46,7 @@ test('layers share the lock, and a drain waits for all of them', () => {
   expect(lock.take('web', 'shared')).toBe('the host is drained')
 })
 
-test("a layer takes only its app's permit, or an old one for the whole host under an exclusive lock", () => {
+test("a layer uses its app's permit, or a legacy host permit only under an exclusive lock", () => {
   const node = NODES[0]!
   const own = group('per-app').start('v1').act(grant(node)).value
   const old = group('legacy').start('v1').act(grant(node)).value

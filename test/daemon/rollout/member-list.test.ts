@@ -24,7 +24,7 @@ test.each([
   { voters: ['self', 'a', 'b'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'done', mayAsk: true },
-])('with voters $voters and a first sync that is $sync, asking for a permit is $mayAsk', async each => {
+])('may request a permit with voters $voters and first sync $sync: $mayAsk', async each => {
   const { node, known } = host(each.voters, each.sync)
   expect(await awaitMemberList(node, known, AbortSignal.abort())).toBe(each.mayAsk)
 })

@@ -23,7 +23,7 @@ const rolling = (at: number): LedgerValue => withRollout(started, { phase: 'roll
 const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
-/** A host whose clock is `ahead` of the real time by so many milliseconds. */
+/** A host whose clock is `ahead` milliseconds fast. */
 function host(ahead = 0, layers: object[] = []) {
   const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
@@ -47,7 +47,7 @@ function host(ahead = 0, layers: object[] = []) {
   }
 }
 
-/** Before `after` milliseconds are over nothing is asked for, and soon after that it is what the ledger takes. */
+/** Expects no proposal for `after` milliseconds, and then a proposal that the ledger accepts. */
 async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typeof host>, value: LedgerValue) {
   observe(value)
   await vi.advanceTimersByTimeAsync(after - 100)
@@ -60,7 +60,7 @@ async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typ
 const takes = (value: LedgerValue, action: LedgerAction | undefined): boolean =>
   action !== undefined && !isRefusal(attempt(value, action))
 
-test('the end of a soak is asked for until there is news of the ledger: there may be no quorum just then', async () => {
+test('keeps proposing the end of a soak until the ledger changes', async () => {
   const { asked, observe, stop } = host()
   const value = soaking(Date.now())
   observe(value)
@@ -77,16 +77,16 @@ test('the end of a soak is asked for until there is news of the ledger: there ma
 })
 
 test.each([
-  ['who observes lives two hours ahead', 2 * HOUR, 0],
-  ['who wrote it lives two hours behind', 0, -2 * HOUR],
-  ['who wrote it lives a year ahead', 0, 365 * 24 * HOUR],
-])('a soak lasts as long as the plan says where %s', async (_case, observer, writer) => {
+  ['the local clock is two hours ahead', 2 * HOUR, 0],
+  ["the writer's clock is two hours behind", 0, -2 * HOUR],
+  ["the writer's clock is a year ahead", 0, 365 * 24 * HOUR],
+])('a soak lasts its planned duration when %s', async (_case, observer, writer) => {
   const one = host(observer)
   one.observe(rolling(Date.now() + writer))
   await asksAfter(body.soak, one, soaking(Date.now() + writer))
 })
 
-test('a host that is started during a soak goes on with it, and does not begin it again', async () => {
+test('a host that starts during a soak waits only for the remaining time', async () => {
   const { asked, observe, stop } = host()
   observe(soaking(Date.now() - body.soak + MINUTE))
   await vi.advanceTimersByTimeAsync(MINUTE - 100)
@@ -97,16 +97,16 @@ test('a host that is started during a soak goes on with it, and does not begin i
 })
 
 test.each([
-  ['who observes lives two hours ahead', 2 * HOUR, 0],
-  ['who wrote it lives two hours behind', 0, -2 * HOUR],
-  ['who wrote it lives two hours ahead', 0, 2 * HOUR],
-])('a rollout has stood still once nothing has moved for its deadlines where %s', async (_case, observer, writer) => {
+  ['the local clock is two hours ahead', 2 * HOUR, 0],
+  ["the writer's clock is two hours behind", 0, -2 * HOUR],
+  ["the writer's clock is two hours ahead", 0, 2 * HOUR],
+])('marks a rollout as stalled at its deadline when %s', async (_case, observer, writer) => {
   const one = host(observer)
   one.observe(rolling(Date.now() - MINUTE + writer))
   await asksAfter(15 * MINUTE, one, rolling(Date.now() + writer))
 })
 
-test('a rollout that has gone on is not paused by who was cut off', async () => {
+test('a partitioned host cannot pause a rollout that has since progressed', async () => {
   const { asked, observe, stop } = host()
   observe(rolling(Date.now()))
   await vi.advanceTimersByTimeAsync(16 * MINUTE)
@@ -114,7 +114,7 @@ test('a rollout that has gone on is not paused by who was cut off', async () => 
   stop()
 })
 
-test('who is told the same again and again looks all the same, until there is a quorum', async () => {
+test('keeps proposing a stall without quorum, despite repeated identical ledger updates', async () => {
   const { asked, observe, stop } = host()
   const value = rolling(Date.now())
   for (let at = 0; at < HOUR; at += 5_000) {
@@ -125,13 +125,13 @@ test('who is told the same again and again looks all the same, until there is a 
   stop()
 })
 
-test('no rollout is paused while its window is closed, though its soak was ended late', async () => {
+test('does not mark a rollout as stalled outside its window, even after a late soak end', async () => {
   vi.setSystemTime(new Date('2026-03-02T16:00:00Z'))
   const { asked, observe, stop } = host()
   const windows = [{ cron: '0 9 * * *', duration: 2 * HOUR, zone: 'UTC' }]
   const inWindow = { ...plan, body: { ...body, windows } } as Statement<Plan>
   observe(soaking(Date.now() - 7 * HOUR), inWindow)
-  // What had been due at half past nine.
+  // The soak was due to end at 09:30.
   const value = rolling(Date.parse('2026-03-02T09:30:00Z'))
   observe(value, inWindow)
   await vi.advanceTimersByTimeAsync(2 * HOUR)
@@ -139,11 +139,11 @@ test('no rollout is paused while its window is closed, though its soak was ended
   stop()
 })
 
-test('a fleet that is switched on again finds no rollout standing still because nobody was there', async () => {
+test('does not count fleet downtime towards the progress deadline', async () => {
   await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
 })
 
-test('a soak waits up to a deadline for an updated host that fails its checks to report that', async () => {
+test('extends a soak by up to one deadline while an updated host fails its checks', async () => {
   const value = withRollout(soaking(Date.now()), { ok: Uint8Array.of(1) })
   await asksAfter(body.soak + body.deadline, host(0, [{ layer: 'app', health: 'failing' }]), value)
 })

@@ -11,10 +11,10 @@ beforeEach(() => void vi.useFakeTimers({ now: NOW }))
 afterEach(() => void vi.useRealTimers())
 
 test.each([
-  ['an app is paused as stalled', {}, {}, true],
-  ['a new system waits', { wholeHost: true }, {}, false],
-  ["an app under the policy's cap waits", {}, { maxUnavailable: 1 }, false],
-])('while other rollouts move, %s', async (_, layer, policy, stalls) => {
+  ['a stuck app rollout is marked as stalled', {}, {}, true],
+  ['a waiting system rollout is not marked as stalled', { wholeHost: true }, {}, false],
+  ['a rollout under a group-wide cap is not marked as stalled', {}, { maxUnavailable: 1 }, false],
+])('while other rollouts progress, %s', async (_, layer, policy, stalls) => {
   const { value } = group().start('v1', { deadline: MINUTE, progressDeadline: 2 * MINUTE })
   // The first host of the roster is gone.
   const member = { name: 'n1', group: 'web', status: 'alive', layers: [{ layer: 'app', ...layer }] }

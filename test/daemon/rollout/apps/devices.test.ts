@@ -5,7 +5,7 @@ import { type Group, grant, group } from '../../../rollout/ledger/group.ts'
 
 const [a, b, c] = NODES
 
-test('a device is offline if it is away, or both quiet and silent', () => {
+test('a device is offline if it is away, or unresponsive and not heard from recently', () => {
   const device = { status: 'alive', heardAt: 0 }
   expect(isOffline({ ...device, status: 'away' }, false, 0)).toBe(true)
   expect(isOffline(device, true, 60_000)).toBe(true)
@@ -14,15 +14,15 @@ test('a device is offline if it is away, or both quiet and silent', () => {
   expect(isOffline({ status: 'failed' }, true, 60_000)).toBe(false)
 })
 
-test('counts each newer release once, and none that was rolled back', () => {
+test('releasesBehind counts each newer release once and skips rolled-back releases', () => {
   const ledger = group().roll('v1').roll('v2').roll('v2').start('bad').order('undo').start('v3')
   const behind = current => releasesBehind(ledger.app(), knownPlans, current)
   expect(['v3', 'v2', 'v1', 'bad'].map(image).map(behind)).toEqual([0, 1, 2, undefined])
   expect(behind(null)).toBe(3)
 })
 
-describe('the devices that a rollout waits for', () => {
-  /** `states` has a word for each of the three hosts. */
+describe('offline devices that block a rollout', () => {
+  /** `states` lists the state of each of the three hosts, separated by spaces. */
   function awaitedIn(ledger: Group, states: string) {
     const stateOf = node => states.split(' ')[NODES.indexOf(node)]
     const find = node =>
@@ -37,22 +37,22 @@ describe('the devices that a rollout waits for', () => {
   }
   const begun = () => group().roll('v1').start('v2').step(a)
 
-  test('are named once all that remain are offline', () => {
+  test('lists the pending devices only when all of them are offline', () => {
     expect(awaitedIn(begun(), 'online away silent')).toEqual([b, c])
     expect(awaitedIn(begun(), 'online away online')).toEqual([])
   })
 
-  test('are not named beside a host of another class, or one that is not listed', () => {
+  test('lists no devices if the roster has a cloud host or unknown hosts', () => {
     expect(awaitedIn(begun(), 'cloud away away')).toEqual([])
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('include a holder of the last permit only once it is away', () => {
+  test('lists the holder of the last permit only once its status is away', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
 
-  test('are those that have to go back in a rollback', () => {
+  test('lists the offline devices that still have to roll back', () => {
     expect(awaitedIn(begun().order('undo'), 'away online online')).toEqual([a])
   })
 })

@@ -33,13 +33,13 @@ function holders(answers: (() => Promise<Uint8Array | null>)[], connected?: Node
   return { asked, get }
 }
 
-test('a busy holder is asked once, and its late answer is kept', async () => {
+test('requests a manifest from a slow peer once and caches the late reply', async () => {
   const { asked, get } = holders([after(5_500)])
   expect([await get(), await get(), await get()]).toEqual([undefined, undefined, MANIFEST])
   expect(asked).toEqual([0])
 })
 
-test('a connected holder is asked first', async () => {
+test('requests a manifest from a connected peer first', async () => {
   const { asked, get } = holders([after(1), after(1), after(1)], NODES[2])
   expect(await get()).toEqual(MANIFEST)
   expect(asked).toEqual([2])
@@ -49,16 +49,16 @@ test.each([
   ['is silent', after(60_000)],
   ['no longer has the image', async () => null],
   ['sends another manifest', async () => encodeManifest({ ...MANIFEST, version: '2' })],
-])('the next holder is asked if one %s', async (_, answer) => {
+])('tries the next peer if the first %s', async (_, answer) => {
   expect(await holders([answer, after(1)]).get()).toEqual(MANIFEST)
 })
 
-test('a request that failed is repeated by the next lookup', async () => {
+test('retries a failed request on the next lookup', async () => {
   const { get } = holders([vi.fn().mockRejectedValueOnce(new Error('unreachable')).mockResolvedValue(BYTES)])
   expect([await get(), await get()]).toEqual([undefined, MANIFEST])
 })
 
-test('no other holder is dialled while a connected one is only slow', async () => {
+test('dials no other peer while a connected peer is merely slow', async () => {
   const { asked, get } = holders([after(2_900), after(1)], NODES[0])
   expect(await get()).toEqual(MANIFEST)
   expect(asked).toEqual([0])

@@ -42,7 +42,7 @@ function following() {
   }
 }
 
-test('a follower asks a host once, and then gets its steps pushed', async () => {
+test('subscribes to a host once and then receives its progress by push', async () => {
   const { requests, step, read } = following()
   await read()
   for (const [at, stage] of ['fetching', 'waiting', 'checking'].entries()) {
@@ -53,7 +53,7 @@ test('a follower asks a host once, and then gets its steps pushed', async () => 
   expect(requests).toEqual(['progress-subscribe', 'progress', 'progress', 'progress'])
 })
 
-test('a reason that keeps changing is pushed every few seconds', async () => {
+test('throttles pushes when only the reason text changes', async () => {
   const { requests, step, read } = following()
   step(1, 'waiting')
   await read()
@@ -64,7 +64,7 @@ test('a reason that keeps changing is pushed every few seconds', async () => {
   expect(requests).toEqual(['progress-subscribe', 'progress', 'progress'])
 })
 
-test('a push that failed is repeated', async () => {
+test('retries a failed push', async () => {
   const { link, step, read } = following()
   await read()
   link.isUp = false
@@ -75,7 +75,7 @@ test('a push that failed is repeated', async () => {
   expect(await read()).toMatchObject({ stage: 'starting' })
 })
 
-test('a host is asked again once for each occasion, and after it has restarted', async () => {
+test("resubscribes once when a host's outcome changes or the host restarts", async () => {
   const { requests, read } = following()
   for (const occasion of ['', 'failed', 'failed', '']) await read(occasion)
   expect(requests).toHaveLength(2)
@@ -83,7 +83,7 @@ test('a host is asked again once for each occasion, and after it has restarted',
   expect(requests).toHaveLength(3)
 })
 
-test('a host stops pushing when nobody follows it any more', async () => {
+test('a host stops pushing progress after its subscription expires', async () => {
   const { requests, step, read } = following()
   await read()
   await vi.advanceTimersByTimeAsync(70_000)
@@ -100,7 +100,7 @@ async function keepReading(read: () => Promise<unknown>, seconds: number) {
   }
 }
 
-test('a slow host is asked once, and its late answer is used', async () => {
+test('subscribes to a slow host once and uses its late reply', async () => {
   const { requests, link, step, read } = following()
   link.delayMs = 10_000
   step(1, 'fetching')
@@ -120,7 +120,7 @@ test('a slow host delays readers only for the first two seconds', async () => {
   expect(returned.mock.calls).toEqual([[undefined], [undefined]])
 })
 
-test('a slow follower gets a step in one push', async () => {
+test('does not resend a progress update to a slow subscriber', async () => {
   const { requests, link, step, read } = following()
   await read()
   link.delayMs = 10_000
@@ -130,7 +130,7 @@ test('a slow follower gets a step in one push', async () => {
   expect(await read()).toMatchObject({ stage: 'starting' })
 })
 
-test('an unreachable host is asked with backoff, and followed again once it answers', async () => {
+test('retries an unreachable host with backoff and resubscribes when it recovers', async () => {
   const { requests, link, step, read } = following()
   link.isUp = false
   step(1, 'starting')
@@ -144,7 +144,7 @@ test('an unreachable host is asked with backoff, and followed again once it answ
 test.each([
   ['has a new outcome', 'failed', 1],
   ['has restarted', '', 2],
-])('a host that %s is asked in spite of the backoff', async (_, occasion, epoch) => {
+])('skips the backoff for a host that %s', async (_, occasion, epoch) => {
   const { link, step, read } = following()
   link.isUp = false
   await keepReading(read, 20)

@@ -37,17 +37,17 @@ test.each([
     [program('c', NO_SECRETS), program('b'), program('a', NO_SECRETS)],
     ['a, b and c run as the same user, www, so a and c can read the secrets of b'],
   ],
-])('judges %s', (_title, programs, messages) => {
+])('reports which secrets and volumes are exposed, if any, with %s', (_title, programs, messages) => {
   expect(sharedUsersIn({ isRoot: true, programs }).map(({ message }) => message)).toEqual(messages)
 })
 
-test('advises a root daemon where run.user would not help', () => {
+test('advises running fleetd as root when apps share its unprivileged user', () => {
   expect(sharedUsersIn({ isRoot: false, programs: [program('a'), program('b')] })).toMatchObject([
     { message: expect.stringContaining('same user as fleetd'), remedy: expect.stringContaining('run fleetd as root') },
   ])
 })
 
-test('compares the names in the releases for a host that cannot report its users', async () => {
+test('falls back to the user names in the releases if a host cannot report its users', async () => {
   const releaseOf = (layer: string, run: object, secrets = {}) =>
     ({ layer, kind: 'tree', release: { layer, run, secrets, select: {} } }) as unknown as Preflight
   const peers = {

@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('a daemon under the launcher announces the layer, and starts with it only once it has slots', () => {
+test('advertises the agent layer under the launcher, and marks it in use once it has slots', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])
@@ -27,7 +27,7 @@ test('a daemon under the launcher announces the layer, and starts with it only o
   expect(find()).toMatchObject({ isInUse: true })
 })
 
-test('there is no built-in layer without the launcher, with agentLayer off, or beside a configured one', () => {
+test('omits the built-in layer without a launcher, if disabled, or if one is configured', () => {
   expect(builtInAgent(HOST, undefined, [])).toEqual({})
   expect(builtInAgent({ ...HOST, agentLayer: false }, LAUNCHER, [])).toEqual({})
   expect(builtInAgent({ ...HOST, layers: { self: agent } }, LAUNCHER, [])).toEqual({})
@@ -36,7 +36,7 @@ test('there is no built-in layer without the launcher, with agentLayer off, or b
   expect(agentFeatures({ ...HOST, layers: { agent: app } }, {})).toEqual([])
 })
 
-test('the daemon warns if an app has the name, or the launcher has another directory', () => {
+test('warns if an app is named agent or the launcher uses a different directory', () => {
   const taken = { warning: expect.stringMatching(/another layer is named agent/) }
   expect(builtInAgent({ ...HOST, layers: { agent: app } }, LAUNCHER, [])).toEqual(taken)
   expect(builtInAgent(HOST, LAUNCHER, ['agent'])).toEqual(taken)

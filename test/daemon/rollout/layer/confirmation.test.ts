@@ -5,7 +5,7 @@ import { NODES } from '../../../rollout/ledger/fixtures.ts'
 
 const [self, ...peers] = NODES
 
-/** Neighbours of which each sees this node well, sees it ill, or cannot be reached. */
+/** Each neighbour reports this node as healthy or unhealthy, or is unreachable. */
 const asks = (answers: readonly (boolean | 'away')[], alone: boolean, quorum = true) =>
   askForConfirmation(
     {
@@ -22,18 +22,18 @@ const asks = (answers: readonly (boolean | 'away')[], alone: boolean, quorum = t
     { alone, hasQuorum: async () => quorum },
   ).then(({ enough }) => enough)
 
-test('two peers have to see a node well, and who cannot be reached confirms nothing', async () => {
+test("requires two peers to confirm a node's health, not counting unreachable peers", async () => {
   expect(await asks([true, true, 'away'], false)).toBe(true)
   expect(await asks([true, 'away', 'away'], false)).toBe(false)
   expect(await asks([], false)).toBe(true)
 })
 
-test('a host that sees nobody is confirmed by nobody, unless the voters of its group answer it', async () => {
+test('a host without peers or quorum is confirmed only if it updates standalone', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })
 
-test('a device that goes by itself does not wait for those whom it left behind, but believes who answers', async () => {
+test('a standalone device ignores unreachable peers but respects a denial', async () => {
   expect(await asks(['away', 'away'], true)).toBe(true)
   expect(await asks([true, 'away'], true)).toBe(true)
   expect(await asks([false, 'away'], true)).toBe(false)

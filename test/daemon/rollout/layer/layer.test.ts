@@ -11,14 +11,14 @@ import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fix
 import { applied, attempt, type Format, ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Two layers of one host and the register that both ask. In a ledger of 0.1 or 0.2, they share one permit.
+// Two layers of one host and their ledger. In a ledger of 0.1 or 0.2, they share one permit.
 
 const [node] = NODES as [(typeof NODES)[number]]
 const update = plan({ previous: image('v1') })
 const layers: Layer[] = []
 afterEach(() => Promise.all(layers.splice(0).map(layer => layer.stop())))
 
-/** A host whose layers are driven by nothing. `ledger` is what a majority has; `asked` are the grants that were asked for, by layer. */
+/** A host with stub drivers. `ledger` is the committed value; `asked` lists the layers that requested a permit. */
 function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async () => undefined) {
   const turns = createHostLock()
   const asked: string[] = []
@@ -34,7 +34,7 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
       stage: async () => undefined,
       holds: () => (runs === undefined ? [] : [runs]),
       output: async () => '',
-      // It ends with the layer: whoever got so far stays bound.
+      // Blocks until the layer stops, so a layer that starts draining keeps its permit.
       drain: (_: Digest, signal: AbortSignal) =>
         new Promise(done => signal.addEventListener('abort', () => done({ answer: 'busy', reason: '' }))),
     } as unknown as Driver
@@ -100,7 +100,7 @@ const BOUND: Intent = {
   ...{ minHealthy: 1_000, deadline: 10_000, failure: null },
 }
 
-test('a layer does not go by the permit that another layer of its host is bound to', async () => {
+test('a layer does not use a legacy permit that another layer of its host holds', async () => {
   const { layer, asked, begin, hold } = host('legacy')
   const value = begin()
   hold()
@@ -120,7 +120,7 @@ test('with a permit per app, a layer does not wait for another layer of its host
   await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
 })
 
-test('a layer alone asks, and is bound to what it is granted', async () => {
+test('a single layer requests a permit and drains under it', async () => {
   const { layer, asked, begin } = host()
   const value = begin()
   const app = layer('app', null, image('v1'))

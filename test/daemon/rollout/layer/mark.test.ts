@@ -3,7 +3,7 @@ import { createMarkedSlot } from '../../../../daemon/rollout/layer/mark.ts'
 import type { Millis } from '../../../../protocol/index.ts'
 import type { SlotMark } from '../../../../rollout/index.ts'
 
-test('what is marked after the next image was made ready is kept before the slot is given up, and once for the same marks', async () => {
+test('collects evidence from a marked slot once per set of marks', async () => {
   let marks: SlotMark[] = []
   const kept: string[] = []
   const keep = createMarkedSlot({
@@ -15,7 +15,7 @@ test('what is marked after the next image was made ready is kept before the slot
   await keep(signal)
   expect(kept).toEqual([])
   marks = [{ why: 'hotfix', reason: 'a patch', by: 'ops', at: 0, due: 0 } as unknown as SlotMark]
-  // One that was cut short was not kept.
+  // An aborted collection does not count.
   await keep(AbortSignal.abort())
   await keep(signal)
   await keep(signal)

@@ -30,7 +30,7 @@ async function halfFetched(holds: Digest[], change: { authorize?: () => void; st
   return { stage, result, end }
 }
 
-test('an empty layer fills its slot while the image arrives', async () => {
+test('an empty layer unpacks an image while it downloads', async () => {
   const { stage, result, end } = await halfFetched([])
   expect(stage).toHaveBeenCalledOnce()
   end()
@@ -45,7 +45,7 @@ test('a layer that holds an image touches no slot until the new one is complete'
   expect(await result).toMatchObject({ type: 'staged' })
 })
 
-test('an image that may not run is not unpacked early either', async () => {
+test('does not unpack an unauthorized image during its download', async () => {
   const authorize = (): never => {
     throw new FleetError('unauthorized', 'not signed')
   }
@@ -55,14 +55,14 @@ test('an image that may not run is not unpacked early either', async () => {
   expect(stage).not.toHaveBeenCalled()
 })
 
-test('fills the slot again after the download if the early start has failed', async () => {
+test('unpacks again after the download if early unpacking failed', async () => {
   const { stage, result, end } = await halfFetched([], { stage: () => Promise.reject(new Error('too early')) })
   end()
   expect(await result).toMatchObject({ type: 'staged' })
   expect(stage).toHaveBeenCalledTimes(2)
 })
 
-test('a download that fails cancels the early start, and is reported as the cause', async () => {
+test('a failed download cancels early unpacking and is reported as the cause', async () => {
   const { stage, result, end } = await halfFetched([])
   end(new FleetError('no-space', 'the store is full'))
   expect(await result).toMatchObject({ type: 'stage-failed', reason: 'cannot fetch shop:v2: the store is full' })

@@ -23,7 +23,7 @@ test.each([
       { name: 'n2', status: 'failed' },
     ],
   ],
-])('reads and writes the sentence of 0.2: %s', (text, holders) => {
+])('parses and formats the missing-image message of 0.2: %s', (text, holders) => {
   const missingImage = { image: 'shop:v2', holders }
   expect(partsOfText(`shop: ${text}`, layers)).toEqual([{ layer: 'shop', text, missingImage }])
   expect(describeMissing(missingImage).text).toBe(text)

@@ -67,7 +67,7 @@ function world() {
   }
 }
 
-test('no layer gives back the permit of a recovered ledger, or does anything else, before the host has restarted and is well', async () => {
+test('blocks layer updates until a rebooted host is healthy, even after ledger recovery', async () => {
   const host = world()
   const before = await host.start()
   await before.reboots.lock('zincati', signal)
@@ -79,7 +79,7 @@ test('no layer gives back the permit of a recovered ledger, or does anything els
   expect(after.turns.take('app')).toBe('the host restarts')
   await after.reboots.unlock('another', signal)
   expect(after.turns.take('app')).toBe('the host restarts')
-  // It was let before the voters were lost, and has not restarted yet.
+  // The reboot was granted before the voters were lost, and has not happened yet.
   await after.reboots.lock('zincati', signal)
   await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)
   for (const health of ['unknown', 'failing'] as const) {
@@ -88,12 +88,12 @@ test('no layer gives back the permit of a recovered ledger, or does anything els
   }
   host.ail('passing')
   await after.reboots.unlock('zincati', signal)
-  // It is the layer's to give back from here on, like that of any host in service.
+  // From here on the layer releases the permit, as on any host in service.
   expect(host.holds()).toEqual(['recover'])
   expect(after.turns.take('app')).toBeUndefined()
 })
 
-test('layers go on when a host is up again, also in the life of the daemon after', async () => {
+test('releasing the reboot lock unblocks layers, including after a daemon restart', async () => {
   const host = world()
   const { reboots, turns } = await host.start()
   await reboots.lock('zincati', signal)
@@ -103,7 +103,7 @@ test('layers go on when a host is up again, also in the life of the daemon after
   expect((await host.start()).turns.take('app')).toBeUndefined()
 })
 
-test('a host that stays ill gives its permit back after two minutes: it could not have the image that mends it before', async () => {
+test('a host that stays unhealthy releases its reboot permit after two minutes', async () => {
   const host = world()
   const { reboots, turns } = await host.start()
   await reboots.lock('zincati', signal)

@@ -39,7 +39,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   }
 }
 
-test('nobody is blamed while a host can move', () => {
+test('reports no blocker while some host can still update', () => {
   expect(rollout({}).message).toBeUndefined()
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2 }).message).toBeUndefined()
   expect(rollout({ 3: FAILED }, [grant(0)], { maxUnavailable: 2 }).message).toBeUndefined()
@@ -47,32 +47,32 @@ test('nobody is blamed while a host can move', () => {
   expect(rollout({ 0: { layers: [] }, 3: FAILED }).message).toBeUndefined()
 })
 
-test('a failing host that the rollout will not repair is named', () => {
+test('reports an unhealthy host outside the roster that uses up the budget', () => {
   expect(rollout({ 3: FAILING }).message).toContain('the budget of 1 is used up: n3 fails its checks')
 })
 
-test('a dead permit holder is named, even with budget to spare once the others are done', () => {
+test('reports a failed permit holder, even with spare budget if no other host is pending', () => {
   expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
     'it waits for hosts that do not serve: n0 is down and holds permit 1',
   )
 })
 
-test('a dead host is blamed only if it has the app', () => {
+test('reports a failed host as a blocker only if it runs the app', () => {
   expect(rollout({ 3: FAILED }).message).toContain('n3 is down')
   expect(rollout({ 3: { ...FAILED, layers: [{ layer: 'db' }] } }).message).toBeUndefined()
 })
 
-test('a dead host that fills its zone is named', () => {
+test("reports a failed host that uses up its zone's budget", () => {
   const zones = { cap: 1, names: ['a'], of: [0, 0, 0] }
   expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2, zones }).message).toContain('1 per zone is used up: n3')
 })
 
-test('the remedy gives the id of a dead permit holder whose name a living host bears', () => {
+test('suggests writing off a failed permit holder by id if a live host has its name', () => {
   expect(rollout({ 0: FAILED, 3: { name: 'n0' } }, [grant(0)]).message).toContain(`write-off ${NODES[0]} `)
 })
 
-test('every host of the roster is counted once, also one that is written off after its update', () => {
+test('counts a host once in the status even if it is written off after its update', () => {
   const updated: LedgerAction = { type: 'release', node: NODES[0]!, token: 1, outcome: 'ok', reason: '', now: NOW }
   const writeOff = (at: number): LedgerAction => ({ type: 'write-off', node: NODES[at]!, reason: '', now: NOW })
   const { status } = rollout({}, [grant(0), updated, writeOff(0), writeOff(1)])
@@ -87,16 +87,16 @@ test.each([
   ['paused, and irreversible', [order('pause')], { reversible: false }, ['resume', 'abort']],
   ['stalled', [STALL], {}, ['explain', 'resume', 'undo', 'abort']],
   ['running', [], {}, []],
-])('a rollout that is %s is offered only the commands that help', (_state, actions, body, verbs) => {
+])('suggests only the applicable commands for a rollout that is %s', (_state, actions, body, verbs) => {
   const { remedy = [], alternatives = [] } = rollout({}, actions, { previous: image('old'), ...body }).remedies
   expect([remedy, alternatives].flat().map(({ command }) => command.split(' ')[2])).toEqual(verbs)
 })
 
-test('a stall behind a dead host has no remedy but that of the host', () => {
+test('suggests no rollout command when a failed host causes the stall', () => {
   expect(rollout({ 3: FAILED }, [STALL]).remedies.remedy).toBeUndefined()
 })
 
-test('a host that reboots into a new system is expected back', () => {
+test('reports a host that is booting a new system as rebooting, not down', () => {
   const layers = [{ layer: 'app', state: 'starting', wholeHost: true }]
   expect(rollout({ 0: { ...FAILED, layers } }, [grant(0)]).message).toContain(
     'n0 is rebooting into another system, under permit 1 (it should return by itself;',

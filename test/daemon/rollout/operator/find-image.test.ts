@@ -3,7 +3,7 @@ import { pause } from '../../../../daemon/base/time-limit.ts'
 import { findImage } from '../../../../daemon/rollout/operator/lineage.ts'
 import { image } from '../../../rollout/ledger/fixtures.ts'
 
-test('finds an offered image although the first holder stays silent for its five seconds', async () => {
+test('finds an advertised image even if the first peer takes five seconds to time out', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   let stored: object | undefined

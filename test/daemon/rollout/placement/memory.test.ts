@@ -39,7 +39,7 @@ function viewOf({ value }: Group, changes: Record<string, object> = {}): Placeme
 const deploy = (ledger: Group, limit: number, placement: Placement | null | undefined, changes = {}) =>
   draftPlacement(viewOf(ledger, changes), ledger.app(), placement, { memory: limit * MIB, selects: () => true })
 
-test('replicas go to hosts with enough memory, up to the last byte', async () => {
+test('places replicas on hosts with enough memory, including an exact fit', async () => {
   const ledger = withDatabase(placedOn(A))
   const small = { b: { memory: 400 * MIB } }
   expect((await deploy(ledger, 600, replicas(1), small)).hosts).toEqual(new Set([C]))
@@ -50,13 +50,13 @@ test.each([
   ['replicas', replicas(3)],
   ['a placement without replicas', { ...replicas(1), replicas: null }],
   ['no placement', null],
-])('a deploy with %s that does not fit is refused, with the host and what it has left', async (_, placement) => {
+])('rejects an oversized deploy with %s, naming the host and its free memory', async (_, placement) => {
   await expect(deploy(withDatabase(placedOn(A)), 600, placement)).rejects.toThrow(
     'too little memory for app, which needs 600 MiB on each host: a has 1000 MiB, and 400 MiB left beside db;',
   )
 })
 
-test('an app counts where it runs or is being rolled out, until it is undeployed', async () => {
+test("reserves an app's memory from the start of its rollout until it is undeployed", async () => {
   const starting = group().start('db-600', { layer: 'db', ...placedOn(A) })
   expect((await deploy(starting, 600, replicas(2))).hosts).toEqual(new Set([B, C]))
   const shrinking = withDatabase(EVERYWHERE).start('db-300', { layer: 'db', ...EVERYWHERE })
@@ -66,7 +66,7 @@ test('an app counts where it runs or is being rolled out, until it is undeployed
   await expect(deploy(undeployed, 900, null)).resolves.toBeDefined()
 })
 
-test('a host that rollout.select leaves out counts with what it still runs', async () => {
+test('counts the memory of the old release on a host that rollout.select excludes', async () => {
   const ledger = withDatabase({ roster: [A], select: [['disk', 'ssd']] })
   const hosts = { a: { tags: { disk: 'ssd' } }, b: { layers: [{ layer: 'db', digest: image('db-900') }] } }
   await expect(deploy(ledger, 600, null, hosts)).rejects.toThrow(
@@ -74,7 +74,7 @@ test('a host that rollout.select leaves out counts with what it still runs', asy
   )
 })
 
-test('a host that reports no memory, or is down, stops no deploy', async () => {
+test('skips the memory check for a host that is down or does not report its memory', async () => {
   const ledger = withDatabase(placedOn(A))
   await expect(deploy(ledger, 600, null, { a: { memory: undefined } })).resolves.toBeDefined()
   await expect(deploy(ledger, 600, null, { a: { status: 'failed' } })).resolves.toBeDefined()
@@ -87,7 +87,7 @@ test('a release that outgrows its host starts on another, unless it has data the
   await expect(deploy(ledger, 600, replicas(1, null))).rejects.toThrow('a has 1000 MiB')
 })
 
-test('an overcommitted host takes a rollback, and a release that needs no more than the last', async () => {
+test('an overcommitted host accepts a rollback or a release that needs no more memory', async () => {
   const ledger = withDatabase(EVERYWHERE).roll('app-600', EVERYWHERE)
   await expect(deploy(ledger, 900, undefined)).resolves.toBeDefined()
   await expect(deploy(ledger, 600, null)).resolves.toBeDefined()
@@ -98,7 +98,7 @@ test('an overcommitted host takes a rollback, and a release that needs no more t
 test.each([
   ['fails', { status: 'failed' }],
   ['is drained', { drained: 'maintenance' }],
-])('the replica of a host that %s moves only to where it fits', (_, a) => {
+])('moves the replica of a host that %s only to a host with enough memory', (_, a) => {
   const ledger = withDatabase(placedOn(B)).roll('app-600', placedOn(A))
   const loaded = { layers: ['x', 'y'].map(layer => ({ layer, digest: null })) }
   const roomy = viewOf(ledger, { a, c: loaded })
@@ -114,14 +114,14 @@ test.each([
   ])
 })
 
-test('of two replicas that overcommit a host, one moves, and never the one with data', () => {
+test('moves one replica off an overcommitted host, never a replica with data', () => {
   const moves = (ledger: Group): unknown => ['app', 'db'].map(name => reassignment(viewOf(ledger), ledger.app(name)))
   expect(moves(withDatabase(placedOn(A)).roll('app-600', placedOn(A)))).toEqual([undefined, [B]])
   const pinned = withDatabase({ ...placedOn(A), placement: replicas(1, null) })
   expect(moves(pinned.roll('app-600', placedOn(A)))).toEqual([[B], undefined])
 })
 
-test('a limit is fetched once, and a manifest that cannot be had is waited for only once', async () => {
+test('caches memory limits and retries a failed manifest fetch in the background', async () => {
   const { value } = withDatabase(EVERYWHERE)
   const release = { run: { resources: { memory: '600M', swap: 'of a later version' } } }
   let answer = (_manifest: object): void => undefined
