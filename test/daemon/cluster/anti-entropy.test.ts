@@ -21,7 +21,7 @@ function setUp(options: Partial<ReplicatedSet> = {}) {
   return { rounds, finish: () => vi.runAllTimersAsync().then(() => seen) }
 }
 
-test('requests that arrive during a round share the next one, after the pause', async () => {
+test('coalesces requests made during a round into the next round', async () => {
   const { rounds, finish } = setUp({ pauseMs: 100 })
   rounds.start()
   for (const peer of [a, b, a, b]) rounds.request(peer)
@@ -30,7 +30,7 @@ test('requests that arrive during a round share the next one, after the pause', 
   expect(rounds.isBusy).toBe(false)
 })
 
-test('holds requests until it is started, and gathers more before the round', async () => {
+test('queues requests until started, and batches them for gatherMs', async () => {
   const { rounds, finish } = setUp({ gatherMs: 50 })
   rounds.request(a)
   expect(await finish()).toEqual([])
@@ -38,13 +38,13 @@ test('holds requests until it is started, and gathers more before the round', as
   expect(await finish()).toEqual(['a at 50', 'b at 60'])
 })
 
-test('a round passes over a failing peer, and ends once enough have answered', async () => {
+test('a round skips a failing peer and ends once enough peers have replied', async () => {
   const { rounds, finish } = setUp({ choose: () => [a, down, b, c], maxAnswers: 2 })
   rounds.start().request()
   expect(await finish()).toEqual(['a at 0', 'down at 10', 'b at 20'])
 })
 
-test('retries with random peers added, gives up, and counts from zero for a later request', async () => {
+test('retries with extra random peers, gives up, and resets retries for a new request', async () => {
   const { rounds, finish } = setUp({
     choose: (due, isSampling) => (isSampling ? [...due, a] : due),
     retryMs: failures => [100, 200][failures],
@@ -55,7 +55,7 @@ test('retries with random peers added, gives up, and counts from zero for a late
   expect(await finish()).toHaveLength(10)
 })
 
-test('an exchange is a reply only if nothing else requested it', async () => {
+test('marks an exchange as a reply only if every request for that peer was a reply', async () => {
   const { rounds, finish } = setUp()
   rounds.request(a)
   for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })

@@ -35,10 +35,10 @@ test.each([
   ['the neighbours are far behind', [TODAY - HOUR, TODAY - HOUR], 2 * HOUR],
   ['only half agree', [TODAY, TODAY + 2 * HOUR], 2 * HOUR],
   ['one agrees and the others give no time', [TODAY, undefined, 'noon'], 2 * HOUR],
-])('the lead that is left of two hours when %s', async (_, answers, lead) => {
+])('corrects a trusted time two hours ahead only if most peers agree: %s', async (_, answers, lead) => {
   expect((await compare(2 * HOUR, answers)).lead).toBe(lead)
 })
 
-test('a host whose clock is right asks nobody', async () => {
+test('sends no time requests when the wall clock matches the trusted time', async () => {
   expect(await compare(0, [TODAY])).toEqual({ lead: 0, requests: 0 })
 })

@@ -27,7 +27,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
-/** One append of so many entries, which all go into one segment. */
+/** Appends `count` entries in one call, so they go into one segment. */
 async function write(log: AuditSegments, count: number, text = 'x', at = 1): Promise<void> {
   const lines: string[] = []
   let after = log.tail()
@@ -50,8 +50,8 @@ const examine = (found: readonly string[]) => {
 }
 const only = (): string => join(folder, readdirSync(folder)[0]!)
 
-describe('the files of an audit log', () => {
-  it('give back what was appended, over restarts', async () => {
+describe('audit log segments', () => {
+  it('keeps appended entries across a restart', async () => {
     const first = await openSegments(folder, node)
     await write(first, 3)
     await first.close()
@@ -62,7 +62,7 @@ describe('the files of an audit log', () => {
     await second.close()
   })
 
-  it('go on behind the last whole entry wherever a crash cut them, and give what was torn', async () => {
+  it('reports a torn write and resumes after the last complete entry', async () => {
     const log = await openSegments(folder, node)
     await write(log, 3)
     await log.close()
@@ -78,7 +78,7 @@ describe('the files of an audit log', () => {
     }
   })
 
-  it('leave a damaged entry where it is, and go on behind it', async () => {
+  it('keeps a corrupt entry in place and appends after it', async () => {
     const log = await openSegments(folder, node)
     await write(log, 3)
     await log.close()
@@ -92,7 +92,7 @@ describe('the files of an audit log', () => {
     await again.close()
   })
 
-  it('begin a new segment when one is full, and let the old ones go by age or by size', async () => {
+  it('rotates full segments and prunes old segments by age or size', async () => {
     const log = await openSegments(folder, node)
     const full = 'y'.repeat(1_000)
     const each = Math.ceil(SEGMENT_BYTES / 1_000)
@@ -117,7 +117,7 @@ describe('the files of an audit log', () => {
     await again.close()
   })
 
-  it('are read from any place, whatever is damaged, each line once', async () => {
+  it('reads each line once from any position, despite corrupt lines', async () => {
     const log = await openSegments(folder, node)
     await write(log, 6)
     await log.close()
@@ -140,7 +140,7 @@ describe('the files of an audit log', () => {
     await again.close()
   })
 
-  it('keep nothing of an append that the disk refused half', async () => {
+  it('discards a partially written entry on the next append', async () => {
     const log = await openSegments(folder, node)
     await write(log, 1)
     appendFileSync(only(), 'half an ent')

@@ -37,7 +37,7 @@ async function start(stored: [string, Uint8Array][] = [], takesDeltas = true) {
 
 const manyLogs = Array.from({ length: 99 }, (_, at): [string, Uint8Array] => [`node-${at}`, encode([[], []])])
 
-test("a rollout's entries wait for the next health report, which then replaces their own message", async () => {
+test('piggybacks the audit head on the next health report after rollout entries', async () => {
   const { witness, seen, grow } = await start(manyLogs)
   grow('activated')
   await vi.advanceTimersByTimeAsync(600_000)
@@ -47,7 +47,7 @@ test("a rollout's entries wait for the next health report, which then replaces t
   expect(seen.published).toBe(1)
 })
 
-test('such entries get a message of their own if no report follows', async () => {
+test('publishes the audit head separately if no health report follows a rollout entry', async () => {
   const { seen, grow } = await start(manyLogs)
   grow('rollout-phase')
   await vi.advanceTimersByTimeAsync(1_100_000)
@@ -55,9 +55,9 @@ test('such entries get a message of their own if no report follows', async () =>
 })
 
 test.each([
-  ['any other entry', 'secret', true],
+  ['a non-rollout entry', 'secret', true],
   ['any entry while a member runs 0.2', 'activated', false],
-])('the head is published within seconds of %s', async (_what, kind, takesDeltas) => {
+])('publishes the audit head within seconds of %s', async (_what, kind, takesDeltas) => {
   const { seen, grow } = await start(manyLogs, takesDeltas)
   grow('staged')
   grow(kind)
@@ -65,13 +65,13 @@ test.each([
   expect(seen.published).toBe(2)
 })
 
-test('a stored head reveals a rewritten log', async () => {
+test('detects a rewritten audit log by comparing it with a stored head', async () => {
   const { witness, seen } = await start([[peer.id, encode([[headOf(5, 'real')], []])]])
   witness.gossip(headOf(5, 'rewritten'))
   expect(seen.conflicts).toBe(1)
 })
 
-test.each([5, 9])('a forged head %i in the database neither accuses a node nor hides its real head', async seq => {
+test.each([5, 9])('ignores a forged stored head at seq %i and accepts the real head', async seq => {
   const { witness, seen } = await start([[peer.id, encode([[headOf(seq, 'forged', forger)], []])]])
   expect(witness.gossip(headOf(5, 'real'))).toBe('accept')
   expect(seen.conflicts).toBe(0)

@@ -10,7 +10,7 @@ const ms = (value: number): Millis => value as Millis
 const [SELF, BETA, GAMMA] = [nodeId(), nodeId(), nodeId()]
 const at = (host: string): readonly Address[] => [`/ip4/${host}/tcp/7946` as Address]
 
-test('how far a clock is off is known to within half of what the question took on its way', () => {
+test('measures clock offset to within half the round-trip time', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: -1_000_000, max: 1_000_000 }),
@@ -32,14 +32,14 @@ test('how far a clock is off is known to within half of what the question took o
   )
 })
 
-test('what is no answer is refused', () => {
+test('rejects a malformed checkup reply', () => {
   expect(answerOf(encode([1, 2, 'none']))).toEqual([1, 2, 'none'])
   for (const wrong of [[1, 2], [1, 2, 'ajar'], [-1, 2, 'open'], 'open', { 0: 1 }])
     expect(() => answerOf(encode(wrong)), JSON.stringify(wrong)).toThrow(FleetError)
   expect(() => answerOf(new Uint8Array(4_096))).toThrow(FleetError)
 })
 
-test('a member is knocked at where its own record says, at most once a second', async () => {
+test('probes a requester only at its advertised addresses, at most once a second', async () => {
   let time = 5_000
   const knocked: (readonly Address[])[] = []
   const answer = serveCheckup({
@@ -62,7 +62,7 @@ test('a member is knocked at where its own record says, at most once a second', 
   expect(knocked).toEqual([at('192.0.2.2'), [], at('192.0.2.2')])
 })
 
-test('of a large fleet some are examined, who is gone among them, and one that says nonsense does no harm', async () => {
+test('samples live and failed members of a large fleet and tolerates malformed replies', async () => {
   const others = Array.from({ length: 200 }, (_, index) => ({
     ...{ id: nodeId(), name: `m${index}`, addresses: at('192.0.2.9') },
     status: index < 20 ? ('failed' as const) : index < 25 ? ('left' as const) : ('alive' as const),
@@ -110,7 +110,7 @@ test('of a large fleet some are examined, who is gone among them, and one that s
   await expect(checkup.run(AbortSignal.abort(new Error('not wanted')))).rejects.toThrow('not wanted')
 })
 
-test('a member that received one request late is not asked again so soon that it refuses', async () => {
+test("stays under a peer's rate limit even when the previous request was delayed", async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const now = () => ms(Date.now())

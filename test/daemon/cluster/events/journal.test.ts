@@ -55,7 +55,7 @@ const open = (): Promise<Journal> => openJournal(folder, home.id, self)
 const plainOf = (kept: BufferedEvent) => ({ ...kept, bytes: Buffer.from(kept.bytes).toString('hex') })
 const cursorsOf = ({ kept }: Journal): number[] => kept.map(({ cursor }) => cursor)
 
-test('what was appended is there again, as it was and in its order', async () => {
+test('restores appended events in order after reopening', async () => {
   const written: JournaledEffect[] = [delivered(1), { type: 'lost', node: self, from: 2, to: 3 }, delivered(4)]
   const first = await open()
   expect(first.state).toEqual(NO_EVENTS)
@@ -70,7 +70,7 @@ test('what was appended is there again, as it was and in its order', async () =>
   await second.close()
 })
 
-test('while the disk is slow events are written without holding the loop, and nothing is lost of either kind', async () => {
+test('loses no events when a slow disk switches the journal to asynchronous writes', async () => {
   const first = await open()
   await first.append([delivered(1)], { sync: false })
   let now = performance.now()
@@ -92,7 +92,7 @@ test('while the disk is slow events are written without holding the loop, and no
   await second.close()
 })
 
-test('a write that a crash cut short, anywhere, is as if it had not been, and the journal goes on', async () => {
+test('discards a torn write at any offset and accepts new appends', async () => {
   const first = await open()
   await first.append([delivered(1)], SYNC)
   const [name] = await readdir(folder)
@@ -114,7 +114,7 @@ test('a write that a crash cut short, anywhere, is as if it had not been, and th
   }
 })
 
-test('pages that a power cut left as zeros behind the end are no damage', async () => {
+test('tolerates trailing zero pages after a power cut', async () => {
   const first = await open()
   await first.append([delivered(1)], SYNC)
   await first.close()
@@ -125,7 +125,7 @@ test('pages that a power cut left as zeros behind the end are no damage', async 
   await second.close()
 })
 
-test('a flipped bit in what was acknowledged is an error that names the file, never an event less', async () => {
+test('reports a flipped bit in synced data as corruption and names the file', async () => {
   const first = await open()
   await first.append([delivered(1)], SYNC)
   await first.append([delivered(2)], SYNC)
@@ -145,7 +145,7 @@ test('a flipped bit in what was acknowledged is an error that names the file, ne
   }
 })
 
-test('a hole that a power cut left before what was never synced is no damage: the journal ends there', async () => {
+test('truncates the journal at a hole in unsynced data', async () => {
   const first = await open()
   await first.append([delivered(1)], SYNC)
   const [name] = await readdir(folder)
@@ -161,7 +161,7 @@ test('a hole that a power cut left before what was never synced is no damage: th
   await second.close()
 })
 
-test('segments whose events are forgotten go away, and the state is carried on', async () => {
+test('deletes segments of expired events and preserves the state', async () => {
   const journal = await open()
   for (let cursor = 1; cursor <= 40; cursor++) {
     await journal.append([delivered(cursor, 60_000)], SYNC)
@@ -176,7 +176,7 @@ test('segments whose events are forgotten go away, and the state is carried on',
   await again.close()
 })
 
-test('a journal whose next segment cannot be made goes on with the one before it', async () => {
+test('keeps writing to the current segment if rotation fails', async () => {
   const journal = await open()
   await journal.append([delivered(1)], SYNC)
   await mkdir(join(folder, '00000002'))
@@ -189,11 +189,11 @@ test('a journal whose next segment cannot be made goes on with the one before it
   await again.close()
 })
 
-/** Each written when all before it were on disk. */
+/** Seals each batch as if all earlier batches had been synced. */
 const sealAll = (bodies: readonly Uint8Array[]): Buffer =>
   bodies.reduce<Buffer>((before, body) => Buffer.concat([before, sealBatch(body, before.byteLength)]), Buffer.alloc(0))
 
-test('batches are read as they were written, and a bent one is never taken for whole', () => {
+test('round-trips batches and stops reading at a corrupt batch', () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 60 }), { minLength: 1, maxLength: 6 }),
@@ -217,7 +217,7 @@ test('batches are read as they were written, and a bent one is never taken for w
 })
 
 test.each([
-  ['an old segment costs only its events', '00000001', [3, 4], false],
+  ["an old segment loses only that segment's events", '00000001', [3, 4], false],
   ['the newest segment resets the journal', '00000002', [], true],
 ])('damage in %s', async (_, name, cursors, wasReset) => {
   const first = await open()

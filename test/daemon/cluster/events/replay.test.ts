@@ -4,7 +4,7 @@ import { replay } from '../../../../daemon/cluster/events/replay.ts'
 import { BUFFER, type BufferedEvent, createBuffer } from '../../../../membership/events/buffer.ts'
 import type { NodeId } from '../../../../protocol/index.ts'
 
-test('events from before this node was in the fleet are read by whoever asks for all, and are no news', async () => {
+test('replays events from before the node joined unless only new events are requested', async () => {
   const buffer = createBuffer(BUFFER)
   for (const cursor of [1, 2, 3, 4])
     buffer.add({ cursor, node: 'a' as NodeId, seq: cursor, told: cursor % 2 === 0, bytes: new Uint8Array(1) })

@@ -5,14 +5,14 @@ import { type Host, home, host, LABELS, newcomer, revocationOf, token } from './
 
 const credentialsOf = ({ trust }: Host): [NodeId, Uint8Array] => [trust.self, trust.credentials()!.certificate]
 
-test('a one-use invite admits its first host again and again, and no other', async () => {
+test('a one-use invite readmits its first host and rejects other hosts', async () => {
   const [member, once] = [await host(), token({ once: true })]
   const [first, second] = [newcomer(once), newcomer(once)]
   expect([first, second, first].map(node => member.answer(node))).toEqual(['admitted', 'invite-used', 'admitted'])
   expect(await member.entry(once)).toMatchObject({ state: 'used', hosts: [{ id: first[0], name: null }] })
 })
 
-test('a revoked invite keeps new hosts out and leaves those that joined', async () => {
+test('a revoked invite rejects new hosts but still admits hosts that already joined', async () => {
   const [member, leaked] = [await host(), token()]
   const [direct, throughOthers] = [newcomer(leaked), newcomer(leaked)]
   expect(member.answer(direct)).toBe('admitted')
@@ -32,7 +32,7 @@ test('two new hosts with the same one-use token do not admit each other', async 
   expect(a.answer(credentialsOf(b), true)).toBe('invite-used')
 })
 
-test('only an operator can revoke an invite, and a removed one only those from before its removal', async () => {
+test('only operators can revoke invites; a removed operator only invites that predate removal', async () => {
   const [member, successor, before] = [await host(), generateKeyPair(), token()]
   const submit = (bytes: Uint8Array) => member.invites.submit('revocation', bytes)
   await expect(submit(revocationOf(before, successor).bytes)).rejects.toEqual(refusal('unauthorized'))
@@ -66,7 +66,7 @@ test.each([
   ['the clocks differ by network delay', HOUR - 100, HOUR + 100, /^this node's invite has expired/],
   ["the member's clock is ahead", 0, 3 * HOUR, /one of the two clocks is wrong \(the member's is 3 hours ahead\)/],
   ['its own clock is behind', -72 * HOUR, 2 * HOUR, /this host's clock is wrong.*3 days/],
-])('a host whose invite a member finds expired is told why when %s', async (_, own, members, cause) => {
+])('explains an expired-invite rejection to the joining host when %s', async (_, own, members, cause) => {
   const [member, joiner] = [await host(), await host()]
   member.state.now = at(members)
   joiner.state.now = at(own)

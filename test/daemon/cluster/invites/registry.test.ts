@@ -18,7 +18,7 @@ function fact(kind: InviteFact['kind'], serial: number, expires: number, host = 
 test.each([
   ['a day', 1, 32],
   ['twenty years', 2 * TEN_YEARS_DAYS, TEN_YEARS_DAYS],
-])('ten years of daily invites that last %s stay bounded, and each is enforced', (_, ttlDays, kept) => {
+])('stays bounded and enforces revocations over ten years of daily invites valid for %s', (_, ttlDays, kept) => {
   const registry = createInviteRegistry()
   for (let day = 0; day < TEN_YEARS_DAYS; day++) {
     const [now, expires] = [at(day * DAY), at((day + ttlDays) * DAY)]
@@ -33,7 +33,7 @@ test.each([
   expect(entries.reduce((sum, { uses }) => sum + uses.size, 0)).toBe(Math.min(4 * kept, LIMITS.inviteUses))
 })
 
-test('an invite that was dropped does not come back from a peer', () => {
+test('rejects a statement about a long-expired invite as stale', () => {
   expect(createInviteRegistry().add(fact('revocation', 0, NOW), at(31 * DAY))).toBe('stale')
 })
 
@@ -47,7 +47,7 @@ test('a full registry refuses another invite, but still enforces revocations and
   expect(['-1', '-2'].map(serial => registry.status(idOf(serial), 'other' as NodeId))).toEqual(['revoked', 'used'])
 })
 
-test('registries agree whatever the order of the statements, also past the limit on hosts', () => {
+test('registries converge in any statement order, even past the per-invite host limit', () => {
   const facts = Array.from({ length: 100 }, (_, host) => [fact('use', 0, NOW, host), fact('revocation', 0, NOW, host)])
   const [a, b] = [1, 2].map(seed => {
     const registry = createInviteRegistry()

@@ -34,7 +34,7 @@ test('uses of a reusable invite are pushed in batches, and at once with a revoca
   expect([b.answer(last), b.answer(newcomer(shared))]).toEqual(['admitted', 'invite-revoked'])
 })
 
-test('each side of a partition admits one host with a one-use invite, and both list both after it heals', async () => {
+test('a one-use invite admits one host per partition side, and both are listed after healing', async () => {
   const [a, b, once] = [await host(), await host(), token({ once: true })]
   expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
   link(a, b)
@@ -43,7 +43,7 @@ test('each side of a partition admits one host with a one-use invite, and both l
     .toEqual([2, 2])
 })
 
-test('a list that needs several replies is copied whole', async () => {
+test('syncs an invite list that spans several replies', async () => {
   const [a, b] = [await host(), await host()]
   await Promise.all(Array.from({ length: 150 }, () => a.invites.submit('invite', token().invite.bytes)))
   link(a, b)
@@ -76,7 +76,7 @@ test.each<[string, (bytes: Uint8Array) => Uint8Array]>([
   await expect.poll(async () => (await b.entry(leaked))?.state).toBe('revoked')
 })
 
-test('statements from a peer count only with the right signature', async () => {
+test('ignores wrongly signed statements from a peer', async () => {
   const [a, once, stranger] = [await host(), token({ once: true }), generateKeyPair()]
   const push = (body: unknown) => a.services.get('invites-push')!(a.trust.self, encode(body), AbortSignal.abort())
   await push([
@@ -88,7 +88,7 @@ test('statements from a peer count only with the right signature', async () => {
   expect(() => push({ not: 'a list' })).toThrow(/malformed/)
 })
 
-test('neighbours that run 0.1 are left alone, and the newer daemons reach each other past them', () => {
+test('syncs with other members in place of neighbours that run 0.1', () => {
   const ids = (text: string) => [...text] as NodeId[]
   const members = (old: string) =>
     ids('abcdef').map(id => ({ id, status: 'alive' as const, features: old.includes(id) ? [] : ['invites'] }))

@@ -33,7 +33,7 @@ test('finding the hosts that are gone from a roster reads the list once', () => 
   expect(reads()).toBeLessThanOrEqual(SIZE)
 })
 
-test('a failed member is not down once a host of its group has its name', () => {
+test('does not count a failed member as down once a host in its group reuses its name', () => {
   const { directory } = directoryOf([
     memberView('a', { status: 'failed' }),
     memberView('a', { id: 'new-a' as NodeId }),

@@ -21,7 +21,7 @@ test('a record that fits keeps all its addresses', () => {
   expect(signWith(1_000)).toEqual({ signed: addresses, trimmed: [] })
 })
 
-test('a record that is too large keeps the first addresses, and says so', () => {
+test('trims an oversized record to its first addresses and reports the trim', () => {
   expect(signWith(60)).toEqual({ signed: addresses.slice(0, 2), trimmed: [addresses.slice(0, 2)] })
 })
 

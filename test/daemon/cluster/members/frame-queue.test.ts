@@ -6,7 +6,7 @@ import { nodeNumber } from '../../../membership/support.ts'
 
 type Items = Extract<Frame, { type: 'items' }>
 
-/** More rounds of the event loop than a turn can wait for. */
+/** More event loop iterations than the queue ever waits between steps. */
 const IDLE_ROUNDS = 5
 const PEER = nodeNumber(1)
 const PROBE: Frame = { type: 'probe', serial: 1 }
@@ -47,7 +47,7 @@ function setUp() {
   return { queue, send, drain, delivered }
 }
 
-test('a large frame is delivered in pieces of whole members, one in each round of the event loop', async () => {
+test('splits a large frame at member boundaries and delivers one piece per event loop turn', async () => {
   const { send, drain, delivered } = setUp()
   const whole = itemsOf(50, true)
   send(whole)
@@ -62,7 +62,7 @@ test('a large frame is delivered in pieces of whole members, one in each round o
   expect(pieces.findIndex(({ continues }) => !continues)).toBe(pieces.length - 1)
 })
 
-test('a probe overtakes queued frames, and the end of an answer does not', async () => {
+test('a probe overtakes queued frames, but the last frame of a sync reply stays in order', async () => {
   const { send, drain, delivered } = setUp()
   const [start, end] = [itemsOf(50, false), itemsOf(1, true)]
   for (const frame of [start, end, PROBE]) send(frame)

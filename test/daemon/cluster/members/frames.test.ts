@@ -35,7 +35,7 @@ async function start(network = {}) {
   return { members, sent, disconnected }
 }
 
-/** What a daemon does on the network when these bytes come over a link. */
+/** Returns the frames sent and the peers disconnected after a daemon receives these bytes. */
 async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: NodeId[] }> {
   const { members, sent, disconnected } = await start()
   members.events.frame(PEER, bytes)
@@ -54,14 +54,14 @@ test('advertises an address that the host got while membership was starting', as
   expect(members.record().addresses).toEqual(addresses)
 })
 
-test('a probe is answered', async () => {
+test('replies to a probe with an ack', async () => {
   const probe = encodeFrame({ type: 'probe', serial: 7 })
   expect(await upon(probe)).toMatchObject({ sent: [{ type: 'ack', serial: 7 }], disconnected: [] })
 })
 
 test.each([
-  ['what is no msgpack', Uint8Array.of(0xc1)],
+  ['invalid msgpack', Uint8Array.of(0xc1)],
   ['a coordinate out of range', encodeFrame({ type: 'ack', serial: 1, coordinate: { ...ORIGIN, height: 11 } })],
-])('%s costs its sender the link', async (_what, bytes) => {
+])('disconnects a peer that sends %s', async (_what, bytes) => {
   expect(await upon(bytes)).toEqual({ sent: [], disconnected: [PEER] })
 })

@@ -10,7 +10,7 @@ const hold = (milliseconds: number): void => {
   while (performance.now() < until) Math.sqrt(until)
 }
 
-test('a loop that was held is told, and told once', async () => {
+test('reports an event loop stall once', async () => {
   loop = watchLoopDelay()
   await eventually('a stall of 400 ms seen', () => {
     if (loop!.worst(0) >= 300) return true
@@ -22,7 +22,7 @@ test('a loop that was held is told, and told once', async () => {
   expect(loop.worst(0)).toBe(0)
 })
 
-test('reports a late timer as a stall, also while it takes no samples', () => {
+test('reports a late timer as a stall even while sampling is stopped', () => {
   loop = watchLoopDelay()
   loop.stop()
   expect([loop.worst(249), loop.worst(600), loop.worst(0)]).toEqual([0, 600, 0])

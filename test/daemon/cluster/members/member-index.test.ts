@@ -20,7 +20,7 @@ function fleetOf(size: number): Bench {
   return one
 }
 
-test('after a health report, lookups read one member again and never the list', () => {
+test('a health report reindexes one member without scanning the member list', () => {
   const one = fleetOf(300)
   const { index, find } = follow(one)
   const members = vi.fn(() => index().all())
@@ -93,7 +93,7 @@ const STEPS: readonly ((one: Bench, node: NodeId, seq: number) => unknown)[] = [
   },
 ]
 
-test("the index and the counts agree with the machine's list after any steps", () => {
+test('the index and counts match the member list after any sequence of events', () => {
   const steps = fc.array(fc.tuple(fc.constantFrom(...STEPS), fc.integer({ min: 1, max: 3 })), {
     minLength: 30,
     maxLength: 60,

@@ -31,16 +31,16 @@ test('an old identity that failed first is reported once, and not when it is rea
   ])
 })
 
-test('the survivor is announced again if listeners have the address of the member that went', () => {
+test('re-announces the remaining member when a newer member of the same name leaves', () => {
   expect(reported('join web1', 'join web2', 'leave web2')).toEqual(['join web1', 'join web2', 'join web1'])
 })
 
-test('a daemon that starts reports a failure only once it has heard of all members', () => {
+test('defers failure events at startup until the member list has settled', () => {
   const others = ['join a', 'join b', 'join c', 'join d'] as const
   expect(reported('failed web1', 'failed db1', ...others, 'join web2')).toEqual([...others, 'join web2', 'failed db1'])
 })
 
-test('a held failure is reported before the leave that follows it', () => {
+test("reports a deferred failure before the member's leave event", () => {
   expect(reported('failed db1', 'leave db1')).toEqual(['failed db1', 'leave db1'])
 })
 

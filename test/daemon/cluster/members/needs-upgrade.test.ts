@@ -28,7 +28,7 @@ const planFor = (group: string, key = home.operator) => critical(PLAN, { ...plan
 const nextPolicy = (key = home.operator) =>
   critical(POLICY, policy([key], { version: 2, previous: home.first.id }), key)
 
-/** Gossips these messages to a member of group `default`, and returns what it then says about itself. */
+/** Gossips these messages to a member of group `default`, and returns its `needsUpgrade` reason. */
 async function needAfter(...messages: Uint8Array[]): Promise<string | undefined> {
   const members = await createMembers({
     network: { self: self.id, publish: () => {}, links: () => [], addresses: () => record(self).addresses },
@@ -49,11 +49,11 @@ async function needAfter(...messages: Uint8Array[]): Promise<string | undefined>
   return members.record().needsUpgrade?.reason
 }
 
-test('a member reports a plan of its group that it cannot read', async () => {
+test('a member reports needsUpgrade when it cannot read a plan for its group', async () => {
   expect(await needAfter(planFor('default'))).toBe('refused plan 4 of its group, which uses the field "freeze"')
 })
 
-test('a refused policy is reported in preference to a plan', async () => {
+test('reports an unreadable policy in preference to an unreadable plan', async () => {
   expect(await needAfter(planFor('default'), nextPolicy(), planFor('default'))).toMatch(/^refused policy 2/)
 })
 
@@ -63,11 +63,11 @@ test.each([
   ['a policy that no operator signed', nextPolicy(generateKeyPair())],
   ['a new kind of document', encode(['document', encode(['freeze', home.first.bytes])])],
   ['a new kind of gossip', encode(['weather', home.first.bytes])],
-])('%s is ignored and asks for no upgrade', async (_, message) => {
+])('ignores %s without reporting needsUpgrade', async (_, message) => {
   expect(await needAfter(message)).toBeUndefined()
 })
 
-test('a new kind of item does not cost the items beside it', () => {
+test('skips an unknown item kind and decodes the rest of the frame', () => {
   const items = ['weather', 'record'].map(kind => [kind, Uint8Array.of(1)])
   expect(decodeFrame(encode(['items', items, true]))).toMatchObject({ items: [['record', expect.anything()]] })
 })

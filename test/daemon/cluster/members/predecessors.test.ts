@@ -18,7 +18,7 @@ const members = (statuses: Readonly<Record<string, string>>) => {
   return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never
 }
 
-test('with a launched host that is written off goes the place that it stood in, and nobody who may yet be there', () => {
+test('writing off a successor vacates its roster position only if no other host may hold it', () => {
   const gone = { first: 'left', second: 'left', third: 'failed' }
   expect(positionVacatedBy(third, [first], members(gone))).toBe(first)
   expect(positionVacatedBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()

@@ -51,7 +51,7 @@ function pair(features = ['deltas']) {
   return { report, seen, receiver, relayed }
 }
 
-test('a report that lists 64 images is gossiped in under 300 bytes, and arrives whole', () => {
+test('gossips a report of 64 images as a delta under 300 bytes and reconstructs it', () => {
   const { report, seen } = pair()
   report().deliver()
   const next = report()
@@ -60,12 +60,12 @@ test('a report that lists 64 images is gossiped in under 300 bytes, and arrives 
   expect(seen.held?.id).toBe(next.statement.id)
 })
 
-test('reports are gossiped whole while a member runs 0.2', () => {
+test('gossips full reports while any member runs 0.2', () => {
   const { report } = pair(['releases'])
   expect([report().topic, report().topic]).toEqual(['members', 'members'])
 })
 
-test('a node that lacks the earlier report asks its neighbour, and does not blame it', () => {
+test("fetches the full report without penalizing the sender if a delta's base is missing", () => {
   const { report, seen } = pair()
   report().deliver()
   report()
@@ -73,7 +73,7 @@ test('a node that lacks the earlier report asks its neighbour, and does not blam
   expect(seen.fetched).toEqual([author.id])
 })
 
-test('rejects a delta that was altered on its way', () => {
+test('rejects a delta that was altered in transit', () => {
   const { report, seen } = pair()
   const first = report()
   first.deliver()
@@ -95,8 +95,8 @@ test.each([false, true])('the audit head travels with the report (anti-entropy w
 
 test.each([
   ['is not gossiped again if its delta follows', true, []],
-  ['is gossiped whole if its delta never comes', false, ['members']],
-])('a report that anti-entropy brought %s', (_, deltaArrives, expected) => {
+  ['is gossiped in full if its delta never arrives', false, ['members']],
+])('a report received by anti-entropy %s', (_, deltaArrives, expected) => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const { report, seen, receiver, relayed } = pair()

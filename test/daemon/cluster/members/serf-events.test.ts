@@ -13,11 +13,11 @@ const told = (...events: MemberEvent[]): (string | undefined)[] => {
   )
 }
 
-test('a member that comes, changes, fails, is given up and forgotten is told so in those words', () => {
+test('maps join, update, failed, leave and reap to the Serf events of the same name', () => {
   expect(told('join', 'update', 'failed', 'leave', 'reap')).toEqual(['join', 'update', 'failed', 'leave', 'reap'])
 })
 
-test('news that changes no label and no address is no update', () => {
+test('emits no update event unless a label or address changes', () => {
   const words = createSerfEventMapper(millis(0))
   const member = (health: string, zone: string): MemberSnapshot =>
     ({ id: 'x', health, zone }) as unknown as MemberSnapshot
@@ -26,35 +26,35 @@ test('news that changes no label and no address is no update', () => {
   expect(words('update', member('passing', 'b'))).toBe('update')
 })
 
-test('a suspicion that is refuted is told to nobody', () => {
+test('emits no event for a suspicion', () => {
   expect(told('join', 'suspect', 'update')).toEqual(['join', undefined, 'update'])
   expect(told('join', 'suspect', 'failed', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
 
-test('one that is away as it may be has neither left nor come; one that is overdue is missing', () => {
+test('emits no event for an away member, and failed for an overdue member', () => {
   expect(told('join', 'away', 'join')).toEqual(['join', undefined, undefined])
   expect(told('join', 'away', 'overdue', 'join')).toEqual(['join', undefined, 'failed', 'join'])
 })
 
-test('who is first heard of when it is doubted or away is a member all the same', () => {
+test('emits join for a member first seen as suspect or away', () => {
   expect(told('suspect', 'update')).toEqual(['join', 'update'])
   expect(told('away', 'overdue')).toEqual(['join', 'failed'])
   expect(told('failed', 'update', 'join')).toEqual(['failed', undefined, 'join'])
 })
 
-test('who failed before this daemon was started is no news, and its return is', () => {
+test('suppresses a failure from before the daemon started, but emits the rejoin', () => {
   const words = createSerfEventMapper(millis(100))
   const member = (since: number): MemberSnapshot => ({ id: 'x', since }) as unknown as MemberSnapshot
   expect(words('failed', member(99))).toBeUndefined()
   expect(words('reap', member(99))).toBeUndefined()
-  // That an operator sends it away after that is.
+  // A later force-leave is reported.
   expect(words('failed', member(99))).toBeUndefined()
   expect(words('leave', member(101))).toBe('leave')
   expect(words('join', member(101))).toBe('join')
   expect(words('failed', member(102))).toBe('failed')
 })
 
-test('who had left or was forgotten before this daemon was started is no news', () => {
+test('emits no events for a member that left before the daemon started', () => {
   expect(told('leave', 'update', 'reap')).toEqual([undefined, undefined, undefined])
   expect(told('leave', 'join', 'leave', 'join')).toEqual([undefined, 'join', 'leave', 'join'])
 })

@@ -123,7 +123,7 @@ const outgoing = (change: Partial<OutgoingQuery> = {}): OutgoingQuery => ({
   timeoutMs: 60_000,
   ...change,
 })
-/** A query under way, whose end the test decides. */
+/** Starts a query that the test can stop. */
 function asked(by: Peer, change: Partial<OutgoingQuery> = {}) {
   const answers: QueryAnswer[] = []
   const stop = new AbortController()
@@ -144,7 +144,7 @@ const signedQuery = (key: KeyPair, node: NodeId, change: Partial<Query> = {}, cl
     ).bytes,
   )
 
-test('everybody acknowledges, whoever has something to say responds, and a second response is refused', async () => {
+test('collects acks and responses, and rejects a second response from the same node', async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
   const query = asked(a, { payload: Buffer.from('hello') })
   await eventually('it to be everywhere', () => [a, b, c].every(({ incoming }) => incoming.length === 1), {
@@ -164,7 +164,7 @@ test('everybody acknowledges, whoever has something to say responds, and a secon
   query.stop()
 })
 
-test('filters hold at each receiver, and a query travels through those that it is not for', async () => {
+test("nodes that do not match a query's filters forward it without handling it", async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
   const byTag = asked(a, { tags: { name: '[cd]' } })
   await eventually('c to be asked', () => c.incoming.length === 1, { everyMs: 1 })
@@ -178,7 +178,7 @@ test('filters hold at each receiver, and a query travels through those that it i
   for (const each of [byTag, byName, byZone]) each.stop()
 })
 
-test('a query ends with its time, and says how many answered', async () => {
+test('returns ack and response counts at the timeout and rejects late responses', async () => {
   const [a] = peers as [Peer]
   const { ended } = asked(a, { timeoutMs: 300 })
   expect(await ended).toMatchObject({ acks: 3, responses: 0 })
@@ -187,14 +187,14 @@ test('a query ends with its time, and says how many answered', async () => {
   await expect(late!.respond(new Uint8Array())).rejects.toMatchObject({ code: 'timeout' })
 })
 
-test('a query of the fleet itself is acknowledged by everybody, told to nobody, and over when all have answered', async () => {
+test('an internal query bypasses handlers and ends once all members have acked', async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
-  // Its time would be ten minutes.
+  // Returns long before the ten-minute timeout.
   expect(await asked(a, { name: '_ping', timeoutMs: 600_000 }).ended).toEqual({ acks: 3, responses: 0 })
   expect([a, b, c].flatMap(({ incoming }) => incoming)).toEqual([])
 })
 
-test('an answer to one who cannot be dialled comes along the overlay', async () => {
+test('relays responses over the overlay when the originator cannot be dialled', async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
   hub.partition(a.network.self, c.network.self)
   const query = asked(a)
@@ -206,7 +206,7 @@ test('an answer to one who cannot be dialled comes along the overlay', async () 
   query.stop()
 })
 
-describe('in a fleet too large for all to dial the asker', () => {
+describe('queries in a large fleet', () => {
   const SIZE = 300
   // A tree behind c: a - b - c < the rest.
   beforeEach(async () => {
@@ -217,7 +217,7 @@ describe('in a fleet too large for all to dial the asker', () => {
     }
   })
 
-  test('every answer comes, and from its neighbour alone', async () => {
+  test('the originator receives all acks through its direct neighbour', async () => {
     const [a] = peers as [Peer]
     const requests = peers.map(({ network }) => vi.spyOn(network, 'request'))
     expect(await asked(a, { name: '_ping' }).ended).toEqual({ acks: SIZE, responses: 0 })
@@ -225,7 +225,7 @@ describe('in a fleet too large for all to dial the asker', () => {
     expect(callers.map(({ name }) => name)).toEqual(['b'])
   })
 
-  test('an answer gets past a node on its way that is gone, and past a forged one beside it', async () => {
+  test('delivers responses despite a stopped relay or a forged response in the batch', async () => {
     const [a, b, c, near] = peers as [Peer, Peer, Peer, Peer]
     const far = peers.at(-1)!
     const query = asked(a, { ack: false })
@@ -251,13 +251,13 @@ describe('in a fleet too large for all to dial the asker', () => {
   })
 })
 
-test('nothing counts that is not said by a member, for itself, in time, and once', async () => {
+test('drops forged, expired, duplicate and malformed messages, and those of revoked nodes', async () => {
   const [a, b] = peers as [Peer, Peer]
   const stranger = generateKeyPair()
-  // Signed by another than it names: that costs its sender.
+  // The signer is not the named node, so the sender is penalized.
   expect(b.hear(signedQuery(stranger, a.network.self))).toBe('reject')
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() - LIMITS.clockSkew - 60_000)))).toBe('ignore')
-  // It may be b's clock that is behind: that costs its sender nothing.
+  // b's own clock may be behind, so the sender is not penalized.
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() + LIMITS.clockSkew + 60_000)))).toBe('ignore')
   expect(b.hear(encodeEvents('query', Uint8Array.of(1, 2, 3)))).toBe('reject')
   expect(b.hear(Uint8Array.of(1, 2, 3))).toBe('reject')
@@ -266,7 +266,7 @@ test('nothing counts that is not said by a member, for itself, in time, and once
   expect(b.hear(good)).toBe('ignore')
   await eventually('it to be told once', () => b.incoming.length === 1, { everyMs: 1 })
 
-  // Answers to nothing that was asked.
+  // Responses to an unknown query.
   const answer = (key: KeyPair, node: NodeId): Uint8Array =>
     encodeEvents(
       'answer',
@@ -278,11 +278,11 @@ test('nothing counts that is not said by a member, for itself, in time, and once
   expect(a.hear(answer(stranger, b.network.self))).toBe('reject')
   const revocation = sign(REVOCATION, of.id, now(), { node: a.network.self, reason: 'x' }, [of.operator])
   of = { ...of, authority: withRevocation(of.authority, revocation.bytes) }
-  // Whoever passes it on may not have heard of that.
+  // The forwarding peer may not know of the revocation yet.
   expect(b.hear(signedQuery(a.key, a.network.self, { seq: 8 }))).toBe('ignore')
 })
 
-test('a pattern that is no good is refused where it is asked, and stops nobody where it arrives', async () => {
+test('rejects an invalid tag pattern at the originator and tolerates it at a receiver', async () => {
   const [a, b] = peers as [Peer, Peer]
   const refused = (pattern: string) =>
     expect(asked(a, { tags: { name: pattern } }).ended).rejects.toMatchObject({ code: 'bad-input' })
@@ -300,7 +300,7 @@ test('a pattern that is no good is refused where it is asked, and stops nobody w
   await eventually('the good one', () => b.incoming.length === 1, { everyMs: 1 })
 })
 
-test('who asks too much in one go is told so', async () => {
+test('rate-limits a burst of queries with an unavailable error', async () => {
   const [a] = peers as [Peer]
   const all = Array.from({ length: 60 }, () => asked(a, { payload: new Uint8Array(60_000) }))
   const outcomes = await Promise.all(

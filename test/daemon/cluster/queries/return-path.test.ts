@@ -26,22 +26,22 @@ function returnPath(...reachable: NodeId[]) {
 const one = (bytes: number): Batch => ({ query, answers: [new Uint8Array(bytes)] })
 
 test.each([
-  ['to the neighbour that brought the query', [via, asker], [via], [via]],
-  ['to the asker when the neighbour fails, who is tried once', [asker], [via, asker], [asker]],
+  ['to the neighbour that forwarded the query', [via, asker], [via], [via]],
+  ['to the originator after one failed try of the neighbour', [asker], [via, asker], [asker]],
   [
-    'to gossip when both fail, the asker twice for each',
+    'by gossip when the neighbour and the originator are unreachable',
     [],
     [via, asker, asker, 'stranded'],
     [asker, asker, 'stranded'],
   ],
-])('answers go in batches %s', async (_what, reachable, first, second) => {
+])('sends batched responses %s', async (_what, reachable, first, second) => {
   const { pass, tried } = returnPath(...reachable)
   for (let count = 0; count < MAX_BATCH + 3; count++) pass(child, one(300))
   await eventually('both batches', () => tried.length === first.length + second.length, { everyMs: 1 })
   expect(tried).toEqual([...first.map(to => [to, MAX_BATCH]), ...second.map(to => [to, 3])])
 })
 
-test('what there is no room for is refused, and there is room again once the rest has gone', async () => {
+test('rejects responses while the queue is full and accepts them after it drains', async () => {
   const { pass, tried } = returnPath(via)
   const fill = (): void => {
     for (let count = 0; count < 200; count++) pass(nodeNumber(10 + count), one(LIMITS.queryResponse))
@@ -52,7 +52,7 @@ test('what there is no room for is refused, and there is room again once the res
   pass(child, one(LIMITS.queryResponse))
 })
 
-test('who hands in rubbish is refused beyond its share, and keeps nobody waiting', async () => {
+test('limits a flooding peer to its share of the queue without delaying other peers', async () => {
   const { pass, sizes } = returnPath(via)
   const flood = (): void => {
     for (let count = 0; count < 100; count++)
@@ -64,7 +64,7 @@ test('who hands in rubbish is refused beyond its share, and keeps nobody waiting
   expect(sizes.indexOf(300)).toBe(1)
 })
 
-test('answers to a query that did not come this way are refused', () => {
+test('rejects responses to a query that this node did not forward', () => {
   const other = { ...one(1), query: sha256(Buffer.from('another')) }
   expect(() => returnPath(via).pass(child, other)).toThrow(expect.objectContaining({ code: 'not-found' }))
 })

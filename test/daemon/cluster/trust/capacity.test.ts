@@ -22,7 +22,7 @@ test.each([
   ['many', withChain(MAX_CHAIN.policies)],
   ['large', withChain(240, () => new Uint8Array(64_000))],
   ['varied', withChain(4, () => randomBytes(60_000))],
-])('when policies are too %s for an invite, only one that removes a key is accepted', async (_, authority) => {
+])('accepts only key removals once the policies are too %s to fit in an invite', async (_, authority) => {
   await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(/room only for policies that remove/)
   await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
 })
@@ -31,7 +31,7 @@ test('the last policy that fits is accepted', async () => {
   await expect(assertRoomForPolicy(withChain(MAX_CHAIN.policies - 1), next([publisher]))).resolves.toBeUndefined()
 })
 
-test('one revocation too many is refused, but an earlier one can be signed again', () => {
+test('rejects a new revocation at the limit but allows re-signing an existing revocation', () => {
   const revoked = new Map(Array.from({ length: MAX_REVOCATIONS }, (_, at) => [`${at}` as NodeId, undefined as never]))
   expect(() => assertRoomForRevocation({ revoked }, 'new' as NodeId)).toThrow(/16000 revocations/)
   expect(() => assertRoomForRevocation({ revoked }, '0' as NodeId)).not.toThrow()

@@ -3,14 +3,14 @@ import { createTrust } from '../../../../daemon/cluster/trust/index.ts'
 import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, NOW, node } from '../../../protocol/fleet.ts'
 
-// Who is admitted when the invites of those who were there first have long expired.
+// Admission after the invites of the original members have expired.
 
 const home = fleet()
 const old = node(home)
 const LATER = at(48 * HOUR)
 const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const
 
-/** A host that joins two days later, with an invite of then. */
+/** A host that joins two days later, with a fresh invite. */
 async function joined(met: { known: boolean; alone: boolean }, dialled = true) {
   const { invite, inviteKey } = node(home, { expires: at(49 * HOUR) })
   const trust = createTrust({
@@ -28,17 +28,17 @@ async function joined(met: { known: boolean; alone: boolean }, dialled = true) {
   return trust.judge(old.id, old.certificate, dialled)
 }
 
-test('a host that has just joined takes the members that were there before it', async () => {
+test('a new host admits existing members whose invites have expired', async () => {
   expect(LATER).toBeGreaterThan(NOW + HOUR)
   expect(await joined({ known: false, alone: true })).toEqual({ admitted: true })
   expect(await joined({ known: true, alone: false })).toEqual({ admitted: true })
 })
 
-test('whoever dials a host that has just joined has to have an invite that is good', async () => {
+test('a new host rejects an unknown inbound peer whose invite has expired', async () => {
   expect(await joined({ known: false, alone: true }, false)).toMatchObject({ admitted: false })
   expect(await joined({ known: true, alone: false }, false)).toEqual({ admitted: true })
 })
 
-test('a host that has met the others takes nobody with an old invite whom none of them knows', async () => {
+test('an established host rejects an unknown peer whose invite has expired', async () => {
   expect(await joined({ known: false, alone: false })).toMatchObject({ admitted: false })
 })

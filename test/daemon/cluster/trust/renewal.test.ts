@@ -3,7 +3,7 @@ import { createTrust, type StoredMembership } from '../../../../daemon/cluster/t
 import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, node } from '../../../protocol/fleet.ts'
 
-// A host whose invite is over, and which members have forgotten or never met: another invite brings it back.
+// A new invite readmits a host whose invite has expired and that no member knows.
 
 const home = fleet()
 const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const
@@ -12,7 +12,7 @@ const tokenUntil = (hours: number): string => {
   return formatToken({ chain: [home.first.bytes], invite, key: inviteKey, bootstrap: [] })
 }
 
-test('a good invite takes the place of one that is over, and of no other', async () => {
+test('renews the certificate with a valid invite only after the current invite expires', async () => {
   let now = at(0)
   const saved: StoredMembership[] = []
   const trust = createTrust({

@@ -16,20 +16,20 @@ const disk = (bytes?: Uint8Array) => ({
   },
 })
 
-test('a damaged roll is replaced, and what is added survives a restart', async () => {
+test('replaces a corrupt list of admitted nodes and persists new entries', async () => {
   const store = disk(encode({ not: 'a list' }))
   ;(await openRoll(store, log)).add(id(1))
   expect((await openRoll(store, log)).has(id(1))).toBe(true)
 })
 
-test('a full roll makes room for a member, but not for what a peer sends', async () => {
+test("a full list of admitted nodes evicts for a local addition, but not for a peer's entries", async () => {
   const roll = await openRoll(disk(encode(ids(LIMITS.roll))), log)
   expect(roll.merge([id(LIMITS.roll)])).toBe(0)
   roll.add(id(LIMITS.roll))
   expect([0, 1, LIMITS.roll].map(index => roll.has(id(index)))).toEqual([false, true, true])
 })
 
-test('a roll that needs several replies is copied whole, past a neighbour that has none', async () => {
+test('syncs the admitted nodes over several replies, skipping a peer without the service', async () => {
   const [theirs, ours] = [await openRoll(disk(encode(ids(40_000))), log), await openRoll(disk(), log)]
   const handlers: RequestHandler[] = []
   const network = {
