@@ -27,11 +27,11 @@ async function upgradeOf(before: Uint8Array, after: Uint8Array, newName = 'shop'
   return { store, base, image, signal: new AbortController().signal }
 }
 
-test('the same content takes no bytes', async () => {
+test('estimates zero bytes for identical content', async () => {
   expect(await estimateTransfer(await upgradeOf(V1, V1))).toEqual({ bytes: 0, fastLink: { minBytes: 0, maxBytes: 0 } })
 })
 
-test('a small change is patched only on a scarce link', async () => {
+test('assumes a patch for a small change only on a constrained link', async () => {
   const small = V1.subarray(0, 100 * KIB)
   const { bytes, fastLink } = (await estimateTransfer(await upgradeOf(small, edited(small))))!
   expect(bytes).toBeLessThan(2 * KIB)
@@ -67,7 +67,7 @@ test.each<[string, Partial<ImageStore>]>([
   expect(await estimateTransfer({ ...upgrade, store: { ...store, ...fault } })).toBeNull()
 })
 
-test('a caller that has gone costs no work', async () => {
+test('rejects when the signal is already aborted', async () => {
   const upgrade = await upgradeOf(V1, edited(V1))
   await expect(estimateTransfer({ ...upgrade, signal: AbortSignal.abort() })).rejects.toThrow(/abort/)
 })

@@ -29,7 +29,7 @@ function host() {
   return { hints, state }
 }
 
-test('tells each neighbour of the group once, unless it has the image or would not understand', () => {
+test('hints each neighbour in the group once, unless it has the image or lacks support', () => {
   const { hints, state } = host()
   state.hear(NODES[5]!, encode(IMAGE))
   hints.tell(IMAGE)
@@ -37,7 +37,7 @@ test('tells each neighbour of the group once, unless it has the image or would n
   expect(state.told).toEqual([NODES[0]])
 })
 
-test('a hint counts for a few minutes', () => {
+test('a hint expires within ten minutes', () => {
   const { hints, state } = host()
   state.hear(NODES[0]!, encode(IMAGE))
   expect(hints.holders(IMAGE)).toEqual([NODES[0]])

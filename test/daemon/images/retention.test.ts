@@ -14,7 +14,7 @@ const spare = sha256(Buffer.from('spare'))
 let retention: Retention | undefined
 afterEach(() => retention?.stop())
 
-/** A store with one image that nobody needs, on this machine's disk; `minFree`: what is to stay free. */
+/** A store with one unused image, on the real disk. `minFree` is the number of bytes to keep free. */
 function retained(minFree: number): { readonly gone: Digest[]; readonly retention: Retention } {
   const gone: Digest[] = []
   const chunks = new Map([[spare, { length: 1_000 }]])
@@ -40,13 +40,13 @@ function retained(minFree: number): { readonly gone: Digest[]; readonly retentio
   return { gone, retention }
 }
 
-test('what is unpacked beside the store has room, or is refused before the disk is full', async () => {
+test('evicts unused images to make room for unpacking, then fails with no-space', async () => {
   const roomy = retained(0)
   await roomy.retention.makeRoomBeside(1_000)
   expect(roomy.gone).toEqual([])
   await roomy.retention.stop()
   const tight = retained(free)
   await expect(tight.retention.makeRoomBeside(2 ** 40)).rejects.toMatchObject({ code: 'no-space' })
-  // What was not needed went first.
+  // The unused image was evicted first.
   expect(tight.gone).toEqual([spare])
 })

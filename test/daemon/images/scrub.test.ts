@@ -11,7 +11,7 @@ let box: Scratch
 let store: ImageStore
 let image: StoredImage
 let scrub: Scrub
-/** What a peer has. */
+/** The chunks that a peer can supply. */
 let peer: Map<Digest, VerifiedChunk>
 let asked: number[][]
 let db: ReturnType<typeof memoryMetadata>
@@ -62,7 +62,7 @@ async function pass(): Promise<void> {
   while (scrub.stats().read < before + image.index.length) await scrub.next()
 }
 
-test('a pass reads every chunk, a bounded part at a time, and finds nothing where all is well', async () => {
+test('scrubs every chunk in bounded batches and finds no damage in an intact store', async () => {
   await scrub.next()
   const { read } = scrub.stats()
   expect(read).toBeGreaterThan(0)
@@ -72,7 +72,7 @@ test('a pass reads every chunk, a bounded part at a time, and finds nothing wher
   expect(asked).toEqual([])
 })
 
-test('a bit that flipped is found, and exactly that chunk comes from a peer', async () => {
+test('detects a flipped bit and refetches only that chunk from a peer', async () => {
   rot(3)
   await pass()
   expect(asked).toEqual([[3]])
@@ -93,13 +93,13 @@ test('damage that no peer can repair is reported, withheld, and repaired later',
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('damage that somebody else stumbled on is repaired too, and of an image that went nothing is asked', async () => {
+test('repairs corruption found by a normal read, unless the image was removed', async () => {
   const chunk = rot(2)
   await expect(store.get(chunk)).rejects.toMatchObject({ code: 'corrupt' })
   expect(scrub.stats()).toMatchObject({ damaged: 1, lacking: 1 })
   await scrub.next()
   expect(scrub.stats()).toMatchObject({ repaired: 1, lacking: 0 })
-  await store.reclaim() // the pack with the damaged one has been written anew
+  await store.reclaim() // Rewrites the pack that held the corrupt chunk.
   const other = rot(4)
   await expect(store.get(other)).rejects.toMatchObject({ code: 'corrupt' })
   await store.remove({ images: [image.digest], chunks: [] })
@@ -109,7 +109,7 @@ test('damage that somebody else stumbled on is repaired too, and of an image tha
   expect(scrub.stats()).toMatchObject({ damaged: 2, repaired: 1, lacking: 0 })
 })
 
-test('a damaged chunk that nobody has given back is asked for after a restart too', async () => {
+test('retries a pending chunk repair after a restart', async () => {
   const chunk = rot(1)
   const [kept] = [peer.get(chunk)!]
   peer.delete(chunk)

@@ -69,7 +69,7 @@ test('a truncated, altered or extended bundle is refused', async () => {
   await expect(take(Buffer.concat([whole, Buffer.alloc(1)]))).rejects.toThrow(/trailing data/)
 })
 
-test('the format is 1 only while a 0.1 member could import the image', () => {
+test('uses format 1 only on request or while a 0.1 member could import the image', () => {
   const [plain, release] = [{ manifest: {} as Manifest }, { manifest: { release: {} } as Manifest }]
   const current = { status: 'alive', features: ['releases'] }
   expect(formatFor(plain, [current], false)).toBe(2)

@@ -31,7 +31,7 @@ const take = (bytes: Uint8Array, to: Host = site, signal = new AbortController()
   return importBundle(to, source, { signal, onProgress: () => undefined }).then(result => ({ ...result, source }))
 }
 
-test('an image comes over whole and signed, every chunk is offered to others, and a second import reads none of it', async () => {
+test('imports a signed image, offers its chunks to peers and skips them on reimport', async () => {
   const image = await imageWith(noise(900 * KIB, 1))
   const bytes = await bundleBytes(origin, image)
   expect(bytes.byteLength - image.manifest.size).toBeLessThan(3000)
@@ -45,7 +45,7 @@ test('an image comes over whole and signed, every chunk is offered to others, an
   expect(again.source.given).toBeLessThan(3000)
 })
 
-test('with --since only what changed is in it, and a host that lacks the rest is told what it lacks, with nothing taken', async () => {
+test('a --since bundle holds only changed chunks and is rejected without its base image', async () => {
   const before = noise(2000 * KIB, 2)
   const old = await imageWith(before)
   const image = await imageWith(
@@ -62,7 +62,7 @@ test('with --since only what changed is in it, and a host that lacks the rest is
   expect(await isWhole(site.store, image.digest)).toBe(true)
 })
 
-test('an import that is cut off goes on where it was', async () => {
+test('resumes an interrupted import', async () => {
   const image = await imageWith(noise(900 * KIB, 4))
   const bytes = await bundleBytes(origin, image)
   const stop = new AbortController()
@@ -78,7 +78,7 @@ test('an import that is cut off goes on where it was', async () => {
   expect(await isWhole(site.store, image.digest)).toBe(true)
 })
 
-test('a bundle of another fleet, an unsigned image and one that a stranger signed are refused before anything is kept', async () => {
+test('rejects a bundle from another fleet or an untrusted signer, and stores nothing', async () => {
   const content = noise(300 * KIB, 5)
   const other = fleet(generateKeyPair())
   const stranger = generateKeyPair()
@@ -98,7 +98,7 @@ test('a bundle of another fleet, an unsigned image and one that a stranger signe
   expect(site.store.bytes()).toBe(0)
 })
 
-test('a chunk that does not match ends the import, and what came before it stays', async () => {
+test('stops at a corrupt chunk and keeps the chunks already imported', async () => {
   const image = await imageWith(noise(900 * KIB, 6))
   const bytes = await bundleBytes(origin, image)
   bytes[bytes.byteLength - 10]! ^= 1
@@ -109,7 +109,7 @@ test('a chunk that does not match ends the import, and what came before it stays
   expect(site.images.heldChunks(image)).toBe(image.index.length - 1)
 })
 
-test('the policies of the fleet come along, so that what a newer publisher signed counts; another chain is refused', async () => {
+test('applies newer policies from a bundle and rejects a forked policy chain', async () => {
   const publisher = generateKeyPair()
   const second = nextPolicy(FLEET, FLEET.first, [FLEET.operator], [FLEET.operator], {
     publishers: [publisher.publicKey],
@@ -128,7 +128,7 @@ test('the policies of the fleet come along, so that what a newer publisher signe
   await expect(take(bytes, elsewhere)).rejects.toMatchObject({ code: 'conflict' })
 })
 
-test('a plan comes along when it is wanted and signed by an operator, and is for this image', async () => {
+test("includes the image's plan on request and rejects a plan that no operator signed", async () => {
   const image = await imageWith(noise(100 * KIB, 8))
   await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('knows no plan for shop:v1')
   const { body } = plan({ image: image.digest, version: 'shop:v1' })
@@ -145,7 +145,7 @@ test('a plan comes along when it is wanted and signed by an operator, and is for
   })
 })
 
-test('a plan that too few operators have signed, and one that this host may not carry out, is refused before the image is read', async () => {
+test('rejects an under-signed or inapplicable plan before importing the image', async () => {
   const second = generateKeyPair()
   const both = nextPolicy(FLEET, FLEET.first, [FLEET.operator], [FLEET.operator, second], {
     operators: [FLEET.operator.publicKey, second.publicKey],
@@ -174,7 +174,7 @@ test('a plan that too few operators have signed, and one that this host may not 
   expect((await take(bytes)).plans).toHaveLength(1)
 })
 
-test('what is not whole or not signed is not exported', async () => {
+test('refuses to export an incomplete or unsigned image', async () => {
   const image = await imageWith(noise(300 * KIB, 9))
   await origin.store.remove({ images: [], chunks: [image.index[1]!.digest] })
   await expect(bundleBytes(origin, image)).rejects.toThrow('cannot export shop:v1: 1 chunks are not on this host')

@@ -17,11 +17,11 @@ import { type ImageStore, openStore, type StoredImage } from '../../../../rollou
 import { NOW, type TestFleet } from '../../../protocol/fleet.ts'
 import { memoryMetadata } from '../../../rollout/images/support.ts'
 
-/** A store and what bundles need of a daemon around it, without the daemon. */
+/** An image store with stubs for the daemon services that bundles need. */
 export interface Host extends BundleContext {
   readonly store: ImageStore
   readonly plans: Statement<Plan>[]
-  /** Chunks that others were told of, as they came. */
+  /** Chunks announced to peers, in order. */
   readonly offered: number[]
   authority(): Authority
 }
@@ -36,7 +36,7 @@ export async function host(directory: string, authority: Authority): Promise<Hos
       const statement = open(ENDORSEMENT, now.fleet, endorsement)
       if (statement.body.image === image && isPublisher(now, statement)) return
     } catch {
-      // Said below.
+      // Falls through to the error below.
     }
     throw new FleetError('unauthorized', `image ${title} is not signed by a publisher of this fleet`)
   }

@@ -7,7 +7,7 @@ const signal = new AbortController().signal
 const windowOf = (bytes: number) => ({ targets: [0, 1], encoded: new Uint8Array(bytes) })
 afterEach(() => void vi.useRealTimers())
 
-test('a reader waits for the next window, and for the end', async () => {
+test('a read blocks until the next window is appended or the patch is finished', async () => {
   const patch = createPatchCache().begin('a', IMAGE)
   const reads = Promise.all([patch.window(0, signal), patch.window(1, signal)])
   patch.append(windowOf(1))
@@ -15,7 +15,7 @@ test('a reader waits for the next window, and for the end', async () => {
   expect(await reads).toEqual([windowOf(1), 'end'])
 })
 
-test('a patch has a size limit, and a full cache drops the one that was read longest ago', () => {
+test('limits the size of a patch and evicts the least recently read patch', () => {
   const cache = createPatchCache()
   for (const id of ['a', 'b']) cache.begin(id, IMAGE).append(windowOf(MAX_PATCH_BYTES / 2))
   expect(cache.get('a')!.append(windowOf(MAX_PATCH_BYTES / 2 + 1))).toBe(false)
@@ -23,7 +23,7 @@ test('a patch has a size limit, and a full cache drops the one that was read lon
   expect(['a', 'b', 'c'].filter(id => cache.get(id) !== undefined)).toEqual(['a', 'c'])
 })
 
-test('a patch that nobody reads is dropped', () => {
+test('expires an unread patch', () => {
   vi.useFakeTimers()
   const cache = createPatchCache()
   const patch = cache.begin('a', IMAGE)

@@ -83,7 +83,7 @@ test('the next version arrives as a small patch, and its chunks are offered to p
   expect(site.offered).toEqual([...seed.images[1]!.index.keys()])
 })
 
-test('a patch crosses into a zone once, also when its hosts ask at the same time', async () => {
+test('sends a patch to another zone once, even if its hosts request it concurrently', async () => {
   const seed = await host([V1, V2])
   const far = [await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   // The first host's answer must have arrived before another host reaches it, as a dial ensures.
@@ -98,21 +98,21 @@ test('a patch crosses into a zone once, also when its hosts ask at the same time
   expect(seed.traffic.total().sent).toBe(far[0]!.traffic.total().received)
 })
 
-test('a patch is computed once for all who ask', async () => {
+test('computes a patch once and serves later requests from the cache', async () => {
   const [seed, first, second] = [await host([V1, V2]), await host([V1]), await host([V1])]
   await fetches(first, seed)
   seed.store.read = () => Promise.reject(new Error('the patch is computed again'))
   expect(await fetches(second, seed)).toBe(true)
 })
 
-test('a host goes back to the seed when its relay has lost the patch', async () => {
+test('falls back to the seed when a relay has lost the patch', async () => {
   const [seed, relay, site] = [await host([V1, V2]), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   await fetches(relay, seed)
   handlers.delete(peerService(relay.self, SERVICE.read))
   expect(await fetches(site, seed)).toBe(true)
 })
 
-test('a damaged patch stores nothing, fails no download, and is not passed on', async () => {
+test('discards a corrupt patch without failing the download or relaying the patch', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
   const read = handlers.get(peerService(seed.self, SERVICE.read))!
   handlers.set(peerService(seed.self, SERVICE.read), async (...args) => {
@@ -130,7 +130,7 @@ test('a damaged patch stores nothing, fails no download, and is not passed on', 
   ).rejects.toThrow(/no patch/)
 })
 
-test('a peer that repeats a window is given up', async () => {
+test('abandons a patch when the peer repeats a window', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
   const window = readResponse.encode({ size: 10 ** 6, targets: [0, 1], bytes: new Uint8Array() })
   handlers.set(peerService(seed.self, SERVICE.read), () => window)
@@ -161,8 +161,8 @@ const SMALL_CHANGE = Buffer.concat([V1, Buffer.from('one more line')])
 test.each<[string, Uint8Array, Uint8Array, Partial<PatchContext>]>([
   ['a 0.1 peer', V1, V2, { knowsPatches: () => false }],
   ['incompressible content', noise(400 * KIB, 2), noise(400 * KIB, 3), {}],
-  ['a small change on a free link', V1, SMALL_CHANGE, {}],
-])('no patch is asked for with %s', async (_, before, after, options) => {
+  ['a small change on an unconstrained link', V1, SMALL_CHANGE, {}],
+])('requests no patch given %s', async (_, before, after, options) => {
   const [seed, site] = [await host([before, after]), await host([before], options)]
   await fetches(site, seed)
   expect(requests).toEqual([])

@@ -5,7 +5,7 @@ import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { memberView } from '../../../support/members.ts'
 import { quiet } from '../../network/support.ts'
 
-// One member keeps far more images than vitals name; a laptop, which keeps none for the fleet, has built them all.
+// One member holds more images than a health report can list. A laptop, which holds no replicas, built them all.
 
 const version = (index: number): WantedCopies => ({ image: sha256(Buffer.from(`v${index}`)), name: 'shop', copies: 1 })
 const ALL = Array.from({ length: 3 * LIMITS.images }, (_, index) => version(index))
@@ -48,24 +48,24 @@ async function keptBy(replicator: Replicator): Promise<readonly Digest[]> {
   return replicator.kept()
 }
 
-test('who has built them keeps only those that their holder lacks', async () => {
+test('the builder retains only the images that the replica holder lacks', async () => {
   start('server', ALL.toReversed(), [version(150)])
   const laptop = start('laptop', ALL)
   expect(await keptBy(laptop)).toEqual([version(150).image])
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('an image that its holder has not heard of is not taken to be there', async () => {
+test('does not count an image as replicated if its holder does not know of it', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('a holder that lacks more than it can name vouches for nothing', async () => {
+test('counts no replicas on a holder that lacks more images than it can list', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })
 
-test('a holder that has lost a chunk vouches for that image no more', async () => {
+test('stops counting a replica after its holder loses a chunk', async () => {
   const lacking: WantedCopies[] = []
   const replicator = start('server', ALL, lacking)
   const laptop = start('laptop', ALL)

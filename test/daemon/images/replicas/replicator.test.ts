@@ -6,7 +6,7 @@ import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { member } from '../../host/handlers/support.ts'
 import { quiet } from '../../network/support.ts'
 
-// Some members that look at each other's vitals, with a swarm that brings an image whole as soon as anybody has it.
+// Members that see each other's health reports. A download completes as soon as any member has the image.
 
 const IMAGE = sha256(Buffer.from('image'))
 const CHUNK = sha256(Buffer.from('chunk'))
@@ -67,7 +67,7 @@ function add(name: string, change: Partial<MemberSnapshot> = {}): Node {
       },
       has: () => node.has,
       hasRoom: async bytes => bytes <= node.room,
-      // What each says of itself is known to all at once.
+      // Health reports reach all members instantly.
       members: () =>
         nodes.map(({ view, has, replicator }) => ({ ...view, whole: has ? [IMAGE] : [], full: replicator.isFull() })),
       now: () => Date.now(),
@@ -88,7 +88,7 @@ const retaining = (): NodeId[] =>
 const lineUp = (): readonly NodeId[] => nodes[0]!.replicator.status(IMAGE)!.holders.map(({ node }) => node)
 const seconds = (count: number) => vi.advanceTimersByTimeAsync(count * 1_000)
 
-test('the image is with as many as were asked for, and whoever else has it keeps it until then', async () => {
+test('the builder retains an image until it reaches its replica count', async () => {
   for (const name of ['a', 'b', 'c', 'd', 'e']) add(name)
   want(2)
   const builder = nodes.find(({ id }) => !lineUp().includes(id))!
@@ -103,7 +103,7 @@ test('the image is with as many as were asked for, and whoever else has it keeps
   expect(nodes[0]!.replicator.status(IMAGE)).toBeUndefined()
 })
 
-test('who dies is replaced by the next in line, but not who is only starting again', async () => {
+test('replaces a failed replica holder, but not a holder that is only restarting', async () => {
   for (const name of ['a', 'b', 'c', 'd']) add(name).has = name === 'a'
   want(2)
   await seconds(1)
@@ -126,7 +126,7 @@ test('who dies is replaced by the next in line, but not who is only starting aga
   expect(lineUp()).not.toContain(gone.id)
 })
 
-test('who has no room says so, and the next in line keeps it; with room again it takes its place', async () => {
+test('skips a holder whose store is full and uses it again once it has space', async () => {
   for (const name of ['a', 'b', 'c', 'd']) add(name)
   want(2)
   const [first] = lineUp()
@@ -146,7 +146,7 @@ test('who has no room says so, and the next in line keeps it; with room again it
   expect(lineUp()).toContain(full.id)
 })
 
-test('members that are mostly away keep nothing', async () => {
+test('places no replicas on intermittent members', async () => {
   add('a').has = true
   add('b', { class: 'intermittent' })
   want(2)

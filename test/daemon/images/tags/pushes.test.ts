@@ -44,7 +44,7 @@ beforeEach(() => {
 })
 afterEach(() => pushes.stop())
 
-test('a tag stands after a restart, whatever the clock says then', async () => {
+test('a tag survives a restart even if the clock went back', async () => {
   pushes = await opened()
   await tag('v1')
   await pushes.stop()
@@ -53,7 +53,7 @@ test('a tag stands after a restart, whatever the clock says then', async () => {
   expect(pushes.resolve('shop', 'prod')?.body.pushed.image).toBe(image('v1'))
 })
 
-test('a tag that could not be written down does not stand, and says so however often it is tried', async () => {
+test('fails every push and keeps the old tag while the disk is full', async () => {
   pushes = await opened()
   await tag('v1')
   await pushes.stop()

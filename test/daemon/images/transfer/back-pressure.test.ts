@@ -25,7 +25,7 @@ const contents = Array.from({ length: 500 }, (_, at) => Buffer.from(`chunk ${at}
 const index: readonly ChunkRef[] = contents.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
 const image = { digest: sha256(Buffer.from('image')), index, manifest: { name: 'shop', version: '1' } } as StoredImage
 
-/** A channel whose other end says `messages`, and whose frames are taken when `take` says so. */
+/** A channel whose peer sends `messages`. Each send completes when `take` resolves. */
 function channel(messages: AsyncIterable<SwarmMessage>, take: () => Promise<void>) {
   const sent: SwarmMessage[] = []
   let read = 0
@@ -50,7 +50,7 @@ function channel(messages: AsyncIterable<SwarmMessage>, take: () => Promise<void
 
 const never = new Promise<never>(() => {})
 
-test('a peer that sends chunks faster than the disk takes them is read no further', async () => {
+test('stops reading from a peer that sends chunks faster than the disk writes them', async () => {
   const flood = channel(
     (async function* () {
       yield { type: 'bitmap', has: new Uint8Array(63).fill(255), patches: false } as const
@@ -85,7 +85,7 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
   )
   await eventually('chunks on their way to the disk', () => putting >= 192)
   for (let turn = 0; turn < 100; turn++) await nextTurn()
-  // 12 MiB, where each counts for 64 KiB at least.
+  // 12 MiB, with each chunk counted as at least 64 KiB.
   expect(putting).toBe(192)
   expect(flood.read()).toBe(193)
   stop.abort()
@@ -94,33 +94,30 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
 
 test.each([
   ['before the image is open', 1, false],
-  ['of a chunk before the first', -1, true],
-  ['of a chunk after the last', 500, true],
-])(
-  'a peer that says what it has in the place %s is not one of ours, and nothing is kept of it',
-  async (_, index, open) => {
-    const bad = channel(
-      (async function* () {
-        if (open) yield { type: 'open', image: image.digest, accepts: [] } as const
-        yield { type: 'like', index, salt: new Uint8Array(8), names: new Uint8Array(8) } as const
-        await never
-      })(),
-      async () => {},
-    )
-    await serve(bad.channel, {
-      store: { image: (_: Digest) => image, has: () => false } as unknown as ImageStore,
-      traffic: createTraffic(),
-      throttle: unthrottled,
-      hints: createReceivedHints(() => millis(Date.now())),
-      log: quiet,
-      superSeederOf: ({ index }) => createSuperSeeder(index.length),
-      opened: () => () => {},
-    })
-    expect(bad.read()).toBe(open ? 2 : 1)
-  },
-)
+  ['for a negative chunk index', -1, true],
+  ['for a chunk index past the end', 500, true],
+])('stops serving a peer that sends a delta hint %s', async (_, index, open) => {
+  const bad = channel(
+    (async function* () {
+      if (open) yield { type: 'open', image: image.digest, accepts: [] } as const
+      yield { type: 'like', index, salt: new Uint8Array(8), names: new Uint8Array(8) } as const
+      await never
+    })(),
+    async () => {},
+  )
+  await serve(bad.channel, {
+    store: { image: (_: Digest) => image, has: () => false } as unknown as ImageStore,
+    traffic: createTraffic(),
+    throttle: unthrottled,
+    hints: createReceivedHints(() => millis(Date.now())),
+    log: quiet,
+    superSeederOf: ({ index }) => createSuperSeeder(index.length),
+    opened: () => () => {},
+  })
+  expect(bad.read()).toBe(open ? 2 : 1)
+})
 
-test('a peer that does not read is told of new chunks in one message, when it reads again', async () => {
+test('batches chunk announcements while a peer is not reading', async () => {
   let reads = (): void => {}
   let reading = Promise.resolve()
   const deaf = channel(

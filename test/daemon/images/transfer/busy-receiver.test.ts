@@ -33,13 +33,13 @@ async function grantsNeeded(lateMs: (quarter: number) => number) {
   return grants
 }
 
-test('a receiver whose timers are always late opens its window in spite of the delay', async () => {
+test("grows the window despite high delay when the receiver's timers are always late", async () => {
   expect(await grantsNeeded(() => 250)).toBeLessThan(40)
 })
 
 test.each([
   ['punctual', () => 0],
   ['late only now and then', (quarter: number) => (quarter % 5 === 4 ? 500 : 0)],
-])('a receiver whose timers are %s takes the delay for a queue, and keeps its window small', async (_, lateMs) => {
+])('treats delay as congestion and keeps the window small when timers are %s', async (_, lateMs) => {
   expect(await grantsNeeded(lateMs)).toBeGreaterThan(200)
 })

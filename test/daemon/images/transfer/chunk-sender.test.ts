@@ -17,7 +17,7 @@ import { chunksIn, unthrottled } from './support.ts'
 const contents = Array.from({ length: 20 }, (_, at) => randomBytes(100_000 + at))
 const index = contents.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
 
-/** `sent` has for each message the good chunks that it holds, or else its type. Nothing in it waits for more than a turn of the loop. */
+/** `sent` lists each message's verified chunks, or else its type. Everything settles in one event loop turn. */
 function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   const held = new Map(contents.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))
   const sent: (number[] | string)[] = []
@@ -49,28 +49,28 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   return { sender, sent, checksums, held, borrowed }
 }
 
-test('chunks that follow each other go together, up to half a mebibyte', async () => {
+test('batches consecutive chunks into messages of up to 512 KiB', async () => {
   const { sender, sent } = sending(['runs'])
   sender.request([3, 4, 5, 6, 7, 8, 9, 1, 12, 13])
   await nextTurn()
   expect(sent).toEqual([[3, 4, 5, 6, 7], [8, 9], [1], [12, 13]])
 })
 
-test('with the checksum of each', async () => {
+test('sends a checksum with each chunk', async () => {
   const { sender, checksums } = sending(['runs'])
   sender.request([3, 4, 5, 1])
   await nextTurn()
   expect(checksums).toEqual([3, 4, 5, 1].map(at => crc32(contents[at]!)))
 })
 
-test('to a peer that knows nothing of runs they go one by one', async () => {
+test('sends chunks singly to a peer that does not support batches', async () => {
   const { sender, sent } = sending([])
   sender.request([3, 4, 5])
   await nextTurn()
   expect(sent).toEqual([[3], [4], [5]])
 })
 
-test('what is cancelled or gone in the middle of a run takes nothing else along', async () => {
+test('sends the rest of a batch when one chunk is cancelled or missing', async () => {
   const { sender, sent, held } = sending(['runs'])
   held.delete(index[11]!.digest)
   sender.request([3, 4, 5, 10, 11, 12])
@@ -79,14 +79,14 @@ test('what is cancelled or gone in the middle of a run takes nothing else along'
   expect(sent).toEqual([[3], [5], [10], 'refused', [12]])
 })
 
-test('a peer that asks for all and reads nothing holds two runs', async () => {
+test('buffers at most two batches for a peer that does not read', async () => {
   const { sender, borrowed } = sending(['runs'], new Promise(() => {}))
   sender.request([...index.keys()])
   await nextTurn()
   expect(borrowed).toHaveLength(2)
 })
 
-test('nor is more read for one that cancels all that it asks for', async () => {
+test('buffers at most two batches for a peer that keeps requesting and cancelling', async () => {
   const { sender, borrowed } = sending(['runs'], new Promise(() => {}))
   for (let times = 0; times < 20; times++) {
     sender.request([3, 4, 5])

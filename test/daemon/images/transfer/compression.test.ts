@@ -21,13 +21,13 @@ import { chunksIn, unpaced, unthrottled } from './support.ts'
 
 const brotli = (bytes: Uint8Array, window: number): Uint8Array =>
   brotliCompressSync(bytes, { params: { [constants.BROTLI_PARAM_LGWIN]: window, [constants.BROTLI_PARAM_QUALITY]: 4 } })
-/** Text of a few words, as long as wanted. */
+/** Compressible text of varying length. */
 const words = fc
   .array(fc.constantFrom('image', 'chunk', 'fleet', '{}', '\n  ', '0'), { minLength: 400, maxLength: 4000 })
   .map(parts => Buffer.from(parts.join(' ')))
 
-describe('a packed chunk', () => {
-  test('is smaller and the same when it is unpacked', async () => {
+describe('chunk compression', () => {
+  test('shrinks text and round-trips it', async () => {
     await fc.assert(
       fc.asyncProperty(words, async bytes => {
         expect(looksCompressible(bytes)).toBe(true)
@@ -39,7 +39,7 @@ describe('a packed chunk', () => {
     )
   })
 
-  test('is made off the event loop, so that probes are answered meanwhile', async () => {
+  test('compresses without blocking the event loop', async () => {
     const order: string[] = []
     const packed = compress(Buffer.from(randomBytes(CHUNK.max / 2).toString('hex'))).then(() => order.push('packed'))
     await new Promise(resolve => setImmediate(resolve)).then(() => order.push('turn'))
@@ -47,7 +47,7 @@ describe('a packed chunk', () => {
     expect(order).toEqual(['turn', 'packed'])
   })
 
-  test('has the length that it should have, or is none', async () => {
+  test('rejects data that decompresses to the wrong length', async () => {
     const mebibytes = Buffer.alloc(64 * 2 ** 20)
     expect(await decompress(brotli(mebibytes, 18), CHUNK.max)).toBeUndefined()
     expect(await decompress(brotli(Buffer.alloc(CHUNK.max + 1), 18), CHUNK.max)).toBeUndefined()
@@ -55,11 +55,11 @@ describe('a packed chunk', () => {
     expect((await decompress(brotli(Buffer.alloc(CHUNK.max), 18), CHUNK.max))?.byteLength).toBe(CHUNK.max)
   })
 
-  test('asks for no larger window than the largest chunk', async () => {
+  test('rejects a Brotli window larger than the maximum chunk size', async () => {
     expect(await decompress(brotli(Buffer.alloc(CHUNK.max), 24), CHUNK.max)).toBeUndefined()
   })
 
-  test('is nothing or of the right length, whatever the bytes', async () => {
+  test('decompresses corrupt input to the expected length or to undefined', async () => {
     const length = 5000
     const good = brotli(Buffer.from('chunk '.repeat(1000).slice(0, length)), 18)
     await fc.assert(
@@ -72,7 +72,7 @@ describe('a packed chunk', () => {
     )
   })
 
-  test('is not tried of what is random or was compressed before', async () => {
+  test('skips random and already compressed data', async () => {
     expect(looksCompressible(randomBytes(64 * 1024))).toBe(false)
     const text = Buffer.from(randomBytes(48 * 1024).toString('base64'))
     expect(looksCompressible(text)).toBe(true)
@@ -82,9 +82,9 @@ describe('a packed chunk', () => {
   })
 })
 
-describe('whether packing pays', () => {
+describe('adaptive compression', () => {
   const CHUNK_SIZE = 64 * 1024
-  /** Sends chunks over a link while the next one is packed, and gives the time and how many of the last hundred were packed. */
+  /** Simulates pipelined compression and sending. Returns the time, and how many of the last 100 were compressed. */
   const transfer = (link: number, packer: number, share: number, count = 1000) => {
     const pays = createCompressionPolicy(0)
     let now = 0
@@ -99,12 +99,12 @@ describe('whether packing pays', () => {
   }
   const perMs = (megabytes: number): number => megabytes * 1000
 
-  test('everything is packed for a slow link, and hardly more than the first mebibyte for a fast one', () => {
+  test('keeps compressing on a slow link and stops on a fast link', () => {
     expect(transfer(perMs(4), perMs(50), 0.35).packedOfLast).toBe(100)
     expect(transfer(perMs(110), perMs(50), 0.35).packedOfLast).toBe(0)
   })
 
-  test('nowhere does it take a tenth longer than the better of the two ways, but for a few mebibytes to find out', () => {
+  test('stays within 10% of the faster mode, apart from a few MiB of probing', () => {
     const rate = fc.double({ min: 0.5, max: 1500, noNaN: true }).map(perMs)
     fc.assert(
       fc.property(rate, rate, fc.double({ min: 0.1, max: 0.95, noNaN: true }), (link, packer, share) => {
@@ -112,7 +112,7 @@ describe('whether packing pays', () => {
         const plain = bytes / link
         const packed = Math.max(bytes / packer, (bytes * share) / link)
         const findingOut = (4 * 2 ** 20) / Math.min(link, packer)
-        // The packer has to be a third faster than the link before it is tried again: below that plain is kept.
+        // Compression is retried only if the compressor is a third faster than the link.
         const best = packer * 0.75 > link ? Math.min(plain, packed) : plain
         expect(transfer(link, packer, share).time).toBeLessThanOrEqual(1.1 * best + findingOut)
       }),
@@ -120,7 +120,7 @@ describe('whether packing pays', () => {
     )
   })
 
-  test('returns to plain chunks after a stall, although a busy receiver takes packed ones slowly', () => {
+  test('stops compressing after a stall, even if the receiver decompresses slowly', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
     for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
@@ -134,7 +134,7 @@ describe('whether packing pays', () => {
     expect(packed).toBeLessThan(100)
   })
 
-  test('a peer that wants little is sent packed chunks again', () => {
+  test('resumes compressing when throughput drops', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
     for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
@@ -193,7 +193,7 @@ describe('chunks on a channel', () => {
     return { done, stop, traffic }
   }
 
-  test('are packed where that makes them smaller, and arrive as they were', async () => {
+  test('compresses chunks that shrink and delivers all chunks intact', async () => {
     const [ours, theirs] = pair()
     const sender = createTraffic()
     void serve(theirs, {
@@ -216,7 +216,7 @@ describe('chunks on a channel', () => {
     expect(received).toBeLessThan(70_000 + (size - 70_000) / 3)
   })
 
-  test('are plain for a peer that does not say that it unpacks them', async () => {
+  test('sends uncompressed chunks to a peer that does not advertise compression', async () => {
     const [ours, theirs] = pair()
     void serve(theirs, {
       store: storeOf(contents).store,
@@ -234,7 +234,7 @@ describe('chunks on a channel', () => {
     expect(types).toEqual(['bitmap', 'chunk', 'chunk', 'chunk'])
   })
 
-  test('that are packed and something else are taken from nobody, and who sends one is banned', async () => {
+  test('discards an invalid compressed chunk and bans the sender', async () => {
     for (const bytes of [brotli(Buffer.alloc(64 * 2 ** 20), 18), contents[1]!, brotli(contents[0]!, 18)]) {
       const [ours, theirs] = pair()
       const { held, store } = storeOf([])

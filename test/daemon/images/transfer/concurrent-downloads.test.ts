@@ -20,7 +20,7 @@ test('a chunk is reserved while a running download has requested it at any posit
   expect(downloads.isRequested(A)).toBe(false)
 })
 
-test('part of a chunk is progress for the downloads that wait for it, and for no others', () => {
+test('a partial chunk counts as progress only for downloads that need that chunk', () => {
   const downloads = new ConcurrentDownloads()
   const all = [downloadOf([[A, [0]]], [0]), downloadOf([[A, [3]]]), downloadOf([[B, [0]]])]
   for (const each of all) downloads.add(each)

@@ -19,7 +19,7 @@ import { eventually } from '../../../support/wait.ts'
 import { quiet } from '../../network/support.ts'
 import { chunksIn, unpaced, unthrottled } from './support.ts'
 
-// A version is here, the next one comes: what is in both travels once, also where a chunk is not the same.
+// Data shared with a stored version is not transferred again, even within a chunk that has changed.
 
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 const old = Array.from({ length: 12 }, (_, at) => bytesNamed(`chunk ${at}`, 60_000))
@@ -51,7 +51,7 @@ function storeOf(images: readonly StoredImage[], chunks: readonly Uint8Array[]) 
   return { held, store }
 }
 
-/** Fetches the second version onto a host that has `before`; `change` stands between the two ends. */
+/** Fetches the second version onto a host that has `before`. `change` rewrites messages in transit. */
 async function fetchNext(
   before: readonly Uint8Array[],
   change: (message: SwarmMessage) => SwarmMessage = message => message,
@@ -107,13 +107,13 @@ async function fetchNext(
   }
 }
 
-test('of a chunk that was edited comes little more than the edit, and it is the chunk to the byte', async () => {
+test('transfers an edited chunk as a small patch and reconstructs it exactly', async () => {
   const { types, received } = await fetchNext(old)
   expect(types.filter(type => type === 'patch')).toHaveLength(changed.length)
   expect(received).toBeLessThan(changed.length * 5_000)
 })
 
-test('a peer that does not know of it sends chunks whole', async () => {
+test('downloads full chunks from a peer that does not support patches', async () => {
   const { types, received } = await fetchNext(old, message =>
     message.type === 'bitmap' ? { ...message, patches: false } : message,
   )
@@ -121,12 +121,12 @@ test('a peer that does not know of it sends chunks whole', async () => {
   expect(received).toBe(sizeOf(changed))
 })
 
-test('nothing is said of an image that has nothing in common', async () => {
+test('sends no delta hints when the versions share no chunks', async () => {
   const { types } = await fetchNext(Array.from({ length: 12 }, (_, at) => bytesNamed(`other ${at}`, 60_000)))
   expect(types).not.toContain('like')
 })
 
-test('a patch that makes something else is asked for once more, whole, and nobody is banned for it', async () => {
+test('refetches the full chunk after an invalid patch, without banning the peer', async () => {
   const { types, banned } = await fetchNext(old, message =>
     message.type === 'patch' ? { ...message, length: 0, bytes: randomBytes(50) } : message,
   )
@@ -134,7 +134,7 @@ test('a patch that makes something else is asked for once more, whole, and nobod
   expect(banned).toBeUndefined()
 })
 
-test('what was compared with may be gone when the patch comes', async () => {
+test('completes the download if a base chunk is deleted before its patch arrives', async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,
@@ -149,7 +149,7 @@ test('what was compared with may be gone when the patch comes', async () => {
   expect(types).toContain('patch')
 })
 
-/** The patch with one byte of the rest changed: it makes as many bytes, but others. */
+/** Changes one literal byte of a patch, so the result has the right length but the wrong content. */
 const spoilt = (message: SwarmMessage): SwarmMessage => {
   if (message.type !== 'patch' || message.length > 0) return message
   const [steps, rest] = decode(message.bytes, LIMITS.channelFrame) as [number[], Uint8Array]
@@ -158,17 +158,17 @@ const spoilt = (message: SwarmMessage): SwarmMessage => {
   return { ...message, bytes: encode([steps, other]) }
 }
 
-test('a peer whose patches are wrong is told of nothing more after some, and named', async () => {
+test('stops sending hints to a peer after three invalid patches and logs a warning', async () => {
   const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
-  // Of sixty: those that were on their way, a mebibyte and some.
+  // Of 60 possible hints, only those already in flight are sent: a little over 1 MiB of chunks.
   expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
   expect(warnings).toEqual([expect.stringMatching(/sent 3 patches that failed verification/)])
   expect(banned).toBeUndefined()
 })
 
-test('what somebody else has brought when a patch turns out to be wrong is not asked for again', async () => {
+test('does not refetch a chunk after an invalid patch if it was stored meanwhile', async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,
@@ -184,7 +184,7 @@ test('what somebody else has brought when a patch turns out to be wrong is not a
   expect(types).not.toContain('chunk')
 })
 
-test('a patch that is longer than its chunk is not looked at', async () => {
+test('rejects a patch that is longer than its chunk', async () => {
   const [before, chunk] = [randomBytes(600), randomBytes(600)]
   const image = imageOf('2', [chunk])
   const hints = createDeltaHints(image, storeOf([image, imageOf('1', [before])], [before]).store)
@@ -192,13 +192,13 @@ test('a patch that is longer than its chunk is not looked at', async () => {
   expect(await hints.patched({ type: 'patch', index: 0, length: 0, bytes: byteForByte })).toBeUndefined()
 })
 
-describe('a peer that answers nothing', () => {
+describe('a stalled peer', () => {
   const before = Array.from({ length: 800 }, () => randomBytes(60))
   const after = before.map((bytes, at) => (at % 2 === 1 ? randomBytes(60) : bytes))
   const image = imageOf('2', after)
   const never = new Promise<never>(() => {})
 
-  /** `answer`: what it says once it was asked, after which it reads nothing more. */
+  /** The peer replies to the first request with `answer`, and then stops reading. */
   function ask(answer: (indexes: readonly number[]) => readonly SwarmMessage[]) {
     const said: SwarmMessage[] = []
     let read = 0
@@ -252,14 +252,14 @@ describe('a peer that answers nothing', () => {
     return { said, request, read: () => read, ended }
   }
 
-  test('is told of so many chunks and not more, however small they are', async () => {
+  test('caps outstanding hints at MAX_HINTS, however small the chunks', async () => {
     const { said, request, ended } = ask(() => [])
     expect((await request).length).toBeGreaterThan(300)
     expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_HINTS)
     await ended()
   })
 
-  test('and sends wrong patches holds no room of what is on its way to the disk', async () => {
+  test('invalid patches do not use up the disk write window', async () => {
     const { request, read, ended } = ask(indexes =>
       indexes.slice(0, 100).map(index => ({ type: 'patch', index, length: 0, bytes: randomBytes(9) })),
     )

@@ -11,11 +11,11 @@ import { nodeNumber } from '../../../membership/support.ts'
 import { quiet } from '../../network/support.ts'
 import { unpaced, unthrottled } from './support.ts'
 
-// Chunks that come by another way than the one on which this download asked for them.
+// Chunks that reach the store other than by this download's requests.
 
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 
-/** Fetches an image of these contents from a peer that says this much. `here` is the disk, `told` what others hear of. */
+/** Fetches an image from a peer that sends `says`. `here` is the store; `told` lists the announced chunks. */
 function fetched(contents: readonly string[], says: readonly SwarmMessage[], more: Partial<DownloadInit> = {}) {
   const here = new Set<Digest>()
   const cached = new Set<Digest>()
@@ -66,14 +66,14 @@ function fetched(contents: readonly string[], says: readonly SwarmMessage[], mor
   return { done, here, cached, told, index }
 }
 
-test('a fetch that nobody serves ends when a bundle has brought the image', async () => {
+test('a download without peers completes when a bundle import supplies the chunks', async () => {
   const { done, here, told, index } = fetched(['a', 'b', 'c'], [])
   for (const { digest } of index) here.add(digest)
   await done
   expect(told.toSorted()).toEqual([0, 1, 2])
 })
 
-test('a chunk that an image has twice comes once, and others are told of both places', async () => {
+test('downloads a duplicated chunk once and announces both indexes', async () => {
   const chunk = (index: number, text: string): SwarmMessage => ({ type: 'chunk', index, bytes: Buffer.from(text) })
   const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])
@@ -82,10 +82,10 @@ test('a chunk that an image has twice comes once, and others are told of both pl
 })
 
 test.each([
-  ['nobody', {}, 0],
+  ['none', {}, 0],
   ['a peer', { downloaders: () => [PEER] }, 1],
-  ['whoever wants this part', { wanted: () => true }, 1],
-])('where %s is about to read a chunk, the system is told so', async (_, more, inCache) => {
+  ['a local reader', { wanted: () => true }, 1],
+])('keeps a chunk in the page cache only if it has a waiting reader: %s', async (_, more, inCache) => {
   const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
   await done

@@ -11,7 +11,7 @@ function listener() {
   return { heard, news }
 }
 
-test('what a peer lacks it hears of within a tenth of a second, in one message with what it has', async () => {
+test('flushes all announcements within 100 ms if the peer lacks one of the chunks', async () => {
   const { heard, news } = listener()
   news.announce(1, true)
   news.announce(2, false)
@@ -20,7 +20,7 @@ test('what a peer lacks it hears of within a tenth of a second, in one message w
   expect(heard).toEqual([{ type: 'has', indexes: [1, 2, 3] }])
 })
 
-test('what it has itself it hears of once a second, and all of it', async () => {
+test('announces chunks that the peer already has in one batch per second', async () => {
   const { heard, news } = listener()
   for (let at = 0; at < 30; at++) {
     news.announce(at, true)
@@ -31,7 +31,7 @@ test('what it has itself it hears of once a second, and all of it', async () => 
   expect(heard.flatMap(message => (message.type === 'has' ? message.indexes : []))).toEqual([...Array(30).keys()])
 })
 
-test('nothing is told once it is closed', async () => {
+test('sends no announcements after close', async () => {
   const { heard, news } = listener()
   news.announce(1, false)
   news.close()

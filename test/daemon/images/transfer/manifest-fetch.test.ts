@@ -23,13 +23,13 @@ import { nodeNumber } from '../../../membership/support.ts'
 import { manifestOf } from '../../../support/manifest.ts'
 import { quiet } from '../../network/support.ts'
 
-// What an image is, from one provider: its index comes in short where most of its chunks are known.
+// Fetching a manifest and its index from one provider. The index is abbreviated if most chunks are known.
 
 const some = (count: number): ChunkRef[] =>
   Array.from({ length: count }, () => ({ digest: sha256(randomBytes(8)), length: 60_000 }))
 const old = some(2_000)
 
-/** `answer` stands for the provider. Gives the index that was learnt, the questions, and the bytes of the answers. */
+/** `answer` plays the provider. Returns the requests and the total size of the responses. */
 async function learn(
   next: readonly ChunkRef[],
   known: readonly ChunkRef[],
@@ -77,7 +77,7 @@ async function learn(
 
 const changed = [...old.slice(0, 700), ...some(3), ...old.slice(703, 1_500), ...some(1), ...old.slice(1_500)]
 
-test('of an index of which most is known come six bytes a chunk, and all of what is not', async () => {
+test('fetches six-byte digest prefixes, then full index entries only for unknown chunks', async () => {
   const { questions, bytes } = await learn(changed, old)
   expect(questions.map(({ runs }) => runs)).toEqual([
     [],
@@ -89,25 +89,25 @@ test('of an index of which most is known come six bytes a chunk, and all of what
   expect(bytes).toBeLessThan(2_001 * 6 + 2_000)
 })
 
-test('a host that knows no image asks for all of it at once, and so does one to which most of it is new', async () => {
+test('requests the full index when most or all chunks are unknown', async () => {
   expect((await learn(changed, [])).questions).toMatchObject([{ short: false }])
   expect((await learn(changed, some(50))).questions).toMatchObject([{ short: true }, { short: false, runs: [] }])
 })
 
-test('a provider that does not know the short form is understood', async () => {
+test('accepts a full index from a provider that does not support digest prefixes', async () => {
   const { questions } = await learn(changed, old, (index, { part }) =>
     indexResponse(index, { part, short: false, runs: [] }),
   )
   expect(questions).toHaveLength(1)
 })
 
-test('where another chunk goes by the same name, the index comes in full', async () => {
+test('falls back to the full index on a digest prefix collision', async () => {
   const twin = { digest: `${changed[701]!.digest.slice(0, 12)}${'0'.repeat(52)}` as Digest, length: 1 }
   const { questions } = await learn(changed, [...old, twin])
   expect(questions.at(-1)).toMatchObject({ short: false, runs: [] })
 })
 
-test('a provider that gives too little, or something else, in short is asked for all of it', async () => {
+test('falls back to the full index if the abbreviated index is truncated or corrupt', async () => {
   for (const change of [
     (bytes: Uint8Array) => bytes.subarray(0, bytes.byteLength - 7),
     (bytes: Uint8Array) => randomBytes(bytes.byteLength),
@@ -121,7 +121,7 @@ test('a provider that gives too little, or something else, in short is asked for
   }
 })
 
-test('thousands of gaps are asked for in turns', async () => {
+test('requests missing index ranges in batches of 512', async () => {
   const fresh = some(2_000)
   const { questions } = await learn(
     old.map((ref, at) => (at % 3 === 0 ? fresh[at]! : ref)),
@@ -130,13 +130,13 @@ test('thousands of gaps are asked for in turns', async () => {
   expect(questions.length).toBe(1 + Math.ceil(667 / 512))
 })
 
-test('an answer is never longer than a part, whatever is asked for', () => {
+test('bounds the size of an index response for any request', () => {
   const runs = Array.from({ length: 512 }, () => [0, 2 ** 40] as const)
   expect(indexResponse(some(200), { part: 0, short: false, runs }).part.byteLength).toBeLessThan(1_000_000)
   expect(indexResponse(some(5), { part: 2 ** 50, short: true, runs: [] }).part.byteLength).toBe(0)
 })
 
-test('a host that cannot take it in says so at once, and blames nobody', async () => {
+test('fails without retrying when the local disk is full', async () => {
   const manifest = encodeManifest(manifestOf(old))
   let asked = 0
   const learning = createManifestFetcher({
@@ -164,7 +164,7 @@ test('a host that cannot take it in says so at once, and blames nobody', async (
   expect(asked).toBe(1)
 })
 
-test('asks every provider before it asks one again that has timed out', async () => {
+test('tries every provider before retrying a provider that timed out', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const providers = [2, 3, 4, 5, 6, 7].map(nodeNumber)

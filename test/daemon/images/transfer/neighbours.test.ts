@@ -13,7 +13,7 @@ const around = (seed: number) => ({ network: { links: () => near }, random: seed
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-test('those that there is a link to come first, each group in random order', () => {
+test('orders connected peers first and shuffles both groups', () => {
   const orders = new Set<string>()
   for (let seed = 1; seed <= 20; seed++) {
     const order = linkedFirst(around(seed), [...far, ...near])
@@ -24,13 +24,13 @@ test('those that there is a link to come first, each group in random order', () 
   expect(orders.size).toBeGreaterThan(10)
 })
 
-test('an image that a neighbour has is waited for by nobody', async () => {
+test('does not delay a download when a neighbour has the image', async () => {
   const providers = () => [far[0]!, near[1]!]
   await untilNeighbourHas({ ...around(1), groupSize: () => 100, providers }, image, new AbortController().signal)
   expect(vi.getTimerCount()).toBe(0)
 })
 
-test('of many hosts that want an image of one that few know, each waits for a neighbour until chance has it call, or until one has it', async () => {
+test('staggers downloads from distant providers until a neighbour has the image', async () => {
   let has = far.slice(0, 1)
   let over = 0
   const hosts = { ...around(1), groupSize: () => 100, providers: () => has }
@@ -39,7 +39,7 @@ test('of many hosts that want an image of one that few know, each waits for a ne
       over += 1
     }),
   )
-  // Two calls a second for the one that has it, and for each of three; and some whose own time is over.
+  // Two dials per second per provider, plus the hosts whose wait has timed out.
   await vi.advanceTimersByTimeAsync(3_000)
   const [early] = [over]
   expect(early).toBeGreaterThan(3)
@@ -53,14 +53,14 @@ test('of many hosts that want an image of one that few know, each waits for a ne
   await Promise.all(all)
 })
 
-test('a neighbour that never wants the image is waited for half a minute at most', async () => {
+test('waits at most 30 seconds for a neighbour to get the image', async () => {
   const hosts = { ...around(1), groupSize: () => 1e6, providers: () => far }
   const all = Array.from({ length: 20 }, () => untilNeighbourHas(hosts, image, new AbortController().signal))
   await vi.advanceTimersByTimeAsync(30_500)
   await Promise.all(all)
 })
 
-test('who gives up waits no longer, and nobody waits for what nobody has', async () => {
+test('stops waiting for a neighbour on abort, or if the image has no provider', async () => {
   const cancel = new AbortController()
   const hosts = { ...around(1), groupSize: () => 1e6 }
   const waiting = untilNeighbourHas({ ...hosts, providers: () => far }, image, cancel.signal)

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { payloadOf, wireSize } from '../../../../daemon/images/transfer/overhead.ts'
 
-test('a part is never longer than there is room for on the wire, and at most a record of TLS shorter', () => {
+test("payloadOf fits the wire size and wastes at most one TLS record's overhead", () => {
   fc.assert(
     fc.property(fc.integer({ min: 200, max: 128 * 1024 }), wire => {
       const bytes = payloadOf(wire)
@@ -13,7 +13,7 @@ test('a part is never longer than there is room for on the wire, and at most a r
   )
 })
 
-test('one full segment costs what the kernel counts for it', () => {
+test('wireSize counts a full TCP segment as 1514 bytes', () => {
   // 1448 bytes of TCP, of which TLS takes 22 and the message 20.
   expect(wireSize(1_448 - 22 - 20)).toBe(1_514)
   expect(wireSize(1_448 - 22 - 20 + 1)).toBe(1_514 + 1 + 66)

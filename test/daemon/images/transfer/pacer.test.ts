@@ -23,7 +23,7 @@ async function fast(): Promise<Pacer> {
   }
   return pacer
 }
-/** Three seconds in which little comes. */
+/** Simulates three seconds of low throughput. */
 function trickle(pacer: Pacer, busy: boolean): void {
   for (let step = 0; step < 30; step++) {
     now += 100
@@ -32,13 +32,13 @@ function trickle(pacer: Pacer, busy: boolean): void {
   }
 }
 
-test('that a fast link became a slow one is found while another download waits for nothing', async () => {
+test('detects that a fast link has slowed even while another download is idle', async () => {
   const pacer = await fast()
   trickle(pacer, true)
   expect(pacer.free).toBe(false)
 })
 
-test('where no download waits for anything, that little comes says nothing of the link', async () => {
+test('does not treat a link as slow while all downloads are idle', async () => {
   const pacer = await fast()
   pacer.heard(BUSY, 0, true)
   pacer.heard(BUSY, 0, false)
@@ -46,7 +46,7 @@ test('where no download waits for anything, that little comes says nothing of th
   expect(pacer.free).toBe(true)
 })
 
-test('of a chunk that came packed nothing more is waited for, and others may send at once', async () => {
+test('passes credit left over from a compressed chunk to other senders immediately', async () => {
   const pacer = createPacer(() => millis(now))
   const closing = new AbortController()
   const sender = (peer: number) => {
@@ -70,18 +70,18 @@ test('of a chunk that came packed nothing more is waited for, and others may sen
   const second = sender(3)
   await eventually('that the second waits', () => second.credits.length === 1, { everyMs: 1 })
   now += 10
-  // Less than what it has leave for.
+  // Less than the granted credit.
   first.granter.came(500)
   Object.assign(first.asked, { bytes: 0, chunks: 0 })
   first.granter.consider()
-  // And not when the pacer looks the next time.
+  // The credit must move before the pacer's next tick.
   for (let turn = 0; turn < 20; turn++) await nextTurn()
   expect(first.credits).toEqual([0, 1_400])
   expect(second.credits).toEqual([0, 1_400])
   closing.abort()
 })
 
-test('what is asked for at whatever moment of giving leave for what was before is given leave as well', async () => {
+test('grants credit for a request that races with the previous grant', async () => {
   for (let moment = 0; moment < 40; moment++) {
     const asked = { bytes: 0, chunks: 0 }
     const credits: (number | null)[] = []

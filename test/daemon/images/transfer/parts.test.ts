@@ -40,7 +40,7 @@ const storeOf = (image: StoredImage, chunks: readonly Uint8Array[]) => {
   return { held, store }
 }
 
-/** Fetches the image over one channel; gives what was said on it, in its order, and what is held in the end. */
+/** Fetches the image over one channel. Returns the messages in order and the stored chunks. */
 async function transfer(
   up: Throttle,
   down: Throttle,
@@ -85,21 +85,21 @@ async function transfer(
 const limitOf = (change: Partial<ThrottleLimits>): Throttle =>
   throttled(() => ({ zones: {}, budget: undefined, ...change }))
 
-test('without limits chunks come whole, and nobody speaks of credit', async () => {
+test('sends unsplit chunks and no credit messages when there is no rate limit', async () => {
   const { said, held } = await transfer(unthrottled, unthrottled)
   expect([...held.keys()].sort()).toEqual(index.map(({ digest }) => digest).sort())
   expect(new Set(said.map(({ type }) => type))).toEqual(new Set(['open', 'bitmap', 'request', 'chunk']))
 })
 
-test('and are stored with the checksums that came with them', async () => {
+test('stores chunks with the checksums that the sender supplied', async () => {
   const { held } = await transfer(unthrottled, unthrottled)
   expect(index.map(({ digest }) => held.get(digest)?.checksum)).toEqual(contents.map(bytes => crc32(bytes)))
 })
 
 test.each([
-  ['of all', { total: 200_000 }],
-  ['of a zone', { zones: { far: 200_000 } }],
-] as const)('a limit %s on the way out sends them in parts, which make up the same chunks', async (_, limits) => {
+  ['global', { total: 200_000 }],
+  ['per-zone', { zones: { far: 200_000 } }],
+] as const)('splits chunks into parts and reassembles them under a %s upload limit', async (_, limits) => {
   const { said, held } = await transfer(limitOf(limits), unthrottled)
   for (const { digest } of index) expect(held.has(digest)).toBe(true)
   const types = new Set(said.map(({ type }) => type))
@@ -133,7 +133,7 @@ test("the receiver's budget is charged for the compressed bytes, not for the cre
   expect(tracker.spent().bytes).toBeLessThan(text[0]!.byteLength)
 })
 
-test('a limit on the way in gives credit, and no byte comes without it', async () => {
+test('under a download limit, the sender never exceeds its granted credit', async () => {
   const { said, held } = await transfer(unthrottled, limitOf({ total: 200_000 }))
   for (const { digest } of index) expect(held.has(digest)).toBe(true)
   let credit = 0
@@ -145,7 +145,7 @@ test('a limit on the way in gives credit, and no byte comes without it', async (
   }
 })
 
-test('of a link that nothing is known of little is asked at first, and all of it at once when it turns out to be fast', async () => {
+test('starts a new link with little credit and stops pacing once it proves fast', async () => {
   const many = Array.from({ length: 40 }, () => randomBytes(40_000))
   const { said, held } = await transfer(
     unthrottled,
@@ -173,7 +173,7 @@ test('of a link that nothing is known of little is asked at first, and all of it
   expect(after.some(({ type }) => type === 'chunk')).toBe(true)
 })
 
-test('a limit that is lifted in the middle of a transfer lets the rest pass at once, whole', async () => {
+test('switches to unsplit chunks when the rate limit is lifted mid-transfer', async () => {
   let limits: ThrottleLimits = { total: 10_000, zones: {}, budget: undefined }
   const lifted = setTimeout(() => {
     limits = { zones: {}, budget: undefined }
@@ -189,7 +189,7 @@ test('a limit that is lifted in the middle of a transfer lets the rest pass at o
   expect(said.some(({ type }) => type === 'chunk')).toBe(true)
 })
 
-test('parts without end, empty ones and parts of anything but a chunk are refused', () => {
+test('rejects oversized, empty and non-chunk multi-part messages', () => {
   const half = new Uint8Array(CHUNK.max / 2 + 32)
   const endless = createPartReader()
   expect(endless.take({ type: 'part', last: false, bytes: half })).toBeUndefined()
@@ -205,7 +205,7 @@ test('parts without end, empty ones and parts of anything but a chunk are refuse
   expect(() => createPartReader().take({ type: 'part', last: true, bytes: nested })).toThrow(/is not a chunk/)
 })
 
-test('the longest chunk comes in parts of one byte, and the next one after it', () => {
+test('reassembles a maximum-size chunk from one-byte parts, then reads the next chunk', () => {
   const bytes = randomBytes(CHUNK.max)
   const frame = encodeMessage({ type: 'chunk', index: 70_000, bytes })
   const reader = createPartReader()

@@ -6,7 +6,7 @@ import { millis, type NodeId, seededRandom } from '../../../../protocol/index.ts
 const nodes = (count: number, name = 'peer') => Array.from({ length: count }, (_, at) => `${name} ${at}` as NodeId)
 const SEED = 'seed' as NodeId
 
-/** A download to which everybody opens at once; it has links to all but the seed. */
+/** A download whose dials succeed at once. It has links to every provider except the seed. */
 function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true) {
   const open = new Set<NodeId>()
   const backoff = createPeerBackoff()
@@ -31,7 +31,7 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
   return { open, look, backoff }
 }
 
-test('a seed is called first, then others by and by until they are eight, and who is lost is replaced', () => {
+test('dials a seed first, ramps up to eight peers and replaces a lost peer', () => {
   const { open, look } = downloading([...nodes(15), SEED])
   expect(look(0)).toEqual([SEED])
   expect(look(300)).toHaveLength(2)
@@ -41,18 +41,18 @@ test('a seed is called first, then others by and by until they are eight, and wh
   expect(look(5_500)).toHaveLength(1)
 })
 
-test('neither a crowd nor who lacks little calls a seed in place of a neighbour', () => {
+test('prefers neighbours to a seed in a large swarm or for a small download', () => {
   expect(downloading([...nodes(50), SEED]).look(0)).not.toContain(SEED)
   expect(downloading([...nodes(5), SEED]).look(0, { missing: 2 ** 20 })).not.toContain(SEED)
 })
 
-test('a small download whose neighbours have nothing turns to a seed', () => {
+test('a small download falls back to a seed when its neighbours send no chunks', () => {
   const { look } = downloading([...nodes(15), SEED])
   look(0, { missing: 2 ** 20 })
   expect(look(1_500, { missing: 2 ** 20, idle: 3 })[0]).toBe(SEED)
 })
 
-test('whoever downloads from here is called back, and however many do they leave room for those that it picks', () => {
+test('dials back downloading peers but reserves three connections for other providers', () => {
   const { open, look } = downloading(nodes(30))
   const downloaders = nodes(40, 'taker')
   for (let now = 0; now < 5_000; now += 100) look(now, { downloaders })
@@ -60,31 +60,31 @@ test('whoever downloads from here is called back, and however many do they leave
   expect([...open].filter(peer => !downloaders.includes(peer))).toHaveLength(3)
 })
 
-test('more are called while nothing comes', () => {
+test('dials more peers, up to the limit, while a download is idle', () => {
   const { open, look } = downloading(nodes(30))
   for (let idle = 0; idle <= 20; idle++) look(500 * idle, { idle })
   expect(open.size).toBe(MAX_PEERS)
 })
 
-test('across zones all are called at once, but over a link that may be slow two at a time', () => {
+test('dials all providers at once across zones, but only two on a paced link', () => {
   const far = (peer: NodeId) => peer !== SEED
   expect(downloading([...nodes(15), SEED], far).look(0)).toHaveLength(16)
   expect(downloading([...nodes(15), SEED], far).look(0, { paced: true })).toHaveLength(2)
 })
 
-test('a seed that was not reached in time is called again as soon as it may be', () => {
+test('redials a timed-out seed as soon as its backoff ends', () => {
   const { look, backoff } = downloading([...nodes(15), SEED])
   backoff.late(SEED, millis(0))
   expect([...look(0), ...look(4_000)]).not.toContain(SEED)
   expect(look(5_500)).toEqual([SEED])
 })
 
-test('who lacks one chunk asks a neighbour first, though that one downloads from here', () => {
+test('requests the last chunk from a neighbour first, even if it downloads from this node', () => {
   const downloaders = nodes(1)
   expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })
 
-test('a small download whose seeds are slow dials more of them ever more rarely', () => {
+test('a stalled small download dials extra seeds at increasing intervals', () => {
   const [providers, open] = [nodes(30), new Set<NodeId>()]
   const select = createPeerSelector({
     ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },

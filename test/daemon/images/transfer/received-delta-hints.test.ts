@@ -12,7 +12,7 @@ const names = namesOf(salt, piecesOf(chunk))
 const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])
 const like = (index: number, of: Uint8Array = names) => ({ type: 'like', index, salt, names: of }) as const
 
-test('what is kept for a peer is bounded on all its channels together, and given back when they close', () => {
+test('bounds hint memory per peer across channels and frees it when they close', () => {
   let now = 0
   const heard = createReceivedHints(() => millis(now))
   const channels = Array.from({ length: 8 }, () => heard.of(PEER))
@@ -35,7 +35,7 @@ test('what is kept for a peer is bounded on all its channels together, and given
   expect(again.patch(1, chunk)).toBeUndefined()
 })
 
-test('of one channel no more are kept than it may have', () => {
+test('keeps at most MAX_HINTS hints per channel', () => {
   const channel = createReceivedHints(() => millis(0)).of(PEER)
   for (let index = 0; index <= MAX_HINTS; index++) channel.hear(like(index, names.subarray(0, 8 * 8)))
   channel.hear(like(0))
@@ -45,7 +45,7 @@ test('of one channel no more are kept than it may have', () => {
   expect(channel.patch(1, chunk)).toBeUndefined()
 })
 
-test('a peer that asks for patch after patch gets some, and another one not fewer for it; a new channel changes nothing', () => {
+test('rate-limits patch computation per peer, across channels', () => {
   let now = 1_000_000
   const heard = createReceivedHints(() => millis(now))
   const patched = (peer: typeof PEER): number => {

@@ -17,14 +17,14 @@ export const throttled = (limits: () => ThrottleLimits, tracker = createBudgetTr
 /** Lets everything pass. */
 export const unthrottled = throttled(() => ({ zones: {}, budget: undefined }))
 
-/** For a link that is fast: senders need no leave. */
+/** A pacer for a fast link: senders need no credit. */
 export const unpaced: Pacer = {
   free: true,
   lane: () => ({ take: async () => 0, came() {}, settled() {} }),
   heard() {},
 }
 
-/** What a store does with chunks, on these. */
+/** A store's chunk methods, backed by `held`. */
 export const chunksIn = (
   held: Map<Digest, VerifiedChunk>,
 ): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put' | 'putCold'> => ({

@@ -5,7 +5,7 @@ import { type NodeId, sha256 } from '../../../../protocol/index.ts'
 const [a, b] = ['a', 'b'] as [NodeId, NodeId]
 const imageOf = (at: number) => sha256(Buffer.from(String(at)))
 
-test('of the newest images it is known who gave what, and of all of them how much, however many there were', () => {
+test('keeps per-peer counters for the newest 256 images and totals for all images', () => {
   const traffic = createTraffic()
   for (let at = 0; at < 1_000; at++) {
     traffic.at(imageOf(at), a).received += 10

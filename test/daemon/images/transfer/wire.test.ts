@@ -11,7 +11,7 @@ import {
 import { decode, encode, FleetError } from '../../../../protocol/index.ts'
 import { HEADROOM } from '../../../../rollout/index.ts'
 
-test('a run that is sent from where it was read is the message that it would be otherwise', () => {
+test('encoding a chunk batch in place is equivalent to the regular encoding', () => {
   expect(RUN_HEAD_BYTES).toBeLessThanOrEqual(HEADROOM)
   for (const [index, length] of [
     [0, 0],
@@ -27,7 +27,7 @@ test('a run that is sent from where it was read is the message that it would be 
   }
 })
 
-test('whatever is done to such a run, it is taken for a chunk only where msgpack reads the same', () => {
+test('a mutated chunk batch is either rejected or decoded exactly as msgpack decodes it', () => {
   const made = encodeRunInPlace(
     9,
     Buffer.alloc(RUN_HEAD_BYTES + 3 + runTail(2), 7).subarray(RUN_HEAD_BYTES, RUN_HEAD_BYTES + 3),
@@ -52,7 +52,7 @@ test('whatever is done to such a run, it is taken for a chunk only where msgpack
   )
 })
 
-test('a chunk needs no checksums, and what stands in their place and is none is passed over', () => {
+test('decodes a chunk message whose checksum field is absent or of an unknown type', () => {
   const bytes = Buffer.of(1, 2)
   for (const more of [[], ['what a later version says']])
     expect(decodeMessage(encode(['chunk', 3, bytes, ...more]))).toStrictEqual({ type: 'chunk', index: 3, bytes })
