@@ -6,14 +6,17 @@ import { CONTEXT } from './connection/contexts/commands.ts'
 import type { GlobalOptions } from './context.ts'
 import { DOCTOR } from './doctor/commands.ts'
 import { EVENTS } from './events/commands.ts'
+import { HEADINGS } from './help/headings.ts'
+import { commandHelp, groupHelp, programHelp } from './help/screens.ts'
 import { HOST, UPGRADE } from './hosts/commands.ts'
 import { IMAGE } from './images/commands.ts'
 import type { FlagUse } from './input/flag-warnings.ts'
 import { duration, oneOf } from './input/values.ts'
 import { MEMBERS, NODE } from './nodes/commands.ts'
 import { DRIFT, EVIDENCE, HOTFIX } from './nodes/drift/commands.ts'
+import { DEFAULT_COLUMNS } from './output/fit.ts'
 import { LEDGER, ROLLOUT } from './rollouts/commands.ts'
-import type { Group, Spec } from './spec.ts'
+import { type Group, nameOf, type Section, type Spec } from './spec.ts'
 import { AUDIT, INVITES, KEY, POLICY, TRUST } from './trust/commands.ts'
 
 const GROUPS: readonly Group[] = [
@@ -32,32 +35,18 @@ const GROUPS: readonly Group[] = [
   KEY,
 ]
 
-/** The order of the top-level commands in --help. One that is not named here comes last. */
-const HELP_ORDER: readonly string[] = [
-  'deploy status ps scale restart rollback undeploy logs run jobs',
-  'init invite members services promises report rtt info doctor version join leave shutdown revoke tags',
-  'event events query reachability force-leave monitor',
-  'taint divergence drift why upgrade completion',
-].flatMap(line => line.split(' '))
+const COMMANDS: readonly Spec[] = [...APPS, ...TRUST, ...MEMBERS, ...EVENTS, ...DRIFT, DOCTOR, UPGRADE, COMPLETION]
 
-function helpPosition({ usage }: Spec): number {
-  const at = HELP_ORDER.indexOf(usage.split(' ')[0]!)
-  return at === -1 ? HELP_ORDER.length : at
-}
-
-const COMMANDS: readonly Spec[] = [
-  ...APPS,
-  ...TRUST,
-  ...MEMBERS,
-  ...EVENTS,
-  ...DRIFT,
-  DOCTOR,
-  UPGRADE,
-  COMPLETION,
-].sort((a, b) => helpPosition(a) - helpPosition(b))
-
-/** Every command as data. --help, the man page and docs/reference.md are generated from it. */
+/** Every command as data. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const
+
+const BY_NAME: ReadonlyMap<string, Spec | Group> = new Map([...COMMANDS, ...GROUPS].map(each => [nameOf(each), each]))
+
+/** The same commands under their headings, for --help, the man page and the reference. */
+export const SECTIONS: readonly Section[] = HEADINGS.map(({ heading, names }) => ({
+  heading,
+  entries: names.map(name => BY_NAME.get(name)!),
+}))
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {
   0: 'done',
@@ -86,7 +75,6 @@ export type Perform = (
  */
 export function createProgram(version: string, argv: readonly string[], perform: Perform): Command {
   const program = new Command('fleetctl')
-    .description('Control a fleet through one of its fleetd daemons.')
     .helpCommand(false)
     .option(
       '--api <addr>',
@@ -98,33 +86,28 @@ export function createProgram(version: string, argv: readonly string[], perform:
       '--api-fingerprint <sha256>',
       'the certificate to expect over https://, as "fleetctl info" prints it on that host (env FLEETCTL_API_FINGERPRINT; default: any that this host trusts)',
     )
-    .addOption(new Option('--format <format>', 'text or json').default('text').argParser(oneOf('text', 'json')))
+    .addOption(
+      new Option('--format <format>', 'text (default) or json').default('text').argParser(oneOf('text', 'json')),
+    )
     .addOption(
       new Option('--timeout <time>', 'time limit for the command (default: 10s per request)').argParser(duration),
     )
+    .option('--wide', 'show every column of a table, and keep each row on one line')
     .option('--no-color', 'disable colour (env NO_COLOR)')
     .option(
       '--key <file>',
       'operator, publisher or deployer key (env FLEETCTL_KEY, a file or the key itself; default: ~/.config/fleetctl/operator.key)',
     )
-    .configureHelp({ showGlobalOptions: true })
-    .addHelpText(
-      'after',
-      `
-Example:
-  fleetctl init && fleetctl invite      create a fleet and a token for the next host
-  fleetctl COMMAND --help               show a command's flags and an example
-
-Exit: ${Object.entries(EXIT_CODES)
-        .map(each => each.join(' '))
-        .join(', ')}`,
-    )
-  quiet(program)
+  setHelp(quiet(program), width => {
+    const flags = program.options.map(({ flags, description }) => ({ flags, help: description }))
+    return programHelp({ sections: SECTIONS, flags, exitCodes: EXIT_CODES }, width)
+  })
   // Only as the first argument, because `image build` has its own --version.
   if (argv[0] === '--version') program.version(version, '--version', 'print the version of fleetctl')
   for (const spec of COMMANDS) add(program, spec, perform)
   for (const group of GROUPS) {
     const parent = quiet(program.command(group.name)).description(group.summary).helpCommand(false)
+    setHelp(parent, width => groupHelp(group, width))
     if (argv.includes(group.name)) for (const spec of group.commands) add(parent, spec, perform)
   }
   return program
@@ -149,7 +132,7 @@ function add(parent: Command, spec: Spec, perform: Perform): void {
     if (required === true) option.makeOptionMandatory()
     command.addOption(option)
   }
-  command.addHelpText('after', `\nExample:\n  ${spec.example}`)
+  setHelp(command, width => commandHelp(pathOf(command), spec, width))
   command.action(async (...given: unknown[]) => {
     const args = given.slice(0, -1) // arguments and options; commander appends the command itself
     const { timeout, ...options } = command.optsWithGlobals() as GlobalOptions
@@ -157,6 +140,12 @@ function add(parent: Command, spec: Spec, perform: Perform): void {
     if (spec.ownTimeout !== true) return perform(pathOf(command), { ...options, timeout }, spec.load, args)
     await perform(pathOf(command), options, spec.load, [...args.slice(0, -1), { ...(args.at(-1) as object), timeout }])
   })
+}
+
+function setHelp(command: Command, text: (width: number) => string): void {
+  command
+    .configureOutput({ getOutHelpWidth: () => Math.min(process.stdout.columns || DEFAULT_COLUMNS, DEFAULT_COLUMNS) })
+    .configureHelp({ formatHelp: (_, { helpWidth }) => text(helpWidth!) })
 }
 
 /** Makes commander throw its errors instead of printing them; run.ts prints them. */

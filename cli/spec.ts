@@ -19,7 +19,11 @@ export interface Flag {
   /** Parses the value. A repeated flag also gets its previous result. Throws `InvalidArgumentError`. */
   readonly parse?: (text: string, before?: never) => unknown
   readonly required?: true
+  /** Its heading in --help, if that is not "Options". */
+  readonly heading?: string
 }
+
+export const flagsUnder = (heading: string, flags: readonly Flag[]): Flag[] => flags.map(flag => ({ ...flag, heading }))
 
 /** One command as data. `load` lets a large action be imported on demand, so that fleetctl starts fast. */
 export interface Spec {
@@ -41,3 +45,11 @@ export interface Group {
   readonly summary: string
   readonly commands: readonly Spec[]
 }
+
+/** The commands and groups under one heading of `fleetctl --help`. */
+export interface Section {
+  readonly heading: string
+  readonly entries: readonly (Spec | Group)[]
+}
+
+export const nameOf = (entry: Spec | Group): string => ('name' in entry ? entry.name : entry.usage.split(' ')[0]!)

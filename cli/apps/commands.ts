@@ -1,6 +1,6 @@
 import { storedVersion } from '../../protocol/input/names.ts'
 import { countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
-import { type Flag, forApp, type Spec } from '../spec.ts'
+import { type Flag, flagsUnder, forApp, type Spec } from '../spec.ts'
 import { ENV, withEnv } from './env-flag.ts'
 import { status } from './status.ts'
 
@@ -10,13 +10,14 @@ const GROUP: Flag = {
   flags: '--group <group>',
   help: 'the group (default: the one that runs the app, or that deploy.yaml names)',
 }
-const ROLLOUT: readonly Flag[] = [
+const ROLLOUT_OPTIONS = 'Rollout options'
+const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   { flags: '--detach', help: 'start the rollout and do not follow it' },
   { flags: '--no-copy', help: 'do not wait until a second member has the image' },
   { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
-]
-const PACE: readonly Flag[] = [
+])
+const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   {
     flags: '--max-unavailable <n>',
     help: 'hosts that may be down at once, or a share (default: as last deployed)',
@@ -29,13 +30,14 @@ const PACE: readonly Flag[] = [
   },
   {
     flags: '--deadline <time>',
-    help: 'how long each host may take to get there (default: as last deployed)',
+    help: 'how long each host may take to pass --min-healthy (default: as last deployed)',
     parse: duration,
   },
-]
+])
 const FORCE: Flag = {
   flags: '--force',
   help: "roll out a release that failed before, and ignore the old release's failing hooks",
+  heading: ROLLOUT_OPTIONS,
 }
 
 export const APPS: readonly Spec[] = [
@@ -155,7 +157,7 @@ export const APPS: readonly Spec[] = [
   },
   {
     usage: 'jobs <app>',
-    summary: "List the last runs of an app's jobs, and the times that were missed",
+    summary: "List the recent and missed runs of an app's jobs",
     flags: [GROUP, ENV],
     example: `fleetctl jobs shop
     the host, duration and exit code of each run, also of the pre-deploy command`,

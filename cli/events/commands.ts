@@ -43,10 +43,11 @@ export const EVENTS: readonly Spec[] = [
   },
   {
     usage: 'reachability',
-    summary: 'Test that every live member responds; exits with 1 if one does not',
+    summary: 'Test that every live member responds',
     flags: [{ flags: '--verbose', help: 'show each answer' }],
     ownTimeout: true,
-    example: 'fleetctl reachability --verbose',
+    example: `fleetctl reachability --verbose
+    exits with 1 if a member does not respond`,
     load: async () => (await import('./index.ts')).reachability,
   },
   {

@@ -14,7 +14,7 @@ import {
 
 export const IMAGE: Group = {
   name: 'image',
-  summary: 'Build and manage images; IMAGE is name:version, a digest or a digest prefix',
+  summary: 'Build and manage images, named by name:version or digest prefix',
   commands: [
     {
       usage: 'build <path>',
@@ -62,7 +62,7 @@ export const IMAGE: Group = {
     },
     {
       usage: 'diff <image> <newer>',
-      summary: 'List the files that differ between two local images, and estimate the download of the upgrade',
+      summary: 'List the files that differ between two local images, and estimate the download',
       example: `fleetctl image diff shop:v1 shop:v2
     reads both images in full, and computes the patch that a host would receive`,
       load: async () => imageDiff,
@@ -135,8 +135,9 @@ export const IMAGE: Group = {
     },
     {
       usage: 'rm <image>',
-      summary: 'Remove an image from this host, unless it is running, previous, staged, pinned or being fetched',
+      summary: 'Remove an image from this host',
       example: `fleetctl image rm shop:v1
+    refused if the image is running, previous, staged, pinned or being fetched;
     other hosts keep their copies, and chunks shared with other images stay`,
       load: async () => imageRemove,
     },

@@ -72,7 +72,7 @@ export const NODE: Group = {
 export const MEMBERS: readonly Spec[] = [
   {
     usage: 'members',
-    summary: 'List the members of the fleet, with their status and images',
+    summary: 'List the members of the fleet, with their status and health',
     flags: [
       {
         flags: '--status <status>',
@@ -96,6 +96,8 @@ export const MEMBERS: readonly Spec[] = [
     ],
     example: `fleetctl members --group web --status failed
   fleetctl members --sort rtt
+  fleetctl members --wide
+    adds each member's class and round-trip time, and the version and state of each of its apps
   fleetctl members --format json | jq -r '.members[].name'`,
     load: async () => members,
   },
@@ -109,9 +111,10 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'promises [node]',
-    summary: 'Show host promises and the share of the last 24 hours that each was kept (default: all nodes)',
+    summary: 'Show whether host promises are kept (default: all nodes)',
     example: `fleetctl promises
-    exits with 1 if one is broken; for the repairs that were tried, run: fleetctl why beta`,
+    KEPT is the share of the last 24 hours; exits with 1 if a promise is broken;
+    for the repairs that were tried, run: fleetctl why beta`,
     load: async () => promises,
   },
   {
@@ -124,10 +127,10 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'rtt <a> [b]',
-    summary: 'Show the round-trip time between two nodes (default for b: this node)',
+    summary: 'Show the round-trip time between two nodes',
     example: `fleetctl rtt alpha beta
     prints "alpha <-> beta: 0.6 ms (estimated)", or "(measured)" if this daemon measured it;
-    a and b are names, ids or prefixes of either`,
+    a and b are names, ids or prefixes of either; b is this node by default`,
     load: async () => rtt,
   },
   {
@@ -144,21 +147,21 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'join <address|token...>',
-    summary: 'Join a fleet with an invite token, or connect to members by address',
+    summary: 'Join a fleet with an invite, or connect to members by address',
     example: `fleetctl join fleet1.hKRpbnZpdGU...
   fleetctl join 192.0.2.10:7946`,
     load: async () => join,
   },
   {
     usage: 'leave',
-    summary: 'Leave the fleet gracefully, and stop this daemon and its programs',
+    summary: 'Leave the fleet, and stop this daemon and its programs',
     example: `fleetctl leave
     other members see this node as left, not failed; on the host itself, waits until everything has stopped`,
     load: async () => leave,
   },
   {
     usage: 'shutdown',
-    summary: 'Drain this host, then stop its programs and this daemon, before a reboot',
+    summary: 'Drain this host, and stop its programs and daemon for a reboot',
     example: `fleetctl shutdown && reboot
     needs no key and takes no permit; the host stays a member, and serves again when fleetd starts`,
     load: async () => shutdown,

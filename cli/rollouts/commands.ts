@@ -10,7 +10,7 @@ import {
   strategy,
   waves,
 } from '../input/values.ts'
-import type { Flag, Group, Spec } from '../spec.ts'
+import { type Flag, flagsUnder, type Group, type Spec } from '../spec.ts'
 import { ledgerShow, rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from './status.ts'
 
 const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
@@ -50,74 +50,83 @@ export const ROLLOUT: Group = {
         { flags: '--image <image>', help: 'name:version, a digest or a digest prefix' },
         GROUP_FLAG,
         { flags: '--select <key=regexp>', help: 'only hosts with this tag (repeatable)', parse: pair },
-        {
-          flags: '--strategy <strategy>',
-          help: 'rolling (default), canary, waves, surge (start new hosts before removing old ones) or at-once (all down together)',
-          parse: strategy,
-        },
-        {
-          flags: '--coordination <group|local>',
-          help: 'with local, each host upgrades as soon as it has the plan and needs no voter (default: group)',
-          parse: coordination,
-        },
-        {
-          flags: '--max-unavailable <n|p%>',
-          help: 'hosts that may be down at once (default: 1; capped by the policy)',
-          parse: countOrShare,
-        },
-        { flags: '--canary <n>', help: 'hosts to upgrade first, with strategy canary (default: 1)', parse: positive },
-        {
-          flags: '--waves <n|p%,...>',
-          help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
-          parse: waves,
-        },
-        {
-          flags: '--soak <time>',
-          help: 'how long canaries or a wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
-          parse: duration,
-        },
-        {
-          flags: '--analysis <time>',
-          help: 'how long all hosts must stay healthy after the last upgrade (default: 0s)',
-          parse: duration,
-        },
-        { flags: '--max-per-zone <n>', help: 'hosts in one zone that may be down at once', parse: positive },
-        { flags: '--order-by <tag>', help: 'order hosts by the value of this tag, lowest first' },
-        {
-          flags: '--window <cron/duration/zone>',
-          help: 'only upgrade hosts in this maintenance window (repeatable): "0 2 * * SAT/3h/Europe/Berlin"',
-          parse: collect,
-        },
-        { flags: '--min-healthy <time>', help: 'how long a host must stay healthy (default: 30s)', parse: duration },
-        {
-          flags: '--deadline <time>',
-          help: 'how long a host may take to pass --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
-          parse: duration,
-        },
-        {
-          flags: '--max-failed <n>',
-          help: 'roll back once this many hosts have failed (default: 3 with rolling, but at most half of the hosts; otherwise 1)',
-          parse: positive,
-        },
-        {
-          flags: '--progress-deadline <time>',
-          help: 'pause if there is no progress for this long beyond --deadline (default: 10m)',
-          parse: duration,
-        },
-        {
-          flags: '--expires <time>',
-          help: 'how long the plan is valid after it is signed (default: 7d)',
-          parse: duration,
-        },
-        REASON,
         { flags: '--file <plan.yaml>', help: 'read these settings from a file; flags take precedence' },
-        { flags: '--force', help: 'roll out an image that failed before' },
         { flags: '--dry-run', help: 'show what would happen, and change nothing' },
-        { flags: '--detach', help: 'start the rollout and do not follow it' },
-        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
-        { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
+        ...flagsUnder('Order and pace', [
+          {
+            flags: '--strategy <strategy>',
+            help: 'rolling (default), canary, waves, surge (start new hosts before removing old ones) or at-once (all down together)',
+            parse: strategy,
+          },
+          {
+            flags: '--coordination <group|local>',
+            help: 'with local, each host upgrades as soon as it has the plan and needs no voter (default: group)',
+            parse: coordination,
+          },
+          {
+            flags: '--max-unavailable <n|p%>',
+            help: 'hosts that may be down at once (default: 1; capped by the policy)',
+            parse: countOrShare,
+          },
+          { flags: '--max-per-zone <n>', help: 'hosts in one zone that may be down at once', parse: positive },
+          { flags: '--canary <n>', help: 'hosts to upgrade first, with strategy canary (default: 1)', parse: positive },
+          {
+            flags: '--waves <n|p%,...>',
+            help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
+            parse: waves,
+          },
+          { flags: '--order-by <tag>', help: 'order hosts by the value of this tag, lowest first' },
+          {
+            flags: '--window <cron/duration/zone>',
+            help: 'only upgrade hosts in this maintenance window (repeatable): "0 2 * * SAT/3h/Europe/Berlin"',
+            parse: collect,
+          },
+        ]),
+        ...flagsUnder('Health and failure', [
+          { flags: '--min-healthy <time>', help: 'how long a host must stay healthy (default: 30s)', parse: duration },
+          {
+            flags: '--deadline <time>',
+            help: 'how long a host may take to pass --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
+            parse: duration,
+          },
+          {
+            flags: '--soak <time>',
+            help: 'how long canaries or a wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
+            parse: duration,
+          },
+          {
+            flags: '--analysis <time>',
+            help: 'how long all hosts must stay healthy after the last upgrade (default: 0s)',
+            parse: duration,
+          },
+          {
+            flags: '--max-failed <n>',
+            help: 'roll back once this many hosts have failed (default: 3 with rolling, but at most half of the hosts; otherwise 1)',
+            parse: positive,
+          },
+          {
+            flags: '--progress-deadline <time>',
+            help: 'pause if there is no progress for this long beyond --deadline (default: 10m)',
+            parse: duration,
+          },
+          { flags: '--force', help: 'roll out an image that failed before' },
+        ]),
+        ...flagsUnder('Signing and starting', [
+          REASON,
+          {
+            flags: '--expires <time>',
+            help: 'how long the plan is valid after it is signed (default: 7d)',
+            parse: duration,
+          },
+          {
+            flags: '--sign <file>',
+            help: 'save the signed plan for other operators to approve, instead of starting it',
+          },
+          { flags: '--detach', help: 'start the rollout and do not follow it' },
+          { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+        ]),
       ],
-      example: `fleetctl rollout start --layer app --image shop:v2 --group web --max-unavailable 25% --strategy canary
+      example: `fleetctl rollout start --layer app --image shop:v2 --group web --strategy canary
     exits with 0 when it is done, 3 when it was rolled back, 4 when it is paused`,
       load: async () => (await import('./index.ts')).rolloutStart,
     },
@@ -200,7 +209,7 @@ export const ROLLOUT: Group = {
 
 export const LEDGER: Group = {
   name: 'ledger',
-  summary: 'Inspect or recover the replicated record of which hosts may be down',
+  summary: 'Inspect or recover the record of which hosts may be down',
   commands: [
     {
       usage: 'show [group]',

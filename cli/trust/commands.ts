@@ -62,7 +62,7 @@ export const POLICY: Group = {
 
 export const KEY: Group = {
   name: 'key',
-  summary: 'Manage operator, publisher and deployer keys, which no daemon ever sees',
+  summary: 'Manage operator, publisher and deployer keys on this machine',
   commands: [
     {
       usage: 'new',
@@ -115,7 +115,7 @@ export const TRUST: readonly Spec[] = [
   },
   {
     usage: 'why <node>',
-    summary: 'Trace why a node runs its images and has its taints, from effect to cause',
+    summary: 'Trace why a node runs its images and has its taints',
     example: `fleetctl why beta
     ... because permit 7 of group web (replace) - entry 41
     ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,

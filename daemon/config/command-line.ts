@@ -36,10 +36,10 @@ export function fromCommandLine(argv: readonly string[], version: string): Comma
 
 function command(version: string): Command {
   const program = new Command('fleetd')
-    .description(DESCRIPTION)
+    .description(`${DESCRIPTION}\n\n${COMMAND_LINES}`)
     .usage('[--config FILE]... [FLAGS]')
     .allowExcessArguments(false)
-    .configureHelp({ helpWidth: 110 })
+    .configureHelp({ helpWidth: 100 })
     .configureOutput({ writeErr: () => undefined })
     .exitOverride()
     .optionsGroup('Configuration:')
@@ -54,7 +54,7 @@ function command(version: string): Command {
       else program.addOption(new Option(flags, help).default(undefined))
     }
   }
-  return program.addHelpText('after', EXAMPLES)
+  return program.addHelpText('after', NOTES)
 }
 
 function collect(value: string, previous: string[] | undefined): string[] {
@@ -63,11 +63,10 @@ function collect(value: string, previous: string[] | undefined): string[] {
 
 /** Printed before the flags in --help and in the man page. */
 export const DESCRIPTION = `\
-Run a node of a peer-to-peer fleet. fleetd tracks members and their health, distributes images between
-hosts, and rolls them out a few hosts at a time. It needs no central server.`
+Run a node of a peer-to-peer fleet. fleetd tracks members and their health, distributes images
+between hosts, and rolls them out a few hosts at a time. It needs no central server.`
 
-/** Printed after the flags in --help and in the man page. */
-export const EXAMPLES = `
+const COMMAND_LINES = `\
 Examples:
   fleetd --init                               Create a fleet; add hosts with "fleetctl invite"
   fleetd --join fleet1.hKRp... --group web    Join a fleet with an invite
@@ -75,12 +74,13 @@ Examples:
   fleetd --config site.yaml --check-config    Validate a configuration
   fleetd --event-handler user:deploy=/usr/local/bin/deploy --event-handler 'query:uptime=uptime'
                                               Run a script for an event, and answer a query
-  fleetd agent -config-dir /etc/serf          Take the flags and files of "serf agent"; see fleetd agent -help
+  fleetd agent -config-dir /etc/serf          Run in place of "serf agent"; see fleetd agent -help`
 
+const NOTES = `
 Every flag is also a file key (--data-dir is dataDir) and an environment variable (FLEETD_DATA_DIR).
 In a variable, separate list items with commas and event handlers with newlines.
-Flags override variables, variables override files, and later files override earlier ones. Lists are not merged.
-Layers can only be set in a file:
+Flags override variables, variables override files, and later files override earlier ones.
+Lists are not merged. Layers can only be set in a file:
 
   layers:
     app:
@@ -89,5 +89,9 @@ Layers can only be set in a file:
       checks: [{ name: http, http: "http://127.0.0.1:8080/healthz" }]
 
 SIGINT leaves the fleet and stops. SIGTERM stops without leaving. A second signal stops immediately.
-SIGHUP reloads event handlers, tags, --quota, --min-free, transfer limits and the log level; the rest needs a restart.
+SIGHUP reloads event handlers, tags, --quota, --min-free, transfer limits and the log level;
+the rest needs a restart.
 SIGUSR2 runs the garbage collector; /metrics then shows the remaining heap.`
+
+/** Printed after the flags in the man page. */
+export const EXAMPLES = `\n${COMMAND_LINES}\n${NOTES}`

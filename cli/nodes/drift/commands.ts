@@ -87,14 +87,14 @@ export const DRIFT: readonly Spec[] = [
   },
   {
     usage: 'divergence',
-    summary: "List the hosts that do not run their group's target image, since when and why",
+    summary: "List the hosts that do not run their group's target, and why",
     example: `fleetctl divergence
     exits with 1 if there are any; a rollout in progress does not count`,
     load: async () => divergence,
   },
   {
     usage: 'drift [node]',
-    summary: "Show how a node's files differ from its images (default: this node)",
+    summary: "Compare a node's files with its images (default: this node)",
     flags: [{ flags: '--scan', help: 'scan now, instead of showing the last scan' }],
     example: `fleetctl drift gamma --scan
     exits with 1 if a layer differs, is tainted or could not be scanned`,

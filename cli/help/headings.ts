@@ -1,0 +1,18 @@
+export interface Heading {
+  readonly heading: string
+  /** Top-level commands and command groups, in the order in which they are listed. */
+  readonly names: readonly string[]
+}
+
+const under = (heading: string, names: string): Heading => ({ heading, names: names.split(' ') })
+
+/** The sections of `fleetctl --help`. Every command and group is in exactly one, and none has more than 15. */
+export const HEADINGS: readonly Heading[] = [
+  under('Everyday commands', 'deploy status ps logs rollback secret members doctor'),
+  under('Apps and rollouts', 'restart scale run jobs services undeploy rollout image ledger'),
+  under('Hosts and membership', 'host init invite invites join info tags node upgrade shutdown leave force-leave'),
+  under('Drift and repair', 'divergence drift why hotfix taint evidence promises report'),
+  under('Keys and trust', 'key policy revoke audit'),
+  under('Events and network', 'event events query monitor reachability rtt'),
+  under('fleetctl itself', 'context completion version'),
+]
