@@ -15,7 +15,7 @@ export interface Run {
   readonly stderr: string
 }
 
-/** The built fleetctl beside a real API whose service is a fake: every command line runs in a process of its own. */
+/** The built fleetctl and a real API server backed by a fake service. Each command runs in its own process. */
 export interface Bench {
   readonly dir: string
   readonly fake: Fake
@@ -25,14 +25,14 @@ export interface Bench {
     args: readonly string[],
     options?: { env?: NodeJS.ProcessEnv; onStdout?: (text: string, kill: () => void) => void },
   ): Promise<Run>
-  /** With --format json; gives what was printed. Throws unless it exited with 0. */
+  /** Runs with --format json and returns the parsed output. Throws on a non-zero exit code. */
   json<T>(...args: string[]): Promise<T>
   /** A fresh fake that belongs to a fleet. */
   claimed(): Promise<Fake>
   close(): Promise<void>
 }
 
-/** Bundles fleetctl as build.mjs does, into `dir`; gives the file. */
+/** Bundles fleetctl into `dir` as build.mjs does. */
 export async function bundle(dir: string): Promise<{ file: string; inputs: readonly string[] }> {
   const { metafile } = await build({
     entryPoints: { fleetctl: join(ROOT, 'cli/main.ts') },
@@ -50,7 +50,7 @@ export async function bundle(dir: string): Promise<{ file: string; inputs: reado
       js: "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);",
     },
   })
-  // What is loaded before a command has run: the entry and what it imports outright.
+  // The modules loaded at startup: the entry point and its static imports.
   const outputs = Object.entries(metafile.outputs)
   const loaded = new Set<string>()
   const load = (name: string): void => {
@@ -70,7 +70,7 @@ export async function bench(): Promise<Bench> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetctl-test-'))
   const { file } = await bundle(join(dir, 'bin'))
   const keyFile = join(dir, 'operator.key')
-  // The API keeps one service for its life; the test changes which fake is behind it.
+  // The API server's service is fixed, so tests swap the fake behind it.
   let fake = fakeService()
   const service = new Proxy(fake.handlers, { get: (_, name) => fake.handlers[name as keyof typeof fake.handlers] })
   const api = createApi({ handlers: service, log: pino({ level: 'silent' }) })

@@ -16,7 +16,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('every command teaches with an example that names it', () => {
+test('every command has a usage example that invokes it', () => {
   const { commands, groups } = TREE
   const all = [
     ...commands.map(({ usage, example }) => [usage, example] as const),
@@ -26,7 +26,7 @@ test('every command teaches with an example that names it', () => {
   for (const [usage, example] of all) expect(example).toMatch(new RegExp(`fleetctl ${usage.replace(/ [<[].*/, '')}`))
 })
 
-test.each(['members', 'image build', 'rollout start'])('fleetctl %s --help has that example', async command => {
+test.each(['members', 'image build', 'rollout start'])('fleetctl %s --help prints an example', async command => {
   const { code, stdout } = await ctl.run([...command.split(' '), '--help'])
   expect(code).toBe(0)
   expect(stdout).toMatch(new RegExp(`Example:\\n {2}fleetctl ${command}`))
@@ -46,7 +46,7 @@ test.each([
   [['invite', '--class', 'spaceship'], /expected cloud, physical, intermittent/],
   [['rollout', 'start', '--max-unavailable', '0'], /whole number of at least 1/],
   [['--api', 'nonsense', 'members'], /not an address; use unix:PATH, HOST:PORT, https:/],
-])('%j is one clear sentence and exit code 2', async (args, message) => {
+])('%j prints a one-line usage error and exits with 2', async (args, message) => {
   const { code, stdout, stderr } = await ctl.run(args)
   expect(code).toBe(2)
   expect(stdout).toBe('')
@@ -54,12 +54,12 @@ test.each([
   expect(stderr).toMatch(/^fleetctl: [^\n]*\n$/)
 })
 
-test('help COMMAND is COMMAND --help', async () => {
+test('help COMMAND prints the same output as COMMAND --help', async () => {
   for (const command of [[], ['image'], ['image', 'diff']])
     expect(await ctl.run(['help', ...command])).toEqual(await ctl.run([...command, '--help']))
 })
 
-test('a group of commands on its own shows what is in it', async () => {
+test('a command group without a subcommand lists its commands', async () => {
   for (const args of [[], ['image']]) {
     const { code, stderr } = await ctl.run(args)
     expect(code).toBe(2)
@@ -67,7 +67,7 @@ test('a group of commands on its own shows what is in it', async () => {
   }
 })
 
-test('errors are JSON where JSON was asked for, usage errors too', async () => {
+test('--format json prints daemon errors and usage errors as JSON', async () => {
   fake.failNext = new FleetError('conflict', 'generation 8 is active', { detail: { generation: 8 } })
   const failed = await ctl.run(['members', '--format', 'json'])
   expect(failed.code).toBe(6)
@@ -87,12 +87,12 @@ test.each([
   ['timeout', 9],
   ['internal', 1],
   ['not-found', 1],
-] as const)('an error %s of the daemon gives exit code %i', async (code, exit) => {
+] as const)('maps the daemon error %s to exit code %i', async (code, exit) => {
   fake.failNext = new FleetError(code, 'because')
   expect(await ctl.run(['members'])).toEqual({ code: exit, stdout: '', stderr: 'fleetctl: members: because\n' })
 })
 
-test('a daemon that is not there gives exit code 8 and says how to start it', async () => {
+test('exits with 8 and explains how to start the daemon when none is running', async () => {
   for (const api of [`unix:${join(ctl.dir, 'nobody.sock')}`, '127.0.0.1:1']) {
     const { code, stderr } = await ctl.run(['members', '--api', api])
     expect(code).toBe(8)
@@ -102,7 +102,7 @@ test('a daemon that is not there gives exit code 8 and says how to start it', as
   expect(version).toMatchObject({ code: 8, stdout: 'fleetctl 1.2.3\n' })
 })
 
-test('what answers but is no fleetd gives exit code 8 and not a stack trace', async () => {
+test('exits with 8 and a clear error when the server is not a fleetd', async () => {
   const server = createServer(socket => socket.resume().end('HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n<hi>'))
   await new Promise<void>(done => void server.listen(0, '127.0.0.1', done))
   const { port } = server.address() as { port: number }
@@ -123,19 +123,19 @@ test('a daemon that does not answer in time gives exit code 9', async () => {
   expect(stderr).toMatch(/0\.15 s.*--timeout/)
 })
 
-test('an unclaimed daemon says what to do', async () => {
+test('policy show fails when the daemon belongs to no fleet', async () => {
   Object.assign(fake, { authority: fakeService().authority })
   const { code, stderr } = await ctl.run(['policy', 'show'])
   expect(code).toBe(1)
   expect(stderr).toContain('belongs to no fleet')
 })
 
-test('the variable names the daemon, and the flag wins over it', async () => {
+test('FLEETCTL_API selects the daemon, and --api overrides it', async () => {
   expect((await ctl.run(['info'], { env: { FLEETCTL_API: '127.0.0.1:1' } })).code).toBe(8)
   expect((await ctl.run(['info', '--api', ctl.address], { env: { FLEETCTL_API: '127.0.0.1:1' } })).code).toBe(0)
 })
 
-test('nothing that signs or checks is loaded before it is needed', async () => {
+test('loads signing and validation modules lazily', async () => {
   const { inputs } = await bundle(join(ctl.dir, 'inspect'))
   expect(inputs).toContain('cli/nodes/members.ts')
   expect(inputs.filter(input => /zod|yaml|msgpackr|multiformats|cli\/input\/checked/.test(input))).toEqual([])

@@ -17,7 +17,7 @@ test.each([
   expect(parseDockerfile(text).ports).toEqual(ports)
 })
 
-test('the target and the arguments of a build decide', () => {
+test('parses the target stage with the given build arguments', () => {
   const text = 'FROM a AS dev\nARG P=1\nEXPOSE $P\nVOLUME ["/a", "/b"]\nHEALTHCHECK CMD true\nFROM b\nEXPOSE 3'
   expect(parseDockerfile(text, { target: 'dev', args: { P: '2' } })).toEqual({
     base: 'a',

@@ -50,13 +50,13 @@ test('an environment merges maps, and replaces lists and other values', async ()
   expect(file.written).toEqual({ command: ['./debug'], env: { PORT: '8080', LEVEL: 'debug', V: '1.10' } })
 })
 
-test('null removes a key at any depth, and "null" is text', async () => {
+test('a null override removes a key at any depth, but a quoted "null" stays a string', async () => {
   const file = await read(withStaging('placement: ~', 'run: { env: { LEVEL: null, PORT: "null" } }'), 'staging')
   expect(file.placement).toBeUndefined()
   expect(file.run.env).toEqual({ PORT: 'null' })
 })
 
-test('adding environments does not change the release of the file by itself', async () => {
+test('adding environments does not change the base release', async () => {
   const { written, group } = await read(BASE)
   expect(await read(withStaging('run: { env: { LEVEL: debug } }'))).toMatchObject({ written, group })
   expect(await read(`${BASE}environments:\n`)).toMatchObject({ written, group })
@@ -75,12 +75,12 @@ test.each([
   ['environments: { inner: {} }', ':12: environments.staging.environments: an environment cannot have environments'],
   ['run: { env: { KEY: x } }', ':7: run.secrets.1: KEY is in run.env too; remove one of them (in environment staging)'],
   [`run: { env: { BIG: ${'x'.repeat(70_000)} } }`, ':12: run is larger than 64 KiB'],
-])('mistake %# in an environment is reported at its line, also if it is not chosen', async (line, problem) => {
+])("reports an environment's error with its line, even if it is not selected (%#)", async (line, problem) => {
   for (const environment of ['staging', undefined])
     expect((await problemsIn(withStaging(line), environment))[0]).toContain(problem)
 })
 
-test('a mistake in the file itself is reported once, also if the environment overrides it', async () => {
+test('reports an error in the base settings once, even if the environment overrides the key', async () => {
   const broken = (content: string): string => content.replace('replicas: 3', 'replicas: many')
   for (const content of [withStaging(), withStaging('placement: { replicas: 1 }')])
     expect(await problemsIn(broken(content), 'staging')).toEqual([
@@ -88,7 +88,7 @@ test('a mistake in the file itself is reported once, also if the environment ove
     ])
 })
 
-test('required keys may be left to the environments', async () => {
+test('accepts a required key that is set only in the selected environment', async () => {
   const content = withStaging('source: ./debug').replace('source: .\n', '')
   expect((await read(content, 'staging')).source).toBe('./debug')
   expect(await problemsIn(content)).toEqual(['deploy.yaml:1: source: it is required'])
@@ -99,17 +99,17 @@ test.each([
   [BASE, 'deploy.yaml has no environment stagin; add it under "environments"'],
   [`${BASE}environments: [stagin]\n`, 'deploy.yaml:9: environments: '],
   [`${BASE}environments:\n  stagin: yes\n`, 'deploy.yaml:10: environments.stagin: expected the settings that differ'],
-])('refuses an environment that is missing or is no section (%#)', async (content, problem) => {
+])('rejects an environment that is missing or is not a mapping (%#)', async (content, problem) => {
   expect(await problemsIn(content, 'stagin')).toEqual([expect.stringContaining(problem)])
 })
 
-test('warnings and places are those of the environment', async () => {
+test("reports the environment's line numbers for overridden keys", async () => {
   const file = await read(withStaging('run:', '  secrets: [KEY]', '  stopTimeout: 10.4ms'), 'staging')
   expect(file.warnings).toEqual([expect.stringContaining(':14: 10.4ms is rounded')])
   expect([file.placeOf('run', 'secrets'), file.placeOf('run', 'env')]).toEqual([`${file.path}:13`, `${file.path}:6`])
 })
 
-test("an environment's group is found despite other mistakes, but not if its own key is misspelt", async () => {
+test("reads an environment's group despite unrelated errors, but rejects a misspelt group key", async () => {
   writeFileSync(join(directory, 'deploy.yaml'), withStaging('run: { comand: x }'))
   expect((await readDestinations(directory, 'staging')).chosen.group).toBe('staging')
   writeFileSync(join(directory, 'deploy.yaml'), withStaging().replace('group: staging', 'grup: staging'))
@@ -122,7 +122,7 @@ test('--env is completed from the deploy file', async () => {
   expect(stdout).toBe('staging\tgroup staging\n')
 })
 
-/** Where a deploy goes in a fleet of three groups, where the app runs in staging. */
+/** Resolves a deploy's target group in a fleet of three groups, with the app running in staging. */
 async function destination(content: string, environment?: string, flag?: string) {
   const members = ['prod', 'staging', 'review'].map(group => ({ group, status: 'alive', features: [] }))
   const answer = { members, apps: [{ group: 'staging' }], unknown: [] }
@@ -134,13 +134,13 @@ async function destination(content: string, environment?: string, flag?: string)
   return { group: await groupFor(context, await read(content, environment), flag), warnings }
 }
 
-test('a deploy goes to the group of its environment, or to one that no environment names', async () => {
+test("deploys to the environment's group, or to a --group that no environment uses", async () => {
   expect(await destination(withStaging())).toEqual({ group: 'prod', warnings: [] })
   expect(await destination(withStaging(), 'staging')).toEqual({ group: 'staging', warnings: [] })
   expect(await destination(withStaging(), 'staging', 'review')).toEqual({ group: 'review', warnings: [] })
 })
 
-test('a group does not get the settings of another environment', async () => {
+test('refuses to deploy to a group that belongs to another environment', async () => {
   await expect(destination(withStaging(), undefined, 'staging')).rejects.toThrow('deploy to it with --env staging')
   await expect(destination(withStaging(), 'staging', 'prod')).rejects.toThrow('deploy to it without --env')
   const withoutGroup = withStaging().replace('group: prod\n', '')
@@ -148,7 +148,7 @@ test('a group does not get the settings of another environment', async () => {
   await expect(destination(`${withoutGroup}  demo: {}\n`, 'demo')).rejects.toThrow('environment demo names no group')
 })
 
-test('warns of an environment that changes settings and forgets its group', async () => {
+test('warns about an environment that overrides settings but sets no group', async () => {
   const { warnings } = await destination(`${BASE}environments:\n  demo: { placement: null }\n`, 'demo')
   expect(warnings).toEqual([expect.stringContaining(':10: environment demo names no group, so it replaces')])
 })

@@ -33,12 +33,12 @@ test.each([
   ['a byte order mark', `\ufeff${CLEAN}`],
   ['UTF-16', Buffer.from(`\ufeff${CLEAN}`, 'utf16le')],
   ['env as a list', CLEAN.replace('{ PORT: 8080 }', '[PORT=8080]')],
-  ['keys with nothing after them', `${CLEAN}  checks:\nrollout:\n`],
-])('a file with %s gives the same release', async (_, content) => {
+  ['empty keys', `${CLEAN}  checks:\nrollout:\n`],
+])('parses a deploy file with %s like a plain file', async (_, content) => {
   expect((await read(content)).written).toEqual({ command: 'echo café\n./serve\n', env: { PORT: '8080' } })
 })
 
-test('numbers and booleans stay as they were typed where text is meant', async () => {
+test('preserves the spelling of numbers and booleans in string fields', async () => {
   const file = await read(
     'name: 2048\nsource: .\nrun:\n  user: 1000\n  command: [sleep, 1.50]\n  env: { V: 1.10, ID: 007, ON: true, NONE: }\n',
   )
@@ -48,14 +48,14 @@ test('numbers and booleans stay as they were typed where text is meant', async (
   })
 })
 
-test('a fraction in quotes is a number where one is meant', async () => {
+test('accepts a quoted decimal in a numeric field', async () => {
   expect((await read(`${CLEAN}  resources: { cpus: "1.5" }\n`)).written.resources).toEqual({ cpus: 1.5 })
 })
 
 const withEnv = (...lines: string[]): string =>
   `name: shop\nsource: .\nrun:\n  command: x\n  env:\n${lines.map(line => `    ${line}\n`).join('')}`
 
-test('keeps keys as they were typed', async () => {
+test('preserves env keys that look like numbers, booleans or null', async () => {
   const keys = ['010', '1.1', '1.10', '0x1F', 'TRUE', 'NULL']
   const file = await read(withEnv(...keys.map(key => `${key}: x`)))
   expect(Object.keys(file.run.env)).toEqual(keys)
@@ -86,22 +86,22 @@ test.each([
   ['an alias inside its own anchor', 'run: &a { env: *a }', 'inside its own anchor'],
   ['deep nesting', '['.repeat(500_000), 'levels of brackets'],
   ['a huge list', `exclude: [${'a,'.repeat(400_000)}]`, 'YAML tokens'],
-  ['settings that no manifest can hold', withEnv(`A: ${'x'.repeat(70_000)}`), ':3: run is larger than 64 KiB'],
-  ['a reason that no plan can hold', `${CLEAN}rollout: { reason: ${'x'.repeat(1_025)} }`, 'rollout.reason'],
+  ['run settings over 64 KiB', withEnv(`A: ${'x'.repeat(70_000)}`), ':3: run is larger than 64 KiB'],
+  ['an overlong rollout reason', `${CLEAN}rollout: { reason: ${'x'.repeat(1_025)} }`, 'rollout.reason'],
   ['the key __proto__', withEnv('__proto__: x'), ':6: __proto__ cannot be a key'],
-])('refuses %s', async (_, content, problem) => {
+])('rejects a deploy file with %s', async (_, content, problem) => {
   expect(await problemsIn(content)).toEqual([expect.stringContaining(problem)])
 })
 
-test('a name with a slash becomes one that a path can hold', async () => {
+test('replaces a slash in the app name with an underscore', async () => {
   expect(await read(CLEAN.replace('shop', 'acme/shop'))).toMatchObject({ name: 'acme_shop', layer: 'acme_shop' })
 })
 
-test('an unknown variable is reported along with other mistakes', async () => {
+test('reports an unknown variable together with other errors', async () => {
   expect(await problemsIn(`${CLEAN.replace('8080', '"${FLEET_ADRESS}"')}  stopTimeout: 30\n`)).toHaveLength(2)
 })
 
-test('one item may stand for a list, and checks are named after their kind', async () => {
+test('accepts a single value for a list, and names unnamed checks after their type', async () => {
   const file = await read(`${CLEAN}  secrets: TOKEN\n  checks: [{ tcp: "a:1" }, { tcp: "a:2" }]\nexclude: "*.map"\n`)
   expect(file).toMatchObject({
     exclude: ['*.map'],
@@ -109,7 +109,7 @@ test('one item may stand for a list, and checks are named after their kind', asy
   })
 })
 
-test('all mistakes are reported at once, each with its line', async () => {
+test('reports all errors at once, each with its line number', async () => {
   expect(
     await problemsIn('name: shop\nrun:\n  comand: x\n  writable: [../up]\nrollout:\n  minHealthy: soon\n'),
   ).toEqual([
@@ -146,7 +146,7 @@ test.each([
   ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
   [CLEAN.replace('shop', 'café'), 'é (U+00E9) is not an ASCII character'],
   [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
-])('%j is refused with its cause', async (content, message) => {
+])('rejects the deploy file %j with a specific error', async (content, message) => {
   expect((await problemsIn(content))[0]).toContain(message)
 })
 
@@ -163,7 +163,7 @@ test('deploy --init writes a file that deploy accepts, and never overwrites one'
   expect(readFileSync(join(directory, 'deploy.yaml'), 'utf8')).toBe('mine')
 })
 
-test.each(['select', 'window'])('an empty rollout.%s is refused, since it would lift a restriction', async key => {
+test.each(['select', 'window'])('rejects an empty rollout.%s instead of treating it as unrestricted', async key => {
   expect(await problemsIn(`${CLEAN}rollout:\n  ${key}:\n`)).toEqual([expect.stringContaining(`${key}: it is empty`)])
 })
 
@@ -173,7 +173,7 @@ test.each([
   ['{ command: ./serve $FLEET_DATA }', '', null],
   ['{ volumes: ["data:/data"] }', '', null],
   ['{ command: ./serve $FLEET_DATA }', 'failover: 30s', 30_000],
-])('with run %s and "%s", failover is %s', async (run, line, failover) => {
+])('run %s with placement "%s" sets failover to %s', async (run, line, failover) => {
   const file = await read(`name: shop\nsource: .\nrun: ${run}\nplacement:\n  replicas: 2\n  hosts: [b, a]\n  ${line}\n`)
   const release = { layer: 'shop', run: file.written, secrets: {}, select: {} }
   expect(placementOf(file.placement!, release)).toEqual({ replicas: 2, tags: [], hosts: ['a', 'b'], failover })

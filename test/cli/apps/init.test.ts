@@ -18,21 +18,24 @@ const COMPOSE = `services:
   db: { image: postgres, environment: { POSTGRES_PASSWORD: hunter2 } }
 `
 
-test.each(['Dockerfile', 'Containerfile'])('a %s gives a build with its ports, volumes and a check', async name => {
-  const dockerfile = 'FROM a\nEXPOSE 9229 8080/tcp 53/udp $OTHER\nVOLUME /var/lib/shop'
-  const { directory, stderr } = await init({ [name]: dockerfile, '.env': 'A=1' })
-  expect(await readDeployFile(directory)).toMatchObject({
-    build: { context: '.', dockerfile: name },
-    run: {
-      ports: ['9229:9229', '8080:8080', '53:53/udp'],
-      volumes: ['var-lib-shop:/var/lib/shop'],
-      checks: [{ http: 'http://127.0.0.1:8080/' }],
-    },
-  })
-  expect(stderr).toMatch(/EXPOSE \$OTHER.*\.dockerignore/s)
-})
+test.each(['Dockerfile', 'Containerfile'])(
+  'generates build settings, ports, volumes and a check from a %s',
+  async name => {
+    const dockerfile = 'FROM a\nEXPOSE 9229 8080/tcp 53/udp $OTHER\nVOLUME /var/lib/shop'
+    const { directory, stderr } = await init({ [name]: dockerfile, '.env': 'A=1' })
+    expect(await readDeployFile(directory)).toMatchObject({
+      build: { context: '.', dockerfile: name },
+      run: {
+        ports: ['9229:9229', '8080:8080', '53:53/udp'],
+        volumes: ['var-lib-shop:/var/lib/shop'],
+        checks: [{ http: 'http://127.0.0.1:8080/' }],
+      },
+    })
+    expect(stderr).toMatch(/EXPOSE \$OTHER.*\.dockerignore/s)
+  },
+)
 
-test('a Compose file gives a file for each service, what was left out, and the commands to run', async () => {
+test('writes a deploy file per Compose service, and prints dropped keys and next steps', async () => {
   const { directory, stdout } = await init({ 'compose.yaml': COMPOSE, Dockerfile: 'FROM a' }, '.', '--group', 'prod')
   const printed = stdout.replaceAll(`${directory}/`, '')
   expect(printed).toContain('Not carried over:\n  compose.yaml:2: web.privileged: ')
@@ -45,7 +48,7 @@ test('a Compose file gives a file for each service, what was left out, and the c
   expect(readFileSync(file, 'utf8')).toContain('# * web.privileged: ')
 })
 
-test('nothing is written if one of the files exists', async () => {
+test('writes nothing if any of the deploy files already exists', async () => {
   const { directory, code, stderr } = await init({ 'stack.yml': COMPOSE, 'deploy.web.yaml': 'mine' }, 'stack.yml')
   expect([code, stderr]).toEqual([6, expect.stringContaining('deploy.web.yaml exists already')])
   expect(readdirSync(directory)).toEqual(['deploy.web.yaml', 'stack.yml'])
@@ -55,7 +58,7 @@ test('nothing is written if one of the files exists', async () => {
 test.each([
   ['build: { context: app }', { context: 'app', args: {}, platform: [] }],
   ['build: { args: [A=1], platform: linux/arm64 }', { context: '.', args: { A: '1' }, platform: ['linux/arm64'] }],
-])('a deploy file can say %s', async (line, build) => {
+])('accepts a deploy file with %s', async (line, build) => {
   const directory = workspace(`echo 'name: shop\n${line}' > deploy.yaml`)
   expect((await readDeployFile(directory)).build).toEqual(build)
 })
@@ -66,6 +69,6 @@ test.each([
   ['build: {}\nexclude: [a]', 'deploy.yaml:3: exclude: it cannot be used with build'],
   ['build:\n  contxt: .', 'deploy.yaml:3: unknown key build.contxt; did you mean context?'],
   ['build:\n  platform: windows/amd64', 'deploy.yaml:3: build.platform.0: expected a Linux platform'],
-])('%j is refused with its cause', async (lines, message) => {
+])('rejects the build settings %j with a specific error', async (lines, message) => {
   await expect(readDeployFile(workspace(`echo 'name: shop\n${lines}' > deploy.yaml`))).rejects.toThrow(message)
 })

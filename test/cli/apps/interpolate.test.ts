@@ -34,7 +34,7 @@ test.each([
   [{ command: ['serve', '--port=${PORT}'] }, 'run.command.1: ${PORT} is not'],
   [{ checks: [{ http: 'http://a/${BASE}' }] }, 'run.checks.0.http: ${BASE} is not'],
   [{ volumes: ['data:/srv/${NAME}'] }, 'run.volumes.0: ${NAME} is not'],
-])('without interpolate, %j stays as it is, with a warning', async (run, warning) => {
+])('leaves %j unexpanded and warns when interpolate is not set', async (run, warning) => {
   const file = await read(run, {})
   expect(file.written).toEqual({ command: './serve', ...run })
   expect(file.warnings).toEqual([expect.stringContaining(warning)])
@@ -45,7 +45,7 @@ test.each([
   { command: './serve --port ${PORT}', hooks: { drain: 'kill $PID' }, checks: [{ exec: 'test -e $HOME' }] },
   { command: ['/bin/bash', '-ec', 'exec ./serve ${PORT}'] },
   { env: { HASH: '$2a$10$N9qo8uLO', FORMAT: '$host ${level}', DATA: '${FLEET_DATA}/db' } },
-])('does not warn of what a shell or the host replaces, or of other dollar signs (%#)', async run => {
+])('does not warn about shell variables, host variables or literal dollar signs (%#)', async run => {
   expect((await read(run, {})).warnings).toEqual([])
 })
 
@@ -55,11 +55,11 @@ test.each([
   { checks: [{ tcp: '127.0.0.1:${PORT}' }] },
   { checks: [{ http: 'http://127.0.0.1:${PORT}/' }] },
   { services: { web: { port: '${PORT}' } } },
-])('a reference that makes %j invalid is named as the cause', async run => {
+])('suggests "interpolate: true" when an unexpanded variable makes %j invalid', async run => {
   expect(await problemsIn(run, {})).toEqual([expect.stringContaining('add "interpolate: true"')])
 })
 
-test("references to run.env are replaced with the environment's values, in settings that any host reads", async () => {
+test('expands run.env references in the command, checks, ports, volumes and services', async () => {
   const run = {
     command: ['serve', '--port=$PORT', '${WORKERS:-4}', '$$5'],
     env: { URL: 'http://${ADDRESS}/', ADDRESS: '$FLEET_ADDRESS:${PORT}', PORT: 80, NONE: '', SOME: '${NONE:-x}' },
@@ -80,7 +80,7 @@ test("references to run.env are replaced with the environment's values, in setti
   })
 })
 
-test('secrets and inherited values are left to the host', async () => {
+test('leaves secrets and inherited variables for the host to expand', async () => {
   const env = {
     USER: 'a$$b',
     URL: 'pg://$USER:$PASSWORD@db',
@@ -114,7 +114,7 @@ test.each([
   [{ env: { A: '${B:?required}' } }, 'run.env.A: expected ${NAME} or ${NAME:-default}'],
   [{ env: { A: '$FLEET_ADRESS' } }, 'did you mean ${FLEET_ADDRESS}?'],
   [{ envTemplates: { A: 'x' } }, 'unknown key run.envTemplates'],
-])('refuses %j', async (run, problem) => {
+])('rejects the run settings %j', async (run, problem) => {
   expect(await problemsIn(run)).toEqual([expect.stringContaining(problem)])
 })
 
@@ -122,11 +122,11 @@ test.each([
   [{ A: '$B', B: '$A' }, 'variables refer to each other: A, B, A'],
   [chain(30, before => before.repeat(9)), 'larger than 64 KiB'],
   [chain(100, before => before), 'variables are nested'],
-])('refuses variables without an end (%#)', async (env, problem) => {
+])('rejects circular, oversized or too deeply nested variables (%#)', async (env, problem) => {
   expect((await problemsIn({ env }))[0]).toContain(problem)
 })
 
-test("a variable that nothing sets is refused for a program, and left to a container's image", async () => {
+test('rejects an undefined variable for a program but allows it for a container', async () => {
   const run = { env: { OPTIONS: '${JAVA_OPTS} -Xmx1g', LIBRARIES: 'lib:${LIBRARIES:-}' } }
   expect(await problemsIn(run, undefined, false)).toEqual([
     expect.stringContaining(':8: run.env.OPTIONS: JAVA_OPTS is not in run.env or run.secrets'),

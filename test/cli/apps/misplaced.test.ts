@@ -10,7 +10,7 @@ const worker = (failover: number | null, ...reachable: boolean[]) =>
     hosts: reachable.map(reachable => ({ reachable, digest: 'a'.repeat(64) })),
   }) as unknown as AppView
 
-test('an app with too few replicas says whether they move by themselves', () => {
+test('the missing-replica message says whether failover is automatic', () => {
   expect(missingReplicas(worker(60_000, true, true))).toBeUndefined()
   expect(missingReplicas(worker(60_000, true, false))).toBe(
     'worker in web has 1 of 2 replicas; a replica moves after its host is down for 1m, if another host can take it',
@@ -18,14 +18,14 @@ test('an app with too few replicas says whether they move by themselves', () => 
   expect(missingReplicas(worker(null, true, false))).toContain('a replica does not move by itself')
 })
 
-test.each([null, 60_000])('a replica that no host can take is not blamed on a failover of %s', failover => {
+test.each([null, 60_000])('attributes an unassigned replica to too few matching hosts (failover %s)', failover => {
   expect(missingReplicas({ ...worker(failover, true), assigned: 1 })).toBe(
     'worker in web has 1 of 2 replicas; too few hosts in service match its placement',
   )
   expect(missingReplicas({ ...worker(failover, true, false), assigned: 2 })).not.toContain('too few')
 })
 
-test('names the hosts that lack memory', () => {
+test('lists the hosts with too little memory for a replica', () => {
   const hosts = [{ name: 'n2', left: 100 * 2 ** 20 }]
   const memory = { needed: 512 * 2 ** 20, full: hosts, overcommitted: [] }
   expect(missingReplicas({ ...worker(60_000, true, false), assigned: 2, memory })).toBe(

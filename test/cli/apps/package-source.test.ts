@@ -35,9 +35,9 @@ async function deployed(dir: string, source: string, run: object) {
   })
 }
 
-describe.skipIf(lacks('zip', 'python3'))('a source that is a zip', () => {
+describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   test.each(['app.jar', 'app.war', 'app.ear', 'App.JAR', 'app.whl', 'app.pex', 'app.pyz'])(
-    'stays a file if it is called %s',
+    'deploys %s as a file without unpacking it',
     async name => {
       const dir = workspace(`${ZIP}; mkdir target; mv app.zip target/${name}`)
       const { slot, warnings } = await deployed(dir, `target/${name}`, { command: `run ${name}` })
@@ -49,19 +49,19 @@ describe.skipIf(lacks('zip', 'python3'))('a source that is a zip', () => {
   test.each([
     ['app.jar', `printf '#!/bin/sh\\nexec python3 "$0"\\n'`],
     ['app.AppImage', 'cat /bin/true'],
-  ])('stays an executable file as %s with a program before it', async (name, prefix) => {
+  ])('deploys %s as an executable file when a launcher precedes the zip data', async (name, prefix) => {
     const dir = workspace(`${ZIP}; { ${prefix}; cat app.zip; } >${name}`)
     const { slot } = await deployed(dir, name, { command: `./${name}` })
     expect(listingOf(slot)).toEqual([`755 ${name}`])
     sh(slot, `./${name}`)
   })
 
-  test('is unpacked if it is called .zip', async () => {
+  test('unpacks a file with the .zip extension', async () => {
     const { slot, warnings } = await deployed(workspace(ZIP), 'app.zip', { command: 'python3 .' })
     expect([sh(slot, 'python3 .'), warnings]).toEqual(['ran\n', []])
   })
 
-  test('is refused if it is a package that was cut off', async () => {
+  test('rejects a truncated jar', async () => {
     const dir = workspace(`${ZIP}; head -c 500 app.zip >app.jar`)
     await expect(deployed(dir, 'app.jar', { command: 'java -jar app.jar' })).rejects.toThrow('damaged or incomplete')
   })
@@ -71,13 +71,13 @@ describe.skipIf(lacks('zip', 'python3'))('a source that is a zip', () => {
     { command: 'java -jar ./*.jar' },
     { command: 'java -cp .:app.jar com.example.Main' },
     { command: 'java com.example.Main', env: { CLASSPATH: 'app.jar' } },
-  ])('stays a file for %j', async run => {
+  ])('does not unpack a jar that the run settings %j refer to', async run => {
     const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', run)
     expect([listingOf(slot), warnings]).toEqual([['644 app.jar'], []])
   })
 
   test.each(['java com.example.Main', 'java -cp "BOOT-INF/lib/*" Other', 'gunicorn pkg.wsgi:app', 'python3 .'])(
-    'is unpacked as in 0.2, with a warning, for "%s"',
+    'unpacks a jar as 0.2 did, with a warning, for the command "%s"',
     async command => {
       const dir = workspace(`${ZIP}; cp app.zip app.jar`)
       const { fields, warnings } = await deployed(dir, 'app.jar', { command })
@@ -87,7 +87,7 @@ describe.skipIf(lacks('zip', 'python3'))('a source that is a zip', () => {
     },
   )
 
-  test('stays a file, with a warning, if the command names neither it nor its content', async () => {
+  test('keeps a jar packed and warns if the command refers to neither it nor its contents', async () => {
     const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
     expect(listingOf(slot)).toEqual(['644 app.jar'])
     expect(warnings).toEqual([expect.stringMatching(/run\.command does not name; .* \.zip name/)])
@@ -99,7 +99,7 @@ test.each([
   [{ placement: { hosts: ['big'] } }, ['big amd64']],
   [{ placement: { tags: { size: 'sm.*' } } }, ['pi arm']],
   [{ rollout: { select: { size: 'small' } } }, ['pi arm']],
-])('an image with %j is for the processors of the hosts that may run it', async (section, expected) => {
+])('targets the architectures of the hosts that are eligible under %j', async (section, expected) => {
   const { context } = contextOf([
     member('pi', { group: 'web', features: ['agent:arm'], tags: { size: 'small' } }),
     member('down', { group: 'web', features: ['agent:arm64'], status: 'failed' }),

@@ -34,13 +34,13 @@ it('does not warn if every platform of the image has a HEALTHCHECK', async () =>
   expect(await warningFor(await imageOf(CHECKED, CHECKED))).toBeUndefined()
 })
 
-it('warns if a platform has none, or it is turned off', async () => {
+it('warns if any platform lacks a HEALTHCHECK or the check is disabled', async () => {
   expect(await warningFor(await imageOf(CHECKED, {}))).toBe(WARNING)
   expect(await warningFor(await imageOf({ Healthcheck: { Test: ['NONE'] } }))).toBe(WARNING)
   expect(await warningFor(await imageOf(CHECKED), { healthcheck: false })).toBe(WARNING)
 })
 
-it('allows for the HEALTHCHECK of an image that only the fleet has', async () => {
+it('adds "unless its image has a HEALTHCHECK" to the warning for an image stored in the fleet', async () => {
   expect(await warningFor({ fields: { kind: 'oci' }, stored: '' })).toBe(
     `${WARNING}, unless its image has a HEALTHCHECK`,
   )

@@ -8,7 +8,7 @@ import { lacks } from '../../support/needs.ts'
 import { openPty } from '../../support/pty.ts'
 import { type Bench, bench } from '../support.ts'
 
-describe('what belongs at the end of a line', () => {
+describe('completion candidates', () => {
   const wanted = (...line: string[]) => {
     const { words, ...rest } = wantedBy(
       createProgram('1', line, async () => undefined),
@@ -35,7 +35,7 @@ describe('what belongs at the end of a line', () => {
     ],
     [['members', '--status', 'fai'], ['failed']],
     [['version', ''], []],
-  ])('%j may become %j', (line, words) => expect(wanted(...line).words).toEqual(words))
+  ])('completes %j to %j', (line, words) => expect(wanted(...line).words).toEqual(words))
 
   test.each([
     [['node', 'write-off', 'g'], { live: 'node', typed: 'g' }],
@@ -50,7 +50,7 @@ describe('what belongs at the end of a line', () => {
     [['image', 'export', 'shop:v1', '-o', ''], { files: true }],
     [['revoke', '--', '-g'], { live: 'node' }],
     [['event', 'deploy', ''], { words: [], files: false }],
-  ])('%j asks for %j', (line, what) => expect(wanted(...line)).toMatchObject(what))
+  ])('resolves %j to the completion source %j', (line, what) => expect(wanted(...line)).toMatchObject(what))
 })
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const
@@ -91,7 +91,7 @@ describe('real shells', () => {
         await pty.until(/loaded\s/)
         pty.type('fleetctl image insp\tsho\t--form\tjson\n')
         expect(await pty.until(/"endorsers"[^\n]*\n/)).toContain('"version":"v1"')
-        // What another node calls itself is put on nobody's command line.
+        // A member name with shell metacharacters must not be offered as a completion.
         pty.type('fleetctl why \t\t\t')
         expect(await pty.until(/gamma-2/)).not.toMatch(/reboot/)
       } finally {

@@ -42,7 +42,7 @@ const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): 
   ...{ message: 'they share', remedy: 'set run.user' },
 })
 
-/** A fleet with which all is well, but for what is changed. */
+/** The facts of a healthy fleet, with overrides. */
 const UPGRADED: MemberView = {
   ...ALPHA,
   layers: [{ layer: 'agent', digest: 'a'.repeat(64) as never, version: 'fleetd:0.1.0', state: 'running', progress: 1 }],
@@ -70,7 +70,7 @@ function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Che
   }
 }
 
-/** `check severity: what`, and then what is said to mend it, of everything that is found. */
+/** Formats each finding as `check severity: message`, followed by its remedy. */
 const found = (given: Facts): string[] =>
   bySeverity(diagnose(given)).map(
     ({ check, severity, what, mend, on, run }) => `${check} ${severity}: ${what} | ${mend} | on ${on}: ${run}`,
@@ -84,7 +84,7 @@ const rollout = (change: Partial<RolloutStatusView>): RolloutStatusView => ({
   ...change,
 })
 
-test('a fleet with which all is well has no findings, and every check says what it looked at', () => {
+test('reports no findings and a summary of each check for a healthy fleet', () => {
   const checked = diagnose(facts())
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
   expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
@@ -115,7 +115,7 @@ test('a fleet with which all is well has no findings, and every check says what 
   ])
 })
 
-test('does not vouch for the users of apps if the daemon is too old to check them', () => {
+test('says so when the daemon is too old to check whether apps share a user', () => {
   const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
   expect(good).toContain('too old to check whether apps share a user')
 })
@@ -128,14 +128,14 @@ test('reports a host on which fleet names do not resolve although its resolver i
   ])
 })
 
-test('mentions a resolver that is off and a service of two groups, without a finding', () => {
+test('mentions a disabled resolver and a service offered by two groups in the check summary', () => {
   const services = [{ name: 'db', port: 5432, protocol: 'tcp', health: 'passing', weight: 100 } as const]
   const members = [{ ...ALPHA, services }, { ...BETA, services, group: 'staging' }, GAMMA, DELTA]
   const checked = diagnose(facts({ members, checkup: { names: { resolver: false, error: null } } }))
   expect(checked.find(({ check }) => check === 'names')!.good).toMatch(/is off on alpha.*several groups offer db,/)
 })
 
-test('members that refused a document of a newer release are named together, with the remedy', () => {
+test('advises upgrading the members that rejected a document from a newer release', () => {
   const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
   const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
   expect(found(facts({ members }))).toEqual([
@@ -145,7 +145,7 @@ test('members that refused a document of a newer release are named together, wit
   ])
 })
 
-test('a node that is alone is well too', () => {
+test('reports no findings for a single-node fleet', () => {
   const alone = facts({
     members: [ALPHA],
     ledgers: [ledger({ voters: VOTERS.slice(0, 1) })],
@@ -170,91 +170,91 @@ const asked = (problems: readonly (string | null)[], recover: string | null): Gr
 
 const CASES: readonly (readonly [name: string, given: Facts, expected: readonly (string | RegExp)[]])[] = [
   [
-    'a daemon of no fleet',
+    'reports a daemon that belongs to no fleet',
     facts({ info: { ...INFO, fleet: null }, members: [], ledgers: [] }),
     [/^fleet problem: this daemon belongs to no fleet \| .*fleetctl join TOKEN.* \| on alpha: fleetctl init$/],
   ],
   [
-    'no connection to anybody',
+    'reports a daemon with no peer connections',
     facts({ checkup: { links: 0 } }),
     [
       /^fleet problem: this daemon has no connection to any of 3 other members \|.*\| on alpha: fleetctl join 192.0.2.10:7946$/,
     ],
   ],
   [
-    'a copied data directory',
+    'reports a second daemon that uses a copy of the data directory',
     facts({ checkup: { twin: { at: fake.checkup.at, addresses: ['/ip4/192.0.2.77/tcp/7946' as Address] } } }),
     [
       /^identity problem: another daemon at 192\.0\.2\.77:7946 uses this node's key: the data directory .* was copied.*\| Stop the copy/,
     ],
   ],
   [
-    'a copy that was stopped a while ago',
+    'ignores a duplicate daemon last seen 11 minutes ago',
     facts({ checkup: { twin: { at: (fake.checkup.at - 11 * 60_000) as Millis, addresses: [] } } }),
     [],
   ],
   [
-    'a clock that all others contradict',
+    'reports local clock skew when all peers disagree with this host',
     facts({ checkup: { peers: apart(90_000, 91_000, 89_000) } }),
     [
       /^clock problem: the clock of this host is 1m 30s behind, according to 3 of 3 members \|.*\| on alpha: timedatectl/,
     ],
   ],
   [
-    'the clock of one other',
+    'warns about clock skew on a single peer',
     facts({ checkup: { peers: apart(2, -20_000, 7) } }),
     [/^clock warning: the clock of gamma is 20s behind \|.*\| on gamma: timedatectl/],
   ],
   [
-    'two clocks of two hosts',
+    'names both hosts for clock skew when only one peer is measured',
     facts({ checkup: { peers: apart(-600_000) } }),
     [/^clock problem: the clocks of this host and of beta are 10m apart \|.*\| on alpha and beta: timedatectl/],
   ],
   [
-    'a clock that may be right for all that is known',
+    'ignores clock skew that is tolerable given the measurement error',
     facts({ checkup: { peers: [peer(BETA, { clock: { aheadMs: 6_000, errorMs: 2_000 } })] } }),
     [],
   ],
   [
-    'a daemon that has recovered from a clock that was ahead',
+    'ignores a forward clock jump that the daemon has recovered from',
     facts({ checkup: { at: (fake.checkup.wall + 7_200_000) as Info['startedAt'], trusted: fake.checkup.wall } }),
     [],
   ],
   [
-    'a trusted time that is ahead of the host',
+    'reports early plan expiry when trusted time is ahead of the host clock',
     facts({ checkup: { trusted: (fake.checkup.wall + 7_200_000) as Info['startedAt'] } }),
     [/^clock problem: plans expire 2h early on this host: .*\| on alpha: timedatectl status$/],
   ],
   [
-    'a daemon that is ahead of its own host',
+    "warns when the daemon's clock is ahead of the host's",
     facts({ checkup: { at: (fake.checkup.wall + 30_000) as Info['startedAt'] } }),
     [/^clock warning: the daemon's clock is 30s ahead of the host's.*\| on alpha: systemctl restart fleetd$/],
   ],
   [
-    'a disk below its floor',
+    'reports free disk space below the minimum',
     facts({ checkup: { disk: { ...fake.checkup.disk, free: 2 ** 29 } } }),
     [
       /^disk problem: the disk of \/var\/lib\/fleetd has 512 MiB left, below the minimum of 1.0 GiB .*\| on alpha: fleetctl image gc --all$/,
     ],
   ],
   [
-    'a disk near its floor',
+    'warns when free disk space is near the minimum',
     facts({ checkup: { disk: { ...fake.checkup.disk, free: 1.5 * 2 ** 30 } } }),
     [/^disk warning: .* has 1.5 GiB left; fetching images stops at 1.0 GiB/],
   ],
   [
-    'a store at its quota',
+    'reports an image store that has reached its quota',
     facts({ checkup: { disk: { ...fake.checkup.disk, used: 2 ** 33 } } }),
     [/^disk problem: images use 8.0 GiB, which fills the quota \(--quota\).*\| on alpha: fleetctl image gc --all$/],
   ],
   [
-    'damaged chunks that nobody can mend',
+    'reports corrupt chunks',
     facts({ checkup: { damagedChunks: 1 } }),
     [/^images problem: 1 stored chunk no longer matches its digest.*\| on alpha: fleetctl image list$/],
   ],
-  ['a busy host', facts({ checkup: { healthScore: 4 } }), [/^load warning: .*health score 4 of 8/]],
+  ['warns about an overloaded host', facts({ checkup: { healthScore: 4 } }), [/^load warning: .*health score 4 of 8/]],
   [
-    'failing checks, here and elsewhere',
+    'reports failing health checks on this host and on peers',
     facts({
       members: [
         { ...ALPHA, health: 'failing', reason: 'http 500' },
@@ -269,7 +269,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'a port that is closed on the way',
+    'reports a live member whose port is blocked',
     facts({
       checkup: { peers: [peer(BETA, { port: 'none', silence: 'no route', back: null, clock: null }), peer(GAMMA)] },
     }),
@@ -278,29 +278,29 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'members that listen elsewhere than they say',
+    'reports members that do not listen on their advertised address',
     facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { port: 'refused' })) } }),
     [/^ports problem: nothing listens at the advertised address of beta, gamma .*--advertise/],
   ],
   [
-    'a port of this host that nobody can reach',
+    'reports that no peer can connect to this host',
     facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { back: 'none' })) } }),
     [/^reachable problem: no tested member can connect to this node at 192.0.2.10:7946 \|.*\| on alpha: ss -ltn$/],
   ],
   [
-    'a port of this host that one cannot reach',
+    'warns when one peer cannot connect to this host',
     facts({ checkup: { peers: [peer(BETA, { back: 'refused' }), peer(GAMMA)] } }),
     [/^reachable warning: beta \(1 of 2\) cannot connect to this node/],
   ],
   [
-    'a member whose daemon stands still',
+    'warns about an unresponsive member whose port is open',
     facts({ checkup: { peers: [peer(BETA, { silence: 'not within 4 s', clock: null, back: null })] } }),
     [
       /^answers warning: beta does not answer, though the port is open: not within 4 s \|.*\| on beta: journalctl -u fleetd/,
     ],
   ],
   [
-    'this host behind a relay',
+    'ignores failed inbound connections when this host uses a relay',
     facts({
       info: { ...INFO, addresses: [`/p2p/${GAMMA.id}/p2p-circuit` as PeerCheck['addresses'][number]] },
       checkup: { peers: [BETA, GAMMA].map(each => peer(each, { back: 'none' })) },
@@ -308,7 +308,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [],
   ],
   [
-    'a member behind a relay',
+    'ignores the unreachable port of a member that uses a relay',
     facts({
       checkup: {
         peers: [
@@ -319,7 +319,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [],
   ],
   [
-    'a failed member whose address this daemon has taken over',
+    'suggests force-leave for a failed member whose address this daemon now has',
     facts({
       members: [ALPHA, dead(BETA)],
       ledgers: [],
@@ -330,7 +330,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'members that failed, and what their hosts say',
+    'reports failed members and whether their hosts are up',
     facts({
       info: { ...INFO, addresses: [] },
       members: [ALPHA, dead(BETA), dead(GAMMA), dead({ ...DELTA, group: 'db' })],
@@ -349,12 +349,12 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'devices that are overdue',
+    'reports an overdue device',
     facts({ members: [ALPHA, { ...BETA, status: 'overdue' }, GAMMA, DELTA], ledgers: [] }),
     [/^members problem: beta is overdue.*\| on alpha: fleetctl force-leave beta$/],
   ],
   [
-    'somebody who is suspected',
+    'warns about a suspect member',
     facts({
       members: [ALPHA, { ...BETA, status: 'suspect' }, GAMMA, DELTA],
       checkup: { peers: [peer({ ...BETA, status: 'suspect' }, { port: 'refused', silence: 'gone', back: null })] },
@@ -362,7 +362,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [/^members warning: beta is suspected.*fleetctl members --watch$/],
   ],
   [
-    'a quorum that is lost',
+    'reports a lost quorum',
     facts({
       members: [ALPHA, dead(BETA), dead(GAMMA)],
       ledgers: [{ group: 'web', ledger: null, error: 'too few voters answer' }],
@@ -374,28 +374,32 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'a voter that is alive and cannot vote',
+    'warns about a live voter that cannot vote',
     facts({ voters: [asked([null, 'disk full', null], null)] }),
     [/^quorum warning: beta \(disk full\), of the 3 voters .* cannot vote.*on beta: systemctl restart fleetd$/],
   ],
   [
-    'a majority that does not answer, with the command that recovers',
+    'suggests ledger recover when a majority of voters is gone',
     facts({ voters: [asked([null, 'failed', 'left'], 'fleetctl ledger recover web --lost beta --reason "lost"')] }),
     [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
   ],
   [
-    'a host that has reached nobody, without advice to recover',
+    'does not suggest ledger recover on an isolated host',
     facts({ voters: [{ ...asked(['failed'], null), cutOff: true }] }),
     [/^quorum problem: this host has reached no other member(?!.*(recover|lost))/],
   ],
   [
-    'a recovery whose signer was removed',
+    'reports a ledger recovery whose signer was removed from the policy',
     facts({ voters: [{ ...asked([null, null, null], null), orphanedRecovery: true }] }),
     [/^quorum problem: .*hosts that join cannot follow it.*fleetctl policy apply/],
   ],
-  ['voters that could not be asked', facts({ votersError: 'timed out' }), [/^quorum warning: .*asked.*timed out/]],
   [
-    'a quorum that hangs on one more',
+    'warns when the voters cannot be queried',
+    facts({ votersError: 'timed out' }),
+    [/^quorum warning: .*asked.*timed out/],
+  ],
+  [
+    'warns when one more voter failure would lose the quorum',
     facts({ members: [ALPHA, BETA, dead(GAMMA), DELTA], checkup: { peers: [] } }),
     [
       /^members problem: gamma has failed/,
@@ -403,19 +407,19 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'a rollout that is paused',
+    'reports a paused rollout',
     facts({ rollouts: [rollout({ phase: 'paused', reason: 'nothing moved for 10m' })] }),
     [
       /^rollouts problem: generation 7 of group web is paused: nothing moved for 10m \|.*fleetctl rollout undo --group web.* \| on alpha: fleetctl rollout resume --group web$/,
     ],
   ],
   [
-    'a paused rollout beside a newer one',
+    'reports a paused rollout when another app has a newer rollout',
     facts({ rollouts: [rollout({ app: 'shop', generation: 8 }), rollout({ app: 'blog', phase: 'paused' })] }),
     [/^rollouts problem: generation 7 \(blog\) of group web is paused.* resume --group web --app blog$/],
   ],
   [
-    'a member that cannot read a per-app ledger',
+    'reports a member that is too old for a per-app ledger',
     facts({
       members: [
         ...[ALPHA, BETA, GAMMA].map(each => ({ ...each, features: ['app-ledger'] })),
@@ -426,7 +430,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [/^versions problem: fleetd on delta is too old for the ledger of group web.*Install the current package/],
   ],
   [
-    'a permit in dead hands',
+    'reports a permit held by a failed member',
     facts({
       members: [ALPHA, BETA, GAMMA, dead(DELTA)],
       rollouts: [
@@ -442,29 +446,29 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'several versions in one fleet',
+    'warns about mixed fleetd versions',
     facts({ members: [ALPHA, BETA, { ...GAMMA, version: '0.0.9' }, DELTA] }),
     [
       /^versions warning: the fleet runs 2 versions of fleetd: 0.1.0 on 3 members, 0.0.9 on gamma \|.*\| on gamma: fleetctl version$/,
     ],
   ],
   [
-    'a fleetctl of another version',
+    'warns when the fleetctl and daemon versions differ',
     facts({ fleetctl: '0.2.0' }),
     [/^versions warning: this fleetctl is 0.2.0, but the daemon is 0.1.0/],
   ],
   [
-    'a newer package on a host that runs fleetd from its agent layer',
+    'suggests fleetctl upgrade when the package is newer than the agent layer',
     facts({ fleetctl: '0.2.0', members: [UPGRADED, BETA, GAMMA, DELTA] }),
     [/^versions warning: .*installing a package does not change \|.*\| on alpha: fleetctl upgrade$/],
   ],
   [
-    'a fleetctl that an upgrade left behind',
+    'warns when fleetctl is older than the upgraded daemon',
     facts({ fleetctl: '0.0.9', members: [UPGRADED, BETA, GAMMA, DELTA] }),
     [/^versions warning: .*Install the package of 0.1.0 where you run fleetctl/],
   ],
   [
-    'a promise that is broken, and none that is being repaired',
+    'reports broken host promises but not those under repair',
     facts({
       promises: [
         keptPromise('orders', { state: 'broken', reason: 'check http: it answered 503' }),
@@ -476,15 +480,15 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'a daemon that is not root and runs a release',
+    'warns when a non-root daemon runs a release as its own user',
     facts({ releases: [SHOP], checkup: UNPRIVILEGED }),
     [
       /^isolation warning: .*\(shop\) run as its own user, fleetd: they can read \/var\/lib\/fleetd\/node.key, use its API socket/,
     ],
   ],
-  ['nothing about a root daemon that runs a release', facts({ releases: [SHOP] }), []],
+  ['does not warn when a root daemon runs a release', facts({ releases: [SHOP] }), []],
   [
-    'nothing about an unprivileged daemon whose releases are containers or run elsewhere',
+    'does not warn about a non-root daemon if releases are containers or run elsewhere',
     facts({
       releases: [
         { ...SHOP, isContainer: true },
@@ -495,24 +499,24 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [],
   ],
   [
-    'apps that share a user, once for all hosts',
+    'warns once for all hosts about apps that share a user',
     facts({ sharedUsers: [sharedOn(BETA), sharedOn(GAMMA)] }),
     [
       /^isolation warning: on beta, gamma, they share \| To keep them apart, set run.user\. \| on alpha: fleetctl deploy/,
     ],
   ],
   [
-    'apps that share the user of an unprivileged daemon, once for this host',
+    "warns only once about local apps that share a non-root daemon's user",
     facts({ releases: [SHOP], checkup: UNPRIVILEGED, sharedUsers: [sharedOn(ALPHA, true), sharedOn(BETA, true)] }),
     [/^isolation warning: fleetd is not root/, /^isolation warning: on beta, they .* on beta: systemctl edit fleetd$/],
   ],
   [
-    'users that could not be read',
+    "warns when the apps' users cannot be checked",
     facts({ sharedUsersError: 'timed out' }),
     [/^isolation warning: .*could not be checked: timed out/],
   ],
   [
-    'hosts that refuse a release, once for each reason',
+    'reports hosts that reject a release, grouped by reason',
     facts({
       releases: [
         {
@@ -531,31 +535,31 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     ],
   ],
   [
-    'apps that could not be read',
+    'warns when the apps cannot be checked',
     facts({ releasesError: 'timed out' }),
     [/^releases warning: .*could not be checked: timed out/],
   ],
   [
-    'run settings that have changed',
+    "suggests a restart when a layer's run settings have changed",
     facts({ members: [ALPHA, reconfigured(BETA), reconfigured(GAMMA), DELTA] }),
     [
       /^settings warning: .* layer app have changed in the configuration of beta, gamma,.*fleetctl restart app --group web$/,
     ],
   ],
   [
-    'slots that are tainted',
+    'warns about tainted slots',
     facts({ members: [ALPHA, { ...BETA, taint: ['hotfix', 'age'] }, GAMMA, DELTA] }),
     [/^taints warning: beta \(hotfix, age\) is tainted \|.*\| on alpha: fleetctl drift beta$/],
   ],
 ]
 
-describe('what is found', () => {
+describe('findings', () => {
   test.each(CASES)('%s', (_, given, expected) => {
     expect(found(given)).toEqual(expected.map(each => expect.stringMatching(each)))
   })
 })
 
-test('every command of fleetctl that is told to be run is one that it has', async () => {
+test('every suggested fleetctl command is valid', async () => {
   const commands = CASES.flatMap(([, given]) =>
     bySeverity(diagnose(given)).flatMap(({ run }) => run.replace(/ > \S+/, '').split(' && ')),
   ).filter(run => run.startsWith('fleetctl '))
@@ -570,13 +574,13 @@ test('every command of fleetctl that is told to be run is one that it has', asyn
   }
 })
 
-test('names that are too many for a sentence are counted', () => {
+test('shortens a long list of members to five names and a count', () => {
   const many = Array.from({ length: 12 }, (_, at) => member(`web-${at}`, { status: 'failed' }))
   const [finding] = found(facts({ members: [ALPHA, ...many], ledgers: [], checkup: { peers: [] } }))
   expect(finding).toContain('web-0, web-1, web-2, web-3, web-4 and 7 more have failed')
 })
 
-test('a name of another node is an id to nobody: findings go by id', () => {
+test('distinguishes members with the same name by node ID', () => {
   const twin: MemberView = { ...member('beta'), status: 'failed' }
   const given = facts({
     members: [ALPHA, BETA, GAMMA, DELTA, twin],

@@ -15,7 +15,7 @@ function findings(invite: object, features = ['invites'], at = 0): string {
     .join('\n')
 }
 
-test('a one-use invite with two hosts is a problem until one is revoked, or long after it expired', () => {
+test('reports a one-time invite used by two hosts until one is revoked or the invite ages out', () => {
   const hosts = [host('x'), host('y')]
   expect(findings({ once: true, hosts })).toMatch(/^problem: .* admitted 2: x, y; fleetctl revoke id-y/)
   expect(findings({ hosts })).toBe('')
@@ -23,11 +23,11 @@ test('a one-use invite with two hosts is a problem until one is revoked, or long
   expect(findings({ once: true, hosts }, ['invites'], LIMITS.inviteHistory + 101)).toBe('')
 })
 
-test('a host that joined after its invite was revoked is named, and an earlier one is not', () => {
+test('warns only about hosts that joined after their invite was revoked', () => {
   expect(findings({ revocation: { at: 5 }, hosts: [host('x', 4), host('y', 6)] })).toMatch(/^warning: y joined with/)
 })
 
-test('members that run 0.1 are named while an invite has a limit that they ignore', () => {
+test('warns about 0.1 members until one-time and revoked invites expire', () => {
   for (const limit of [{ once: true }, { revocation: { at: 0 } }]) {
     expect(findings(limit, [])).toMatch(/^warning: fleetd 0.1 on m admits/)
     expect(findings(limit, [], 101)).toBe('')

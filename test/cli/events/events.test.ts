@@ -14,7 +14,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('event fires an event with its payload, and says where to find it', async () => {
+test('event sends the event with its payload and prints its cursor', async () => {
   expect(await ctl.run(['event', 'deploy', 'v2 é', '--coalesce'])).toMatchObject({
     code: 0,
     stdout: "sent event deploy: this node's 1st, cursor 1\n",
@@ -24,7 +24,7 @@ test('event fires an event with its payload, and says where to find it', async (
   expect(fake.events[1]).toMatchObject({ coalesce: false, payload: new Uint8Array() })
 })
 
-test('a name with control characters and a payload over 64 KiB are refused, each in a sentence', async () => {
+test('rejects an event name with control characters and a payload over 64 KiB', async () => {
   const name = await ctl.run(['event', 'two\nlines'])
   expect(name).toMatchObject({ code: 2, stdout: '' })
   expect(name.stderr).toContain('without control characters')
@@ -35,7 +35,7 @@ test('a name with control characters and a payload over 64 KiB are refused, each
   expect(fake.events).toHaveLength(1)
 })
 
-test('events are lines for people and objects for programs, from a cursor on', async () => {
+test('events prints text or JSON lines and starts after the --since cursor', async () => {
   fake.deliver('deploy', Buffer.from('v2'))
   fake.deliver('binary', Uint8Array.of(0xff, 0xfe))
   fake.deliver('evil', Buffer.from('a\x1b[31mb'))
@@ -50,7 +50,7 @@ test('events are lines for people and objects for programs, from a cursor on', a
   expect((await ctl.run(['events', '--since', 'x'])).code).toBe(2)
 })
 
-test('events --follow tells what comes until it is interrupted', async () => {
+test('events --follow streams new events until it is interrupted', async () => {
   fake.deliver('first')
   let told = false
   const { stdout } = await ctl.run(['events', '--follow'], {
@@ -66,7 +66,7 @@ test('events --follow tells what comes until it is interrupted', async () => {
   await eventually('the stream to be let go', () => fake.aborted === 1)
 })
 
-test('what the daemon refuses is told with its exit code', async () => {
+test("events prints the daemon's error and exits with 1 for an expired cursor", async () => {
   fake.failNext = new FleetError('not-found', 'the events right behind cursor 3 are kept no more')
   expect(await ctl.run(['events', '--since', '3'])).toMatchObject({
     code: 1,

@@ -47,7 +47,7 @@ test('query passes its filters on, and prints each answer and the totals', async
   expect(fake.asked[1]).toMatchObject({ ack: false, timeoutMs: 0, nodes: [] })
 })
 
-test('query for programs is an object a line, with payloads that are no text in base64', async () => {
+test('query --format json prints one object per line and base64-encodes binary payloads', async () => {
   fake.answers = [
     { type: 'response', node: nodeId(), name: 'beta', payload: base64url('text') },
     { type: 'response', node: nodeId(), name: 'gamma', payload: base64url(Uint8Array.of(0xff, 0xfe)) },
@@ -60,14 +60,14 @@ test('query for programs is an object a line, with payloads that are no text in 
   ])
 })
 
-test('a query that is malformed is a matter of usage', async () => {
+test('a malformed query exits with a usage error', async () => {
   expect(await ctl.run(['query'])).toMatchObject({ code: 2 })
   expect(await ctl.run(['query', 'q', '--tag', 'novalue'])).toMatchObject({ code: 2 })
   expect(await ctl.run(['query', 'bad\nname'])).toMatchObject({ code: 2 })
   expect(fake.asked).toEqual([])
 })
 
-test('reachability is fine when all who live answer, and otherwise names the others and says what to check', async () => {
+test('reachability succeeds if all live members ack, and otherwise lists the missing members', async () => {
   fake.members.push(member('dead', { status: 'failed' }), member('doubted', { status: 'suspect' }))
   const answers = fake.members
     .filter(({ name }) => name !== 'dead')
@@ -89,13 +89,13 @@ test('reachability is fine when all who live answer, and otherwise names the oth
   ])
 })
 
-test('force-leave passes on which node, and whether to prune it', async () => {
+test('force-leave sends the node name and the --prune flag to the daemon', async () => {
   expect((await ctl.run(['force-leave', 'gamma'])).code).toBe(0)
   expect(await ctl.json('force-leave', 'gamma', '--prune')).toEqual({ node: 'gamma', prune: true })
   expect(fake.dismissed).toEqual(['gamma', 'gamma pruned'])
 })
 
-test('monitor prints lines and happenings as they come, until it is interrupted', async () => {
+test('monitor streams log lines and events until it is interrupted', async () => {
   const [, beta] = fake.members
   fake.happened = [
     { type: 'log', at: 0 as Millis, level: 'warn', message: 'slow\u001b[1m', fields: { layer: 'app' } },

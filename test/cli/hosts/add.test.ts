@@ -43,7 +43,7 @@ async function useContext(api: string): Promise<void> {
   await world.ctl(['context', 'use', 'prod'])
 }
 
-test('the first host creates the fleet, each gets a bound one-time invite, and the context is saved', async () => {
+test('creates the fleet on the first host, gives each host a one-time invite and saves a context', async () => {
   writeFileSync(join(beta.root, 'uid'), '1000')
   const result = await add(['root@alpha', 'admin@beta', '--group', 'web', '--zone', 'z1', '--tag', 'role=web'])
   expect(result, result.stderr).toMatchObject({ code: 0, stdout: expect.stringContaining('2 hosts ready') })
@@ -63,7 +63,7 @@ test('the first host creates the fleet, each gets a bound one-time invite, and t
   expect(world.pids().filter(isRunning)).toEqual([])
 })
 
-test('a member is left as it is, even by a newer package, and a lost context is saved again', async () => {
+test('does not upgrade an existing member, and restores a missing context', async () => {
   await found(alpha)
   deb = world.deb('2.0.0')
   const { code, stdout } = await add(['alpha', '--group', 'web'])
@@ -93,7 +93,7 @@ test('a host whose resolver cannot be set up joins with a warning', async () => 
   })
 })
 
-test('a member of another group is reported', async () => {
+test('fails if the host is already a member of another group', async () => {
   await found(alpha)
   expect(await add(['alpha', '--group', 'db'])).toMatchObject({
     code: 6,
@@ -101,13 +101,16 @@ test('a member of another group is reported', async () => {
   })
 })
 
-test.each(['fleetd_1.0.0_amd64.deb', 'renamed.deb'])('the installed version is not installed from %s', async name => {
-  writeFileSync(join(alpha.root, 'version'), '1.0.0')
-  deb = world.deb('1.0.0', name)
-  expect([(await add(['alpha'])).code, installs(alpha)]).toEqual([0, 0])
-})
+test.each(['fleetd_1.0.0_amd64.deb', 'renamed.deb'])(
+  'skips the package %s when its version is already installed',
+  async name => {
+    writeFileSync(join(alpha.root, 'version'), '1.0.0')
+    deb = world.deb('1.0.0', name)
+    expect([(await add(['alpha'])).code, installs(alpha)]).toEqual([0, 0])
+  },
+)
 
-test('a host of another fleet is refused untouched, and the others are added', async () => {
+test('rejects a host of another fleet without changing it, and adds the other hosts', async () => {
   await found(alpha)
   await useContext(socketOf(alpha))
   const gamma = await world.host('gamma')
@@ -119,26 +122,26 @@ test('a host of another fleet is refused untouched, and the others are added', a
   expect(beta.fake.authority?.fleet).toBe(alpha.fake.authority!.fleet)
 })
 
-test("a stranger's fleet is not adopted", async () => {
+test("refuses to add hosts to a fleet created with another operator's key", async () => {
   await found(alpha, join(world.dir, 'other.key'))
   expect((await add(['alpha', 'beta'])).code).toBe(5)
   expect([installs(beta), contexts().current, existsSync(key)]).toEqual([0, undefined, false])
 })
 
-test('an unreachable context makes no second fleet', async () => {
+test('does not create a second fleet when the current context is unreachable', async () => {
   await useContext('ssh://down')
   const { code, stderr } = await add(['alpha'])
   expect(stderr).toMatch(/cannot reach the fleet of context prod.*Connection refused.*--new-fleet/)
   expect([code, installs(alpha), alpha.fake.authority]).toEqual([8, 0, undefined])
 })
 
-test('a saved context that is not selected makes no second fleet', async () => {
+test('does not create a second fleet when a context is saved but not selected', async () => {
   await world.ctl(['context', 'add', 'prod', '--api', 'ssh://down'])
   expect((await add(['alpha'])).stderr).toContain('choose one with --context (prod)')
   expect(alpha.fake.authority).toBeUndefined()
 })
 
-test('--new-fleet makes a second fleet once', async () => {
+test('--new-fleet creates a second fleet and is idempotent', async () => {
   await useContext('ssh://down')
   for (const _ of [1, 2]) expect((await add(['alpha', '--new-fleet', 'lab'])).code).toBe(0)
   expect(contexts()).toMatchObject({ current: 'lab', contexts: { prod: {}, lab: { api: 'ssh://alpha' } } })
@@ -153,7 +156,7 @@ test('--new-fleet does not add hosts to an earlier fleet of that name', async ()
 })
 
 test.each([[['beta']], [['beta', 'alpha']]])(
-  'a host that cannot reach the fleet fails every run of %j',
+  'adding %j keeps failing until the new host can reach the fleet',
   async hosts => {
     await add(['alpha'])
     world.cutOff.add(beta.fake)
@@ -164,7 +167,7 @@ test.each([[['beta']], [['beta', 'alpha']]])(
   },
 )
 
-test("a listed member stands in for the context's host that is down, unless it sees no other member", async () => {
+test("falls back to a listed member when the context's host is down, unless it is isolated", async () => {
   const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
   await add(['alpha', 'beta', 'gamma'])
   rmSync(alpha.root, { recursive: true })
@@ -174,7 +177,7 @@ test("a listed member stands in for the context's host that is down, unless it s
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test("the context's own host is added again after a rebuild, through a listed member", async () => {
+test("re-adds the context's rebuilt host through another listed member", async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined
@@ -198,13 +201,13 @@ test('a daemon that does not start is replaced by another version, unless it has
   expect([alpha, beta].map(installs)).toEqual([1, 0])
 })
 
-test("a host that runs fleetd under the operator's own unit is refused untouched", async () => {
+test('rejects a host that runs fleetd from a custom systemd unit, and installs nothing', async () => {
   touch(alpha, 'etc/systemd/system/fleetd.service')
   expect((await add(['alpha'])).stderr).toContain('runs a fleetd that is not from the package')
   expect(installs(alpha)).toBe(0)
 })
 
-test('more hosts than log in at once are all added, without a warning from Node', async () => {
+test('adds more hosts than the login concurrency limit without a Node warning', async () => {
   const warnings: Error[] = []
   const onWarning = (warning: Error) => warnings.push(warning)
   process.on('warning', onWarning)
@@ -215,12 +218,12 @@ test('more hosts than log in at once are all added, without a warning from Node'
   expect(warnings).toEqual([])
 })
 
-test('no fleet is created while a listed host cannot be asked', async () => {
+test('does not create a fleet while a listed host is unreachable', async () => {
   expect((await add(['alpha', 'down'])).stderr).toContain('no fleet was created')
   expect([installs(alpha), existsSync(key)]).toEqual([0, false])
 })
 
-test('a local daemon without a fleet stays without one', async () => {
+test('does not add an unclaimed local daemon to the new fleet', async () => {
   expect((await add(['alpha'], { FLEETD_DATA_DIR: join(beta.root, 'var/lib/fleetd') })).code).toBe(0)
   expect([alpha.fake.authority === undefined, beta.fake.authority]).toEqual([false, undefined])
 })
@@ -232,14 +235,14 @@ test("a failed installation shows dpkg's error, and the next run completes it", 
   expect((await add(['alpha'])).code).toBe(0)
 })
 
-test('--name goes into a drop-in, and the daemon restarts', async () => {
+test('--name writes a systemd drop-in and restarts the daemon', async () => {
   await add(['alpha', '--name', 'web-1'])
   const dropIn = join(alpha.root, 'etc/systemd/system/fleetd.service.d/name.conf')
   expect(readFileSync(dropIn, 'utf8')).toBe('[Service]\nEnvironment=FLEETD_NAME=web-1\n')
   expect(alpha.log()).toContain('systemctl restart')
 })
 
-test('a package for another architecture is answered with the command that builds the right one', async () => {
+test('prints the build command when the package is for the wrong architecture', async () => {
   deb = world.deb('1.0.0', 'fleetd_1.0.0_arm64.deb')
   expect((await add(['alpha'])).stderr).toMatch(/npm run package:deb -- --node FILE.*for amd64/)
 })
@@ -258,7 +261,7 @@ test.each([
   [['alpha', '--package', import.meta.filename], 'it is not a Debian package'],
   [['alpha', '--new-fleet', 'local'], 'choose another name'],
   [['root@-v'], 'cannot begin with "-"'],
-])('bad input %# is refused before any login', async (args, message) => {
+])('rejects invalid arguments before any SSH login (%#)', async (args, message) => {
   expect(await add(args)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) })
   expect(world.logins()).toEqual([])
 })

@@ -14,7 +14,7 @@ printf 'Package: fleetd\nVersion: 1.0.0\nArchitecture: all\nMaintainer: a\nDescr
 dpkg-deb --build --root-owner-group tree fleetd.deb`
 const HOLD = "import fcntl, sys; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); input()"
 
-/** A host whose dpkg is the real one, with a root directory of its own in which another process holds `lock`. */
+/** A host that runs the real dpkg in a private root directory, where another process holds `lock`. */
 async function lockedHost(lock: string) {
   const world = standInWorld()
   onTestFinished(world.close)
@@ -39,11 +39,11 @@ async function lockedHost(lock: string) {
   }
 }
 
-describe.skipIf(lacks('dpkg', 'python3'))("while another process holds dpkg's lock", () => {
+describe.skipIf(lacks('dpkg', 'python3'))('dpkg lock held by another process', () => {
   test.each(['lock-frontend', 'lock'])('host add names the holder of %s, waits and installs', async lock => {
     const host = await lockedHost(lock)
     const adding = host.add()
-    // The holder's name is looked up after the first refusal, so it has to live until the second.
+    // The lock holder is looked up after dpkg's first failure, so it must stay alive until the second.
     await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
     host.holder.kill()
     const { code, stdout, stderr } = await adding
@@ -51,7 +51,7 @@ describe.skipIf(lacks('dpkg', 'python3'))("while another process holds dpkg's lo
     expect(stdout).toMatch(/alpha: python\S* \(pid \d+\) holds dpkg's lock; waiting up to 15/)
   })
 
-  test('the wait ends at its limit, with the holder and the remedy', async () => {
+  test('times out with an error that names the lock holder and the remedy', async () => {
     const { world, root, deb, isInstalled, uploads } = await lockedHost('lock-frontend')
     const input = readFileSync(deb)
     const env = { PATH: `${world.dir}/bin:/usr/bin:/bin`, ROOT: root, TMPDIR: root }
@@ -62,7 +62,7 @@ describe.skipIf(lacks('dpkg', 'python3'))("while another process holds dpkg's lo
   })
 })
 
-test('a long wait is repeated every 30 s, and other output is ignored', () => {
+test('repeats the waiting message every 30 s and ignores unrelated output', () => {
   const said: string[] = []
   let now = 0
   const onLine = lockReporter(

@@ -32,7 +32,7 @@ const build = (...more: string[]): readonly string[] => [
   ...more,
 ]
 
-test('build prints the digest, and the image is signed by the publisher who built it', async () => {
+test("build prints the digest and signs the image with the publisher's key", async () => {
   const provenance = join(ctl.dir, 'provenance.json')
   await writeFile(provenance, JSON.stringify({ appRevision: 'abc', dependencies: { zod: '4' } }))
   const { code, stdout, stderr } = await ctl.run(build('--label', 'team=a', '--provenance', provenance))
@@ -47,7 +47,7 @@ test('build prints the digest, and the image is signed by the publisher who buil
   })
 })
 
-test('build gives one JSON object with what was built', async () => {
+test("build --format json prints the image's name, version, size and chunk counts", async () => {
   const built = await ctl.json(...build())
   expect(built).toMatchObject({ name: 'shop', version: 'v1', size: 4096, chunks: 3, newChunks: 2 })
 })
@@ -59,7 +59,7 @@ test('a file becomes an image of kind file', async () => {
   expect(fake.images.get(digest)!.kind).toBe('file')
 })
 
-test('nothing is built that could not be signed, or from what is not there', async () => {
+test("build stores no image if the key is not a publisher's or the input is invalid", async () => {
   const other = join(ctl.dir, 'other.key')
   await ctl.run(['key', 'new', '--key', other])
   const stranger = await ctl.run([...build(), '--key', other])
@@ -74,7 +74,7 @@ test('nothing is built that could not be signed, or from what is not there', asy
   expect(await ctl.run(['--format', 'text', 'info'])).toMatchObject({ code: 1 })
 })
 
-test('a daemon without uploads that builds other content than the caller has gets no signature', async () => {
+test('build does not sign when a daemon without upload support builds different content', async () => {
   const buildThere = fake.handlers['POST /v1/images/build']
   fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
     buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
@@ -84,7 +84,7 @@ test('a daemon without uploads that builds other content than the caller has get
   expect([...fake.images.values()].map(image => image.endorsed)).toEqual([false])
 })
 
-test('a daemon without uploads is not asked to read a path over TCP', async () => {
+test('build fails over TCP if the daemon does not support uploads', async () => {
   const api = createApi({ handlers: fake.handlers, log: pino({ level: 'silent' }) })
   try {
     const { code, stderr } = await ctl.run(['--api', await api.listen('127.0.0.1:0'), ...build()])
@@ -96,7 +96,7 @@ test('a daemon without uploads is not asked to read a path over TCP', async () =
   }
 })
 
-test('list and inspect show an image to people and programs', async () => {
+test('list and inspect show an image as text and as JSON', async () => {
   expect((await ctl.run(['image', 'list'])).stdout).toContain('no images yet')
   await ctl.json(...build())
   const rows = (await ctl.run(['image', 'list'])).stdout.trimEnd().split('\n')
@@ -121,7 +121,7 @@ test('list and inspect show an image to people and programs', async () => {
   })
 })
 
-test('diff tells which files differ, and what has to be fetched on the way', async () => {
+test('diff lists the changed files and the download size', async () => {
   for (const version of ['v1', 'v2']) await ctl.json('image', 'build', shop, '--name', 'shop', '--version', version)
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v2'])
   expect(code).toBe(0)
@@ -139,7 +139,7 @@ test.each([
     { bytes: 300, fastLink: { minBytes: 900, maxBytes: 2048 } },
     /about 300 B from another zone or under a download limit.\nWithin a zone .* downloads 900 B to 2.0 KiB.\n$/,
   ],
-])('diff says what its figures measure for %s', async (_, transfer, expected) => {
+])('diff explains its download estimate for %s', async (_, transfer, expected) => {
   const { digest, name, version } = await ctl.json<ImageDiff['to']>(...build())
   const image = { digest, name, version }
   const diff = { from: image, to: image, changes: [], total: 0, lacking: { chunks: 1, bytes: 2048 } }
@@ -150,7 +150,7 @@ test.each([
   expect(stdout).toMatch(expected)
 })
 
-test('fetch tells its progress in JSON lines, the last of which is whole', async () => {
+test('fetch prints progress as JSON lines until the download is complete', async () => {
   await ctl.json(...build())
   const { code, stdout } = await ctl.run(['--format', 'json', 'image', 'fetch', 'shop:v1'])
   expect(code).toBe(0)
@@ -163,7 +163,7 @@ test('fetch tells its progress in JSON lines, the last of which is whole', async
   expect((await ctl.run(['image', 'fetch', 'shop:v1'])).stdout).toMatch(/^shop:v1: 4\.0 KiB here and verified/)
 })
 
-test('a fetch that fails half-way says why, with its exit code', async () => {
+test('fetch prints the error and exits with 1 when it fails midway', async () => {
   await ctl.json(...build())
   let shown = (): void => undefined
   const wasShown = new Promise<void>(done => {
@@ -179,7 +179,7 @@ test('a fetch that fails half-way says why, with its exit code', async () => {
   expect(JSON.parse(stderr)).toEqual({ error: { code: 'corrupt', message: 'every peer sent bad bytes' } })
 })
 
-test('export writes a file that is there whole or not at all, or to standard output', async () => {
+test('export writes a bundle atomically to a file, or to standard output', async () => {
   await ctl.json(...build())
   const file = join(ctl.dir, 'out', 'shop.bundle')
   await mkdir(join(ctl.dir, 'out'))
@@ -196,7 +196,7 @@ test('export writes a file that is there whole or not at all, or to standard out
     size: 100,
     async send(write) {
       await write(Buffer.alloc(40))
-      await new Promise(done => setImmediate(done)) // it is on its way
+      await new Promise(done => setImmediate(done)) // lets the write flush
       throw new FleetError('corrupt', 'a chunk is damaged')
     },
   })
@@ -206,7 +206,7 @@ test('export writes a file that is there whole or not at all, or to standard out
   expect((await ctl.run(['image', 'export', 'shop:v1'])).code).toBe(2)
 })
 
-test('import says what came of it, and of the plans that came along', async () => {
+test('import reports the imported image and the plans in the bundle', async () => {
   const file = join(ctl.dir, 'shop.bundle')
   expect(await ctl.json('image', 'import', file)).toMatchObject({ name: 'shop', newChunks: 2, policies: 1 })
   expect((await ctl.run(['image', 'import', file])).stdout).toBe(
@@ -233,7 +233,7 @@ test('verify exits with 1 when a chunk is damaged', async () => {
   expect(bad.stderr).toMatch(/of 3 chunks 1 are damaged \([0-9a-f]{12}\) and 0 are missing/)
 })
 
-test('peers names whom an image came from, and who was banned', async () => {
+test('peers lists the peers that served an image and marks banned peers', async () => {
   await ctl.json(...build())
   expect(await ctl.json('image', 'peers', 'shop:v1')).toMatchObject({
     peers: [{ name: 'beta', bytes: 3072 }, { banned: true }],
@@ -241,7 +241,7 @@ test('peers names whom an image came from, and who was banned', async () => {
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toMatch(/liar .*sent bad bytes/)
 })
 
-test('replicate signs how many members keep an image, later than the word before, and names them', async () => {
+test('replicate signs a replica count that supersedes the previous one, and lists the holders', async () => {
   const { digest } = await ctl.json<{ digest: Digest }>(...build())
   expect(await ctl.run(['image', 'replicate', 'shop:v1'])).toMatchObject({
     code: 0,
@@ -251,7 +251,7 @@ test('replicate signs how many members keep an image, later than the word before
   expect(first.body).toEqual({ image: digest, name: 'shop', version: 'v1', copies: 3 })
   expect((await ctl.run(['image', 'list'])).stdout).toContain(' 3 of 3 ')
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toContain('3 of 3 copies: alpha (zone z), beta')
-  // Somebody whose clock is a year ahead has signed it.
+  // The previous order was signed on a machine whose clock is a year ahead.
   fake.copiesOrder = { ...first, clock: (first.clock + 31_536_000_000) as typeof first.clock }
   const none = await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '0'])
   expect(none.stdout).toBe('shop:v1 is no longer replicated; any host may remove it when space is needed\n')
@@ -259,7 +259,7 @@ test('replicate signs how many members keep an image, later than the word before
   expect(await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '65'])).toMatchObject({ code: 2 })
 })
 
-test('a pinned image cannot be removed until it is unpinned, and is shown as kept', async () => {
+test('a pinned image is listed as pinned and cannot be removed until it is unpinned', async () => {
   await ctl.json(...build())
   expect(await ctl.json('image', 'pin', 'shop:v1')).toMatchObject({ name: 'shop', version: 'v1', pinned: true })
   expect((await ctl.run(['image', 'list'])).stdout).toMatch(/ pinned /)
@@ -272,7 +272,7 @@ test('a pinned image cannot be removed until it is unpinned, and is shown as kep
   expect((await ctl.run(['image', 'rm', 'shop:v1'])).code).toBe(1)
 })
 
-test('gc tells what goes and what the store takes, and with --dry-run only tells', async () => {
+test('gc reports removed images and store usage, and --dry-run removes nothing', async () => {
   await ctl.json(...build())
   expect(await ctl.json('image', 'gc')).toMatchObject({ images: [], bytes: 0, quota: 2 ** 30 })
   const dry = await ctl.run(['image', 'gc', '--all', '--dry-run'])
@@ -287,7 +287,7 @@ test('gc tells what goes and what the store takes, and with --dry-run only tells
   expect(fake.images.size).toBe(0)
 })
 
-test('export notices that a bundle of unknown size broke off, and leaves no file', async () => {
+test('export detects a truncated bundle of unknown size and leaves no file', async () => {
   let breaks = false
   fake.handlers['GET /v1/images/:ref/bundle'] = async ({ query }) => ({
     name: 'shop.bundle',

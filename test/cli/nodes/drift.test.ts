@@ -28,7 +28,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('the audit log is a table, whole in JSON, and narrowed by kind and place', async () => {
+test('audit list prints a table or JSON and filters by --kind and --since', async () => {
   const { stdout } = await ctl.run(['audit', 'list'])
   expect(stdout).toMatch(
     /ENTRY +TIME +KIND +ABOUT +BY +WHAT\n +1 +2023-11-14T22:13:20Z +plan-accepted +web +abababababab +plan 1/,
@@ -37,7 +37,7 @@ test('the audit log is a table, whole in JSON, and narrowed by kind and place', 
   expect(list.entries).toMatchObject([{ seq: 3, hash: expect.stringMatching(/^[0-9a-f]{64}$/) }])
 })
 
-test('verify names node and entry and exits with 1, with a daemon and without one', async () => {
+test('audit verify reports a modified entry and exits with 1, online or from an exported file', async () => {
   expect(await ctl.run(['audit', 'verify'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/^alpha: good: 3 entries/),
@@ -57,14 +57,14 @@ test('verify names node and entry and exits with 1, with a daemon and without on
   expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('not an exported audit log') })
 })
 
-test('why goes from effect to cause', async () => {
+test('why traces the running image back to its permit and plan', async () => {
   const { stdout } = await ctl.run(['why', 'alpha'])
   expect(stdout).toMatch(
     /^alpha, layer app\n {2}shop:v2 runs .*entry 3.*\n {2}because permit 4.*\n {2}because plan 1 \(by abababababab\)/,
   )
 })
 
-test('what an operator says of a node is signed, and says until when', async () => {
+test('taint and hotfix submit signed orders, and hotfix start requires --ttl', async () => {
   const began = Date.now()
   await ctl.json('taint', 'beta', '--reason', 'incident')
   await ctl.json('hotfix', 'start', 'beta', '--layer', 'app', '--ttl', '4h', '--reason', 'ticket 812')
@@ -79,7 +79,7 @@ test('what an operator says of a node is signed, and says until when', async () 
   expect(await ctl.run(['hotfix', 'start', 'beta', '--layer', 'app', '--reason', 'x'])).toMatchObject({ code: 2 })
 })
 
-test('drift names what differs and exits with 1, and with 0 once nothing does', async () => {
+test('drift lists changed files and exits with 1, or with 0 when there is no drift', async () => {
   const { code, stdout } = await ctl.run(['drift'])
   expect(code).toBe(1)
   expect(stdout).toMatch(
@@ -88,14 +88,14 @@ test('drift names what differs and exits with 1, and with 0 once nothing does', 
   expect((await ctl.run(['drift', '--scan'])).code).toBe(0)
 })
 
-test('hotfixes are a table, with those whose node does not answer', async () => {
+test('hotfix list prints a table and reports hotfixes on unreachable nodes', async () => {
   const { stdout } = await ctl.run(['hotfix', 'list'])
   expect(stdout).toMatch(
     /NODE +LAYER +SINCE +UNTIL +BY +REASON\nalpha +app .*cdcdcdcdcdcd +ticket 812\nbeta has a hotfix but is unreachable/,
   )
 })
 
-test('evidence is listed with who keeps it, and told with what was written last', async () => {
+test("evidence list shows the holders, and evidence get shows the program's last output", async () => {
   expect((await ctl.run(['evidence', 'list'])).stdout).toMatch(
     /abababababab +alpha +app +shop:v1 .* failed +alpha beta gamma +http 500/,
   )

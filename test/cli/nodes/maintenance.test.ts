@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('drain names its node by id, is followed until it is out, and shown among the members', async () => {
+test('node drain waits until the node is drained, members shows it, and undrain reverts it', async () => {
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),
@@ -31,7 +31,7 @@ test.each([
   ['refused', 5, 'the budget is 1'],
   ['conflict', 6, 'layer app of this host is replaced first'],
   ['no-quorum', 7, 'too few voters answer'],
-] as const)('where the host may not go out of service it says why: %s is exit code %i', async (code, exit, why) => {
+] as const)('node drain prints the reason for a %s error and exits with %i', async (code, exit, why) => {
   fake.refuseMark = new FleetError(code, why)
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: exit,
@@ -39,13 +39,13 @@ test.each([
   })
 })
 
-test('replace is the order that taint gives', async () => {
+test('node replace submits the same order as taint', async () => {
   expect((await ctl.run(['node', 'replace', 'beta', '--reason', 'late', '--detach'])).code).toBe(0)
   expect((await ctl.run(['taint', 'beta', '--reason', 'late'])).code).toBe(0)
   expect(fake.marks[0]).toEqual(fake.marks[1])
 })
 
-test('consent is for one host and a time', async () => {
+test('node consent submits a time-limited order for one host', async () => {
   expect((await ctl.run(['node', 'consent', 'beta', '--ttl', '2h', '--reason', 'asked the ward'])).code).toBe(0)
   const [order] = fake.marks
   expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })

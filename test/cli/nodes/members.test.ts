@@ -14,7 +14,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('init makes a key that only its owner can read, and a fleet whose first member is this daemon', async () => {
+test('init creates a key with mode 0600 and a fleet with this daemon as its first member', async () => {
   expect((await stat(ctl.keyFile)).mode & 0o777).toBe(0o600)
   const { policy } = fake.authority!
   expect(policy).toMatchObject({
@@ -24,12 +24,12 @@ test('init makes a key that only its owner can read, and a fleet whose first mem
     groups: { '*': { genesisVoters: [fake.id] } },
   })
   expect(policy.publishers).toEqual(policy.operators)
-  // The invite that went along certifies this very node.
+  // The invite that init sent certifies this node.
   const certificate = certify(fake.token!, fake.id, Date.now() as Millis)
   expect(open(CERTIFICATE, fake.authority!.fleet, certificate.bytes).body.node).toBe(fake.id)
 })
 
-test('init a second time is refused and touches nothing', async () => {
+test('a second init fails and leaves the key unchanged', async () => {
   const before = await readFile(ctl.keyFile)
   const again = await ctl.run(['init'])
   expect(again).toMatchObject({ code: 5, stdout: '' })
@@ -37,7 +37,7 @@ test('init a second time is refused and touches nothing', async () => {
   expect(await readFile(ctl.keyFile)).toEqual(before)
 })
 
-test('invite prints one line, a token that its fleet accepts and that carries what was asked for', async () => {
+test('invite prints a valid token with the requested TTL, class, group and tags', async () => {
   const { code, stdout, stderr } = await ctl.run([
     ...['invite', '--ttl', '1h', '--class', 'physical', '--group', 'db'],
     ...['--tag', 'rack=7', '--tag', 'role=db'],
@@ -74,7 +74,7 @@ test('a key that is not an operator of the fleet is refused before anything is s
   await rm(other)
 })
 
-test('members prints aligned columns with no colour into a pipe', async () => {
+test('members prints aligned columns without colour when piped', async () => {
   const { code, stdout } = await ctl.run(['members'])
   expect(code).toBe(0)
   const [head, ...rows] = stdout.trimEnd().split('\n')
@@ -87,7 +87,7 @@ test('members prints aligned columns with no colour into a pipe', async () => {
   expect(stdout).not.toContain('\u001b')
 })
 
-test('members shows which layer is failing, as far as its daemon says', async () => {
+test('members shows which layer is failing when the daemon reports it', async () => {
   const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
   const db = { ...app, layer: 'db' }
   fake.members = [
@@ -128,7 +128,7 @@ test('members filters by status, name, tag, group and zone', async () => {
   expect(await names('--group', 'db', '--zone', 'z9')).toBe('db1')
 })
 
-test('members keeps escape sequences of other nodes away from the terminal', async () => {
+test('members strips terminal escape sequences sent by other nodes', async () => {
   fake.members = [
     member('beta', {
       taint: [],
@@ -140,7 +140,7 @@ test('members keeps escape sequences of other nodes away from the terminal', asy
   expect(stdout).not.toContain('\u202e')
 })
 
-test('members --sort rtt puts the nearest first, measured or estimated, and those of unknown distance last', async () => {
+test('members --sort rtt orders by measured or estimated RTT, with unknown values last', async () => {
   fake.members = [
     member('here', { id: fake.id, rttMs: null, estimatedRttMs: null }),
     member('far', { rttMs: 90.04, estimatedRttMs: 80 }),
@@ -156,7 +156,7 @@ test('members --sort rtt puts the nearest first, measured or estimated, and thos
   expect(lines.map(line => line.split(/ {2,}/).at(-1))).toEqual(['0.6 ms', '~12.3 ms', '90.0 ms', '-'])
 })
 
-test('rtt shows one round trip, says where it is from, and fails for a node without a coordinate', async () => {
+test('rtt prints a measured or estimated RTT and fails for a node without a coordinate', async () => {
   expect((await ctl.run(['rtt', 'beta'])).stdout).toBe('beta <-> alpha: 0.6 ms (measured)\n')
   expect((await ctl.run(['rtt', 'beta', 'gamma'])).stdout).toBe('beta <-> gamma: 0.7 ms (estimated)\n')
   expect(await ctl.json('rtt', 'beta', 'gamma')).toEqual({
@@ -187,7 +187,7 @@ test('members --watch shows every change until it is interrupted', async () => {
   expect((JSON.parse(second!) as { members: { name: string }[] }).members.map(({ name }) => name)).toEqual(['only'])
 })
 
-test('promises shows how each is kept, and exits with 1 where one is broken; report tells what was reported', async () => {
+test('promises exits with 1 if a host promise is broken, and report submits a result', async () => {
   const fake = await ctl.claimed()
   expect(await ctl.run(['promises'])).toMatchObject({ code: 0, stdout: expect.stringMatching(/^no promises/) })
   fake.promises = [keptPromise('backup')]
@@ -207,14 +207,14 @@ test('promises shows how each is kept, and exits with 1 where one is broken; rep
   expect(await ctl.run(['report', 'nothing'])).toMatchObject({ code: 1, stderr: expect.stringContaining('nothing') })
 })
 
-test('info and version say who answers', async () => {
+test("info prints the node's identity, and version prints the CLI and daemon versions", async () => {
   expect(await ctl.json('info')).toMatchObject({ id: fake.id, fleet: fake.authority!.fleet, group: 'web' })
   expect((await ctl.run(['info'])).stdout).toContain(fake.id)
   expect(await ctl.json('version')).toMatchObject({ fleetctl: '1.2.3', fleetd: '0.1.0' })
   expect((await ctl.run(['--version'])).stdout).toBe('1.2.3\n')
 })
 
-test('join takes a token or addresses, and fails when nobody answered', async () => {
+test('join accepts a token or addresses and fails when no peer responds', async () => {
   const { token } = await ctl.json<{ token: string }>('invite')
   expect(await ctl.json('join', token)).toMatchObject({ fleet: fake.authority!.fleet })
   expect(await ctl.json('join', '192.0.2.1:7946')).toMatchObject({ reached: ['192.0.2.1:7946'] })
@@ -223,14 +223,14 @@ test('join takes a token or addresses, and fails when nobody answered', async ()
   expect((await ctl.run(['join', 'fleet1.xyz'])).code).toBe(2)
 })
 
-test('leave tells the daemon to go', async () => {
+test('leave asks the daemon to leave the fleet', async () => {
   expect((await ctl.run(['leave'])).code).toBe(0)
   expect(fake.left).toBe(true)
 })
 
-test('revoke finds its node by its whole name, or its id or the beginning of that, and signs for exactly that one', async () => {
+test('revoke selects a node by full name, ID or ID prefix and rejects a partial name', async () => {
   const [, beta, gamma] = fake.members
-  // It may be meant for one that was put out a moment ago, and is listed no more.
+  // A partial name could be the full name of a node that was just removed and is no longer listed.
   const partly = await ctl.run(['revoke', 'bet', '--reason', 'stolen'])
   expect(partly).toMatchObject({ code: 1, stderr: expect.stringContaining('did you mean beta? Give the full name') })
   expect((await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).code).toBe(0)
@@ -244,7 +244,7 @@ test('revoke finds its node by its whole name, or its id or the beginning of tha
   expect(await ctl.run(['revoke', 'web-1'])).toMatchObject({ code: 2 })
 })
 
-test('tags shows, sets and deletes', async () => {
+test("tags lists, sets and deletes the node's tags", async () => {
   expect((await ctl.run(['tags'])).stdout).toBe('role=web\n')
   expect(await ctl.json('tags', '--set', 'a=1', '--set', 'b=x=y', '--delete', 'role')).toEqual({
     tags: { a: '1', b: 'x=y' },
@@ -253,7 +253,7 @@ test('tags shows, sets and deletes', async () => {
   expect((await ctl.run(['tags', '--set', 'bad key=1'])).code).toBe(2)
 })
 
-test('policy and ledger are shown to people and to programs', async () => {
+test('policy show and ledger show print text and JSON', async () => {
   expect(await ctl.json('policy', 'show')).toMatchObject({ fleet: fake.authority!.fleet, policy: { version: 1 } })
   expect((await ctl.run(['policy', 'show'])).stdout).toContain(fake.authority!.policy.operators[0])
   expect(await ctl.json('ledger', 'show')).toMatchObject({ group: 'web', epoch: 2 })

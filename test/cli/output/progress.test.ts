@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { createContext, type Terminal } from '../../../cli/context.ts'
 import { signal, workspace } from '../images/build/support.ts'
 
-test('a call that waits for long work outlasts the request timeout, and says so without a terminal', async () => {
+test('a long-running call outlasts the request timeout and prints progress without a TTY', async () => {
   const path = join(workspace(), 'api.sock')
   const server = createServer().listen(path)
   onTestFinished(() => void server.close())

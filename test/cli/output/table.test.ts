@@ -31,7 +31,7 @@ const HOSTS: readonly Host[] = [
 ]
 const lines = (width?: number): string[] => table(COLUMNS, HOSTS, paint, width).split('\n')
 
-test('a table that fits, or is read by a program, has one line a row', () => {
+test('prints one line per row when the table fits or the width is unlimited', () => {
   const rows = [
     'NAME   ZONE       STATE      SIZE  REASON',
     'alpha  rotterdam  up         12 B  all is as it should be, and has been so for a while',
@@ -41,7 +41,7 @@ test('a table that fits, or is read by a program, has one line a row', () => {
   expect(lines(86)).toEqual(rows)
 })
 
-test('a last column with room is broken into lines in its place', () => {
+test('wraps the last column in place when there is enough room', () => {
   expect(lines(70)).toEqual([
     'NAME   ZONE       STATE      SIZE  REASON',
     'alpha  rotterdam  up         12 B  all is as it should be, and has',
@@ -50,7 +50,7 @@ test('a last column with room is broken into lines in its place', () => {
   ])
 })
 
-test('in a narrow terminal spare columns go below their row first, what says nothing is left out, and nothing is cut', () => {
+test('moves optional columns below the row in a narrow terminal and omits empty values', () => {
   expect(lines(30)).toEqual([
     'NAME   STATE      SIZE',
     'alpha  up         12 B',
@@ -63,7 +63,7 @@ test('in a narrow terminal spare columns go below their row first, what says not
   ])
 })
 
-test('only a name that is wider than the terminal is cut, and says so', () => {
+test('truncates a name wider than the terminal with an ellipsis', () => {
   expect(
     table(COLUMNS, [{ ...HOSTS[1]!, name: 'a-very-long-name' }], paint, 8)
       .split('\n')
@@ -77,7 +77,7 @@ test('wide characters take two columns, and escape sequences none', () => {
   expect(cut('店舗一', 4)).toBe('店…')
 })
 
-test('a value that is too wide goes on below itself', () => {
+test('wraps a long field value with a hanging indent', () => {
   expect(
     fields(
       [
@@ -90,7 +90,7 @@ test('a value that is too wide goes on below itself', () => {
   ).toBe('fleet  one two\n       three\nid     x')
 })
 
-test('a sentence is broken at words; a digest, and a command that is to be copied, stay whole', () => {
+test('wraps text at word boundaries without splitting digests or commands', () => {
   expect(fitted('  one two three\nfour', 10)).toBe('  one\n    two\n    three\nfour')
   expect(fitted(`see ${'a'.repeat(12)} there`, 10)).toBe(`see\n  ${'a'.repeat(12)}\n  there`)
   expect(fitted(`  ${unbroken('fleetctl drift alpha')}`, 10)).toBe('  fleetctl drift alpha')

@@ -5,7 +5,7 @@ import { type Millis, POLICY, parseKeyFile, sign, withPolicy } from '../../../pr
 import type { Fake } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
 
-// A fleet whose policy demands two operators' signatures, of three.
+// The fleet's policy requires signatures from two of three operators.
 
 let ctl: Bench
 let fake: Fake
@@ -39,7 +39,7 @@ afterAll(() => ctl.close())
 
 const start = (...more: string[]): string[] => ['rollout', 'start', '--layer', 'app', '--image', 'shop:v2', ...more]
 
-test('one signature is not enough, and it is said what to do', async () => {
+test('start rejects a plan with too few signatures and explains how to get approval', async () => {
   const { code, stderr } = await ctl.run(start('--detach'))
   expect({ code, stderr }).toMatchObject({
     code: 5,
@@ -48,21 +48,21 @@ test('one signature is not enough, and it is said what to do', async () => {
   expect(fake.plans).toEqual([])
 })
 
-test('the plan goes from one operator to another, and the last signature submits it', async () => {
+test("approve collects operators' signatures and submits the plan at the threshold", async () => {
   const file = join(ctl.dir, 'plan.signed')
   expect(await ctl.json(...start('--sign', file, '--reason', 'friday'))).toEqual({ file, signed: 1, needed: 2 })
   expect((await ctl.run(start('--sign', file))).stderr).toMatch(/exists already/)
   const shown = await ctl.run(['rollout', 'approve', file, '--dry-run'])
   expect(shown.stdout).toMatch(/plan 1 for group web: layer app to shop:v2.*\n.*at most 1 down at once/)
   expect(shown.stdout).toMatch(/reason: friday\n.*(alpha|beta|gamma), /)
-  // The same operator again is still one.
+  // A second signature from the same operator does not count.
   expect(await ctl.json('rollout', 'approve', file)).toMatchObject({ signed: 1, needed: 2 })
   expect(fake.plans).toEqual([])
   expect(await ctl.json('rollout', 'approve', file, '--detach', '--key', second)).toMatchObject({ generation: 1 })
   expect(fake.plans).toMatchObject([{ generation: 1, reason: 'friday' }])
 })
 
-test('a key that is not an operator of the fleet, a changed file and a file that is no plan are refused', async () => {
+test('approve rejects a non-operator key, a tampered plan and a file that is not a plan', async () => {
   fake.push({ phase: 'done' })
   const file = join(ctl.dir, 'other.signed')
   await ctl.json(...start('--sign', file))

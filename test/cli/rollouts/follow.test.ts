@@ -5,7 +5,7 @@ import { FleetError, type RolloutStatusView } from '../../../protocol/index.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
-/** A daemon that says these things of a rollout: each item is one connection. */
+/** A fake daemon that streams rollout statuses. Each item serves one connection. */
 function contextOf(connections: readonly (() => AsyncGenerator<unknown>)[]): Context {
   let next = 0
   return {
@@ -24,7 +24,7 @@ async function* refused(): AsyncGenerator<unknown> {
   throw new FleetError('unavailable', 'no daemon answers')
 }
 
-test('a daemon that restarts in a long soak is waited for: only how long it is away counts', async () => {
+test('measures the reconnect timeout from the disconnect, even during a long soak', async () => {
   let clock = 0
   vi.spyOn(performance, 'now').mockImplementation(() => clock)
   const soaking = async function* () {
@@ -47,29 +47,32 @@ test('a daemon that restarts in a long soak is waited for: only how long it is a
 test.for([
   { hosts: 'quick', pollMs: 20, polls: 101 },
   { hosts: 'slow', pollMs: 2_000, polls: 2 },
-])('100 updates with $hosts hosts take $polls polls, and the last shows how they ended', async ({ pollMs, polls }) => {
-  let clock = 0
-  vi.spyOn(performance, 'now').mockImplementation(() => clock)
-  let outcome = 'pending'
-  const context = contextOf([
-    async function* () {
-      for (let update = 0; update < 100; update++) yield status('rolling')
-      outcome = 'ok'
-      yield status('done')
-    },
-  ])
-  const call = vi.fn(async () => {
-    clock += pollMs
-    return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
-  })
-  const print = vi.fn()
-  const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
-  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
-  expect(call).toHaveBeenCalledTimes(polls)
-  expect(print).toHaveBeenCalledWith('web-1: done')
-})
+])(
+  '100 updates with $hosts hosts cause $polls polls, and the final host status is printed',
+  async ({ pollMs, polls }) => {
+    let clock = 0
+    vi.spyOn(performance, 'now').mockImplementation(() => clock)
+    let outcome = 'pending'
+    const context = contextOf([
+      async function* () {
+        for (let update = 0; update < 100; update++) yield status('rolling')
+        outcome = 'ok'
+        yield status('done')
+      },
+    ])
+    const call = vi.fn(async () => {
+      clock += pollMs
+      return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
+    })
+    const print = vi.fn()
+    const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
+    expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
+    expect(call).toHaveBeenCalledTimes(polls)
+    expect(print).toHaveBeenCalledWith('web-1: done')
+  },
+)
 
-test('the terminal view counts passed-over hosts, and names the blocking ones', () => {
+test('the terminal view counts skipped hosts and names the hosts that block the rollout', () => {
   const blocked = { hosts: [], message: 'the budget of 1 is used up: c is down' }
   const counts = { total: 3, ok: 1, failed: 0, pending: 1, passedOver: 1, permits: [], waves: [] }
   const drawn = (reason: string): string[] =>

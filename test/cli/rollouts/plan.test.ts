@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test('a plan names what may not be skipped, and says when nobody knows', () => {
+test("records barrier images in the plan and warns when an image's barrier status is unknown", () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -74,13 +74,13 @@ test('a plan names what may not be skipped, and says when nobody knows', () => {
   ])
 })
 
-test('whoever selects some of a group is told what the others and the newcomers run then', () => {
+test('warns about unselected and future hosts when a plan selects part of a group', () => {
   expect(warnings(compose(9, {}), draft(9, { unselected: 3 }))).toEqual([
     expect.stringMatching(/^3 hosts of group web not selected: .* a host that joins later starts with it$/),
   ])
 })
 
-test('past an image with no way back goes only who says so', () => {
+test('requires --force to downgrade past an irreversible image', () => {
   const drafted = draft(3, { lineage: [past('a'), past('b', { reversible: false })] })
   const asked = (request: PlanRequest) =>
     composePlan(drafted, request, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
@@ -88,14 +88,14 @@ test('past an image with no way back goes only who says so', () => {
   expect(asked({ force: true }).image).toBe(image('a'))
 })
 
-test('an image with no way back is not undone, and whoever signs is told', () => {
+test('marks the plan for an irreversible image as irreversible and warns the signer', () => {
   const drafted = draft(3, { image: { digest: image('a'), version: 'shop:v2', reversible: false } })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.reversible).toBe(false)
   expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/this image is irreversible/)])
 })
 
-test('hosts whose other layers are not what the image requires wait; where that is all of them, the plan is refused', () => {
+test('warns about hosts that lack a required layer image, and rejects the plan if all do', () => {
   const lacking = NODES.slice(0, 2).map((node, at) => ({
     node,
     name: `n${at}`,
@@ -114,7 +114,7 @@ test('hosts whose other layers are not what the image requires wait; where that 
   )
 })
 
-test('surge is for hosts that others are made beside: then as many at once as one likes, and it takes nobody down', () => {
+test('surge requires an instance driver on every host and may replace all hosts at once', () => {
   const of = (surges: boolean[]) => ({
     ...draft(3),
     roster: draft(3).roster.map((one, at) => ({ ...one, surges: surges[at]! })),
@@ -133,17 +133,17 @@ test('surge is for hosts that others are made beside: then as many at once as on
 test.each([
   [10, 3, undefined, 3],
   [10, '25%', undefined, 2], // rounded down
-  [3, '25%', undefined, 1], // and never to nothing
+  [3, '25%', undefined, 1], // but never to zero
   [10, 5, 2, 2], // the policy's budget wins
   [10, '50%', '20%', 2],
   [10, 1, '90%', 1],
   [2, 9, 1, 1],
-  [1, 9, undefined, 1], // more than there are
-])('of %i nodes, %s wanted and %s allowed: %i', (size, wanted, budget, expected) => {
+  [1, 9, undefined, 1], // capped at the group size
+])('with %i nodes, %s requested and a budget of %s, maxUnavailable is %i', (size, wanted, budget, expected) => {
   expect(compose(size, { maxUnavailable: wanted }, budget).maxUnavailable).toBe(expected)
 })
 
-test('a drained host goes last, whatever else orders them: as a canary it would be waited for', () => {
+test('orders a drained host last so that it is not chosen as a canary', () => {
   const { roster } = draft(6)
   for (const { node } of roster) {
     const drafted = draft(6, { roster: roster.map(entry => ({ ...entry, drained: entry.node === node })) })
@@ -152,12 +152,12 @@ test('a drained host goes last, whatever else orders them: as a canary it would 
   }
 })
 
-test('a budget in percent is of the whole group, not of the part that was selected', () => {
+test('computes a percentage budget from the whole group rather than the selected hosts', () => {
   expect(compose(4, { maxUnavailable: 4 }, '25%', 16).maxUnavailable).toBe(4)
   expect(compose(4, { maxUnavailable: 4 }, '25%', 4).maxUnavailable).toBe(1)
 })
 
-test('the roster names every node once, whatever the order they came in, and zones take turns', () => {
+test('the roster lists each node once, ignores input order and interleaves zones', () => {
   fc.assert(
     fc.property(fc.shuffledSubarray(NODES, { minLength: 1 }), nodes => {
       const from = draft(24)
@@ -179,7 +179,7 @@ test('the roster names every node once, whatever the order they came in, and zon
   )
 })
 
-test('another image sends other nodes first', () => {
+test('the first host in the roster varies with the image digest', () => {
   const context = { policy: policy(), groupSize: 24, now: 0 as Millis, tagOf, classOf }
   const firsts = ['a', 'b', 'c', 'd', 'e', 'f'].map(
     fill =>
@@ -189,13 +189,13 @@ test('another image sends other nodes first', () => {
   expect(new Set(firsts).size).toBeGreaterThan(1)
 })
 
-test('naming canaries asks for strategy canary, which rolling cannot have', () => {
+test('--canary implies the canary strategy and conflicts with the rolling strategy', () => {
   expect(compose(5, { canary: 2 })).toMatchObject({ strategy: 'canary', canary: 2, maxFailed: 1 })
   expect(compose(5, { strategy: 'canary' })).toMatchObject({ canary: 1 })
   expect(() => compose(5, { strategy: 'rolling', canary: 2 })).toThrow(/--canary needs/)
 })
 
-test('all down at once has to be asked for by its name, and be allowed', () => {
+test('taking all hosts down requires --strategy at-once and a budget that allows it', () => {
   expect(() => compose(3, { maxUnavailable: 3 })).toThrow(
     /all 3 hosts of the group down at once; if you intend that, use --strategy at-once/,
   )
@@ -207,34 +207,34 @@ test('all down at once has to be asked for by its name, and be allowed', () => {
 
 test.each<[number, (number | string)[], number[]]>([
   [24, ['1%', '10%', '50%', '100%'], [1, 3, 12, 24]],
-  [24, ['1%', '2%', '3%'], [1, 24]], // waves that add nobody are left out, and the last is everybody
+  [24, ['1%', '2%', '3%'], [1, 24]], // empty waves are dropped, and the last covers all hosts
   [3, [1, 2, 9], [1, 2, 3]],
   [1, ['50%'], [1]],
   [24, [6, 3, 12], [6, 12, 24]],
-])('of %i nodes, waves %j end at %j', (size, waves, expected) => {
+])('with %i nodes, the waves %j end at the host counts %j', (size, waves, expected) => {
   expect(compose(size, { waves })).toMatchObject({ strategy: 'waves', waves: expected, soak: 300_000, maxFailed: 1 })
 })
 
-test('settings of one strategy are no settings of another', () => {
+test('rejects --waves and --soak with a strategy that does not use them', () => {
   expect(() => compose(3, { strategy: 'rolling', waves: ['50%'] })).toThrow(/--waves needs/)
   expect(() => compose(3, { soak: 1_000 })).toThrow(/--soak needs.*--analysis/)
   expect(compose(3, { canary: 1, soak: 1_000 })).toMatchObject({ soak: 1_000 })
 })
 
-test('with a cap on zones the plan says where each node stands', () => {
+test("records each node's zone in the plan when maxPerZone is set", () => {
   const plan = compose(7, { maxPerZone: 2, maxUnavailable: 3 })
   const standing = plan.roster.map((_, at) => plan.zones!.names[plan.zones!.of[at]!])
   expect(plan.zones).toMatchObject({ cap: 2, names: ['z0', 'z1', 'z2'] })
   expect(standing).toEqual(plan.roster.map(node => `z${NODES.indexOf(node) % 3}`))
 })
 
-test('ordered by a tag, numbers count as numbers and those without it go last', () => {
+test('orders hosts numerically by a tag and puts untagged hosts last', () => {
   const order = compose(24, { orderBy: 'rack' }).roster.map(node => racks.get(node))
   const expected = ['8', '9', '10', undefined].flatMap(rack => new Array<string | undefined>(6).fill(rack))
   expect(order).toEqual(expected)
 })
 
-test('the estimate adds up rounds, soaks and the watch at the end', () => {
+test('the duration estimate sums the rounds, the soak times and the final analysis', () => {
   const request = { maxUnavailable: 2, minHealthy: 20_000, deadline: 60_000, analysis: 7_000 }
   // Ten nodes two at a time: five rounds of 10 s to come up and 20 s to stay up.
   expect(estimate(compose(10, request), NOON)).toEqual({ likely: 157_000, atMost: 307_000, begins: NOON })
@@ -248,7 +248,7 @@ test('the estimate adds up rounds, soaks and the watch at the end', () => {
 })
 const NOON = Date.parse('2026-06-01T12:00:00Z') as Millis
 
-test('a host has the time to be healthy for as long as it must, and a plan that gives it none is refused', () => {
+test('scales the default deadline with minHealthy and rejects a deadline that is too short', () => {
   const times = (request: PlanRequest): number[] => {
     const { minHealthy, deadline } = compose(3, request)
     return [minHealthy, deadline]
@@ -258,7 +258,7 @@ test('a host has the time to be healthy for as long as it must, and a plan that 
   expect(() => times({ minHealthy: 60_000, deadline: 60_000 })).toThrow(/no time to start/)
 })
 
-test('what is unwise about a plan is said before it is signed', () => {
+test('warns about risky plan settings', () => {
   const said = (request: PlanRequest, size = 9): string => warnings(compose(size, request), draft(size)).join('\n')
   expect(said({ maxUnavailable: 2 })).toBe('')
   expect(said({ maxUnavailable: 5 })).toMatch(/5 of 9 hosts may be down at once.*half/)
@@ -283,11 +283,11 @@ test('what is unwise about a plan is said before it is signed', () => {
   expect(warnings(first, draft(9))).toEqual([expect.stringMatching(/no image to go back to/)])
 })
 
-test('a rollout that fails on half of a small group is undone', () => {
+test('the default maxFailed is half of a small group, and at most 3', () => {
   expect([1, 2, 3, 4, 5, 9].map(size => compose(size, {}).maxFailed)).toEqual([1, 1, 2, 2, 3, 3])
 })
 
-test('who is brought elsewhere by an undo is said before anybody signs', () => {
+test('warns when a rollback would move a host to an image that it does not run now', () => {
   const drafted = draft(3)
   const digests = [drafted.previous, image('c'), null]
   const roster = drafted.roster.map((one, at) => ({ ...one, digest: digests[at]!, version: `shop:${at}` }))
@@ -304,6 +304,6 @@ test.each<[PlanRequest, string[]]>([
   [{ waves: [1, '50%'], maxUnavailable: '25%' }, []],
   [{ waves: [1, '100%'], orderBy: 'rack' }, []],
   [{ strategy: 'waves' }, []],
-])('says where the plan for %j differs from it', (request, expected) => {
+])('reports any adjustments to the requested settings %j', (request, expected) => {
   expect(adjustments(request, compose(10, request, 3), () => ({ rack: '1' }))).toEqual(expected)
 })

@@ -18,7 +18,7 @@ afterAll(() => ctl.close())
 
 const start = (...more: string[]): string[] => ['rollout', 'start', '--layer', 'app', '--image', 'shop:v2', ...more]
 
-test('start signs a plan with the defaults, which the daemon accepts as an operator’s', async () => {
+test('start signs and submits a plan with the default settings', async () => {
   const status = await ctl.json<{ generation: number }>(...start('--detach', '--reason', 'try'))
   expect(status.generation).toBe(1)
   expect(fake.plans).toHaveLength(1)
@@ -37,7 +37,7 @@ test('start signs a plan with the defaults, which the daemon accepts as an opera
   expect(new Set(fake.plans[0]!.roster)).toEqual(new Set(fake.members.map(({ id }) => id)))
 })
 
-test('every flag of start reaches the plan', async () => {
+test('start copies its flags into the plan', async () => {
   fake.members = [
     member('a', { tags: { rack: '1' } }),
     member('b', { tags: { rack: '2' } }),
@@ -61,7 +61,7 @@ test('every flag of start reaches the plan', async () => {
   expect(fake.plans[0]!.roster).toHaveLength(2)
 })
 
-test('a plan may stand in a file, and flags win over it', async () => {
+test('start reads a plan from --file, and flags override the file', async () => {
   const file = join(ctl.dir, 'plan.yaml')
   await writeFile(file, 'layer: app\nimage: shop:v2\nminHealthy: 7s\nmaxUnavailable: 50%\nstrategy: canary\n')
   await ctl.json('rollout', 'start', '--file', file, '--min-healthy', '9s', '--detach')
@@ -79,7 +79,7 @@ test.each([
   ['layer: app\nminHealthy: soon\n', /plan\.yaml:2: minHealthy: expected a length of time/],
   ['layer: [app\n', /plan\.yaml:\d: not valid YAML/],
   ['layer: app\n', /--image is missing/],
-])('a bad plan file is refused with its line: %j', async (text, message) => {
+])('rejects the invalid plan file %j with a specific error', async (text, message) => {
   const file = join(ctl.dir, 'plan.yaml')
   await writeFile(file, text)
   const { code, stderr } = await ctl.run(['rollout', 'start', '--file', file])
@@ -87,7 +87,7 @@ test.each([
   expect(stderr).toMatch(message)
 })
 
-test('--dry-run shows whom it would reach and submits nothing, with no key at hand', async () => {
+test('--dry-run lists the target hosts, submits nothing and needs no key', async () => {
   fake.members = [...fake.members, member('down', { status: 'failed' })]
   const { code, stdout } = await ctl.run([...start('--strategy', 'canary', '--dry-run'), '--key', '/nonexistent'])
   expect(code).toBe(0)
@@ -105,7 +105,7 @@ const REFUSALS: readonly [string, (of: Fake) => void, number, RegExp][] = [
     /generation 4 of group web is rolling/,
   ],
   [
-    'the image failed here before',
+    'the image has already failed in the group',
     of => {
       of.denied = [...of.images.keys()]
     },
@@ -113,7 +113,7 @@ const REFUSALS: readonly [string, (of: Fake) => void, number, RegExp][] = [
     /failed in group web before.*--force/,
   ],
   [
-    'nobody would be reached',
+    'the plan matches no host',
     of => {
       of.members = []
     },
@@ -137,7 +137,7 @@ test.each(REFUSALS)('start is refused when %s', async (_, arrange, exit, message
   expect(fake.plans).toEqual([])
 })
 
-/** Starts a rollout and follows it: one node goes once the beginning was shown, and it ends once that was. */
+/** Follows a new rollout. One node completes after the first output line, and `end` follows the second. */
 async function followed(end: Parameters<Fake['push']>[0], ...more: string[]): Promise<Run> {
   let seen = 0
   return ctl.run(start(...more), {
@@ -162,7 +162,7 @@ test.each([
   ],
   [{ phase: 'paused', reason: 'lunch' }, 4, 'generation 1 of group web is paused: lunch'],
   [{ generation: 2 }, 6, 'superseded by generation 2 of group web'],
-] as const)('start follows the rollout; %j ends it with exit code %i', async (end, exit, message) => {
+] as const)('start follows the rollout until %j and exits with %i', async (end, exit, message) => {
   const { code, stdout, stderr } = await followed(end)
   expect(code).toBe(exit)
   expect(stderr).toContain(message)
@@ -170,7 +170,7 @@ test.each([
   expect(stdout).not.toContain('\u001b')
 })
 
-test('a followed rollout is one JSON object a line', async () => {
+test('start --format json prints one status object per line', async () => {
   const { code, stdout } = await followed({ phase: 'done', ok: 3, pending: 0 }, '--format', 'json')
   expect(code).toBe(0)
   const phases = stdout
@@ -181,7 +181,7 @@ test('a followed rollout is one JSON object a line', async () => {
   expect(phases[0]).toBe('rolling')
 })
 
-test('a follower outlives a daemon that goes away for a moment', async () => {
+test('start reconnects and keeps following the rollout when the status stream ends', async () => {
   const watch = fake.handlers['GET /v1/rollouts/:group/watch']
   let cut = 0
   fake.handlers['GET /v1/rollouts/:group/watch'] = async (request, update, signal) => {
@@ -196,14 +196,14 @@ test('a follower outlives a daemon that goes away for a moment', async () => {
   expect(cut).toBeGreaterThan(1)
 })
 
-test('--timeout ends a follower with exit code 9, and leaves the rollout alone', async () => {
+test('--timeout exits with 9 and leaves the rollout running', async () => {
   const { code, stderr } = await ctl.run(['--timeout', '1s', ...start()])
   expect(code).toBe(9)
   expect(stderr).toContain('timed out after 1 s')
   expect(fake.orders).toEqual([])
 })
 
-test('status says where it stands, and --watch follows it to its end', async () => {
+test("status prints the rollout's phase, and --watch follows it until it ends", async () => {
   expect((await ctl.run(['rollout', 'status'])).stdout).toBe('group web has had no rollout yet\n')
   await ctl.json(...start('--detach'))
   expect(await ctl.json('rollout', 'status', '--group', 'web')).toMatchObject({
@@ -224,7 +224,7 @@ test('status says where it stands, and --watch follows it to its end', async () 
 })
 
 test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
-  '%s signs an order about the newest generation',
+  'rollout %s signs an order for the latest generation',
   async verb => {
     await ctl.json(...start('--detach'))
     expect((await ctl.run(['rollout', verb, '--group', 'web', '--reason', 'because'])).code).toBe(0)
@@ -232,7 +232,7 @@ test.each(['pause', 'resume', 'promote', 'abort', 'undo'])(
   },
 )
 
-test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API takes', async verb => {
+test.each(['pause', 'undo'])('rollout %s --sign writes the order to a file that the API accepts', async verb => {
   await ctl.json(...start('--detach'))
   const file = join(ctl.dir, `${verb}.signed`)
   const order = ['rollout', verb, '--sign', file]
@@ -244,7 +244,7 @@ test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API t
   expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('exists already') })
 })
 
-test('an order where there was no rollout, or that the ledger refuses, is a conflict', async () => {
+test('pause exits with a conflict if there is no rollout or the ledger rejects the order', async () => {
   expect((await ctl.run(['rollout', 'pause'])).code).toBe(6)
   await ctl.json(...start('--detach'))
   fake.handlers['POST /v1/orders'] = async () => {
@@ -256,7 +256,7 @@ test('an order where there was no rollout, or that the ledger refuses, is a conf
   })
 })
 
-test('an order asks for --app while another app has a rollout in progress', async () => {
+test('rollout orders require --app while another app has a rollout in progress', async () => {
   fake.push({ app: 'shop', generation: 2, phase: 'rolling', otherActive: ['blog'] })
   fake.handlers['GET /v1/rollouts/:group'] = async ({ query }) =>
     query.app === 'blog' ? { ...fake.status, app: 'blog', generation: 1, otherActive: ['shop'] } : fake.status
@@ -283,19 +283,19 @@ test.for([
   expect(fake.plans.map(({ generation }) => generation)).toEqual(started)
 })
 
-test('write-off names its node by id in the order', async () => {
+test("node write-off signs an order with the node's ID", async () => {
   await ctl.json(...start('--detach'))
   expect((await ctl.run(['node', 'write-off', 'beta', '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders).toMatchObject([{ verb: 'write-off', node: fake.members[1]!.id, reason: 'disk died' }])
   expect((await ctl.run(['node', 'write-off', 'beta'])).code).toBe(2)
-  // Gone for so long that nobody lists it, and its permit is still there.
+  // The node is no longer in the member list but still holds a permit.
   const gone = nodeIdOf(generateKeyPair().publicKey)
   expect((await ctl.run(['node', 'write-off', gone, '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders.at(-1)).toMatchObject({ verb: 'write-off', node: gone })
   expect((await ctl.run(['node', 'write-off', `${gone}x`, '--reason', 'disk died'])).code).toBe(1)
 })
 
-test('explain tells of a node in one sentence', async () => {
+test("explain prints a node's rollout state in one line", async () => {
   expect((await ctl.run(['rollout', 'explain', 'gam'])).stdout).toBe(
     'gamma: app: waiting for the canary to be healthy\n',
   )
@@ -303,7 +303,7 @@ test('explain tells of a node in one sentence', async () => {
   expect((await ctl.run(['rollout', 'explain', 'nobody'])).code).toBe(1)
 })
 
-test('a ledger is recovered only when each voter that does not answer is named, and by an operator', async () => {
+test('ledger recover requires --lost to name exactly the unreachable voters', async () => {
   const [lost] = RECOVERED.lost
   const recover = (...more: string[]) => ctl.run(['ledger', 'recover', 'web', '--reason', 'burnt', ...more])
   const unnamed = await recover()

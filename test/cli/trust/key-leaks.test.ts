@@ -19,11 +19,11 @@ beforeAll(async () => {
 afterAll(() => ctl.close())
 
 test.each([
-  ['as it is', content],
+  ['in the key file format', content],
   ['with CRLF', content.replaceAll('\n', '\r\n')],
   ['with escaped line breaks', content.replaceAll('\n', '\\n')],
   ['in base64', Buffer.from(content).toString('base64').replace(/.{76}/g, '$&\n')],
-])('FLEETCTL_KEY may hold the key %s', async (_, value) => {
+])('reads the key from FLEETCTL_KEY %s', async (_, value) => {
   const { stdout } = await ctl.run(['--format', 'json', 'key', 'show'], { env: { FLEETCTL_KEY: value } })
   expect(JSON.parse(stdout)).toEqual({ publicKey: key.publicKey, file: '$FLEETCTL_KEY', encrypted: false })
 })
@@ -32,7 +32,7 @@ const remote = ['--api', 'https://127.0.0.1:1', 'members']
 test.each<[string, string[], NodeJS.ProcessEnv, string]>([
   ['a key that is not an operator', ['invite'], { FLEETCTL_KEY: content }, '$FLEETCTL_KEY is not an operator'],
   ['a PEM key that is not an operator', ['--format', 'json', 'invite'], { FLEETCTL_KEY: pem }, 'is not an operator'],
-  ['a key that was cut off', ['invite'], { FLEETCTL_KEY: content.slice(0, -5) }, 'not a key file'],
+  ['a truncated key', ['invite'], { FLEETCTL_KEY: content.slice(0, -5) }, 'not a key file'],
   ['a bare seed', ['invite'], { FLEETCTL_KEY: seed }, 'neither the path'],
   ['key new', ['key', 'new'], { FLEETCTL_KEY: content }, 'holds a key already'],
   ['a key as --key', ['--key', content, 'key', 'new'], {}, 'put the key in FLEETCTL_KEY'],
@@ -46,7 +46,7 @@ test.each<[string, string[], NodeJS.ProcessEnv, string]>([
     'public key',
   ],
   ['a token as --api-token-file', ['--api-token-file', token, ...remote], {}, 'may be the token itself'],
-  ['a token in its variable', remote, { FLEETCTL_API_TOKEN_FILE: token }, 'may be the token itself'],
+  ['a token in FLEETCTL_API_TOKEN_FILE', remote, { FLEETCTL_API_TOKEN_FILE: token }, 'may be the token itself'],
 ])('the error for %s shows no secret', async (_, args, env, expected) => {
   const { code, stdout, stderr } = await ctl.run(args, { env })
   expect(code).not.toBe(0)

@@ -36,7 +36,7 @@ async function apply(change: object, ...flags: string[]) {
   return ctl.run(['policy', 'apply', file, ...flags])
 }
 
-describe('fields of a newer release', () => {
+describe('policy fields from a newer release', () => {
   const [KEY, OTHER] = ['ab'.repeat(32), 'cd'.repeat(32)]
   const grant = (app: string, key = KEY) => ({ key, apps: [app], groups: ['web'], secrets: [] })
   const ADDED = {
@@ -57,27 +57,27 @@ describe('fields of a newer release', () => {
     ctl.fake.authority = withPolicy(authority, sign(POLICY, authority.fleet, Date.now() as Millis, body, [key]).bytes)
   })
 
-  test('are shown in the policy file, and are no change when it is applied', async () => {
+  test('shows unknown fields as YAML comments and does not count them as changes', async () => {
     expect((await ctl.run(['policy', 'show', '--yaml'])).stdout).toContain('#   groups.*.spread: "racks"')
     expect((await apply({})).stdout).toMatch(/^no changes/)
   })
 
-  test('survive the editor', async () => {
+  test('policy edit preserves unknown fields', async () => {
     await edit('s/^pushes: .*/pushes: publishers/')
     expect(policy()).toMatchObject({ ...KEPT, pushes: 'publishers' })
   })
 
-  test('survive a file, and a new group gets those of "*"', async () => {
+  test('policy apply preserves unknown fields, and a new group inherits them from "*"', async () => {
     await apply({ groups: { '*': {}, db: { maxUnavailable: 1 } } })
     expect(policy()).toMatchObject({ ...KEPT, groups: { ...KEPT.groups, db: { spread: 'racks' } } })
   })
 
-  test('survive --add-deployer, in the grant that it replaces too', async () => {
+  test('--add-deployer preserves unknown fields, including those of a replaced grant', async () => {
     await ctl.json('policy', 'edit', '--add-deployer', KEY, '--apps', 'cart', '--groups', 'web', '--secrets', 'TOKEN')
     expect(policy()).toMatchObject({ ...KEPT, deployers: [{ expires: 2031 }, { expires: 2032, secrets: ['TOKEN'] }] })
   })
 
-  test('follow a grant whose apps or key are edited, and do not spread to a new one', async () => {
+  test('keeps unknown fields on an edited grant and does not copy them to a new grant', async () => {
     await apply({ deployers: [grant('store'), grant('cart')] })
     await apply({ deployers: [grant('store'), grant('cart', OTHER), grant('blog', 'ef'.repeat(32))] })
     expect(policy().deployers).toEqual([
@@ -87,21 +87,21 @@ describe('fields of a newer release', () => {
     ])
   })
 
-  test('stop an edit that leaves unclear which grant they belong to', async () => {
+  test('rejects an edit when unknown fields cannot be matched to a single grant', async () => {
     expect(await apply({ deployers: [grant('store')] })).toMatchObject({
       code: 5,
       stderr: expect.stringContaining('change one grant at a time'),
     })
   })
 
-  test('are listed as removed with their grant', async () => {
+  test("lists a removed grant's unknown fields in the diff", async () => {
     const { stdout } = await apply({ deployers: [grant('cart')] }, '--dry-run')
     expect(stdout).toContain('- setting of a newer release, deployers.abababababab.expires: 2031')
   })
 })
 
 describe('signedOrders', () => {
-  test('is refused while a member runs 0.1', async () => {
+  test('rejects signedOrders while a member runs 0.1', async () => {
     announce()
     expect(await apply({ signedOrders: true })).toMatchObject({
       code: 5,
@@ -110,7 +110,7 @@ describe('signedOrders', () => {
     expect(policy().version).toBe(1)
   })
 
-  test('is set, shown, kept by a file without it, and turned off in the editor', async () => {
+  test('policy edit toggles signedOrders, and a policy file that omits it preserves it', async () => {
     await edit('s/^# signedOrders/signedOrders/')
     expect((await ctl.run(['policy', 'show'])).stdout).toMatch(/orders +voters accept only signed ones/)
     announce()
@@ -120,7 +120,7 @@ describe('signedOrders', () => {
     expect(policy()).toMatchObject({ version: 4, signedOrders: false })
   })
 
-  test('cannot be dropped by a fleetctl that does not know it', () => {
+  test('prevents an older fleetctl from dropping signedOrders', () => {
     expect(() => assertPolicyUnderstood({ ...policy(), signedOrders: true }, policy(), [])).toThrow(/upgrade fleetctl/)
   })
 })
@@ -128,14 +128,14 @@ describe('signedOrders', () => {
 describe('reclaimAfter', () => {
   const set = (reclaimAfter: unknown) => apply({ groups: { '*': { reclaimAfter } } })
 
-  test('is refused while a member runs 0.2', async () => {
+  test('rejects reclaimAfter while a member runs 0.2', async () => {
     expect(await set('10m')).toMatchObject({
       code: 5,
       stderr: expect.stringMatching(/cannot set reclaimAfter.*too old/),
     })
   })
 
-  test('is set, shown, kept by other edits, and removed', async () => {
+  test('sets, shows and removes reclaimAfter, and preserves it across other edits', async () => {
     announce('releases', 'app-ledger')
     expect(await set('1.5 minutes')).toMatchObject({ code: 0 })
     expect((await ctl.run(['policy', 'show'])).stdout).toContain('reclaimed after 90s')
@@ -151,7 +151,7 @@ describe('reclaimAfter', () => {
     [600, 'such as 600s'],
     ['5s', 'from 10s'],
     ['10M', 'M could mean months'],
-  ])('rejects %s', async (time, message) => {
+  ])('rejects a reclaimAfter of %s', async (time, message) => {
     expect(await set(time)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) })
   })
 })

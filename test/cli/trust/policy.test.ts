@@ -7,7 +7,7 @@ import { parseKeyFile } from '../../../protocol/index.ts'
 import type { Fake } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
 
-// The policy's way from a file, or an editor, to signatures of those whom the old and the new one name.
+// Policy changes from a file or an editor, signed by the operators of both the old and the new policy.
 
 let ctl: Bench
 let fake: Fake
@@ -27,7 +27,7 @@ beforeEach(async () => {
 afterAll(() => ctl.close())
 
 const policy = (): Policy => fake.authority!.policy
-/** The policy in force as a file, with these changes. */
+/** Writes the current policy to a file, with these changes. */
 async function changed(change: Record<string, unknown>): Promise<string> {
   const { stdout } = await ctl.run(['policy', 'show', '--yaml'])
   const file = join(ctl.dir, `policy-${count++}.yaml`)
@@ -36,7 +36,7 @@ async function changed(change: Record<string, unknown>): Promise<string> {
 }
 const apply = (file: string, ...more: string[]) => ctl.run(['policy', 'apply', file, ...more])
 
-test('what show --yaml prints says what is in force, and applying it changes nothing', async () => {
+test('show --yaml prints the current policy, and applying that output changes nothing', async () => {
   const file = await changed({})
   expect(parse(readFileSync(file, 'utf8'))).toEqual({
     operators: policy().operators,
@@ -50,7 +50,7 @@ test('what show --yaml prints says what is in force, and applying it changes not
   expect(policy().version).toBe(1)
 })
 
-test('a budget takes one signature, and groups keep their first voters', async () => {
+test('applies a budget change with one signature and preserves the genesis voters', async () => {
   const file = await changed({ groups: { '*': {}, web: { maxUnavailable: '25%' } } })
   const shown = await apply(file, '--dry-run')
   expect(shown.stdout).toBe('policy 2:\n  group web: at most 25% down at once\n')
@@ -60,7 +60,7 @@ test('a budget takes one signature, and groups keep their first voters', async (
   expect(policy()).toMatchObject({ version: 2, groups: { web: { maxUnavailable: '25%', genesisVoters } } })
 })
 
-test('a second operator with a threshold of two signs too before it counts', async () => {
+test("adding an operator with a threshold of two requires the new operator's signature", async () => {
   const [second, third] = keys as [(typeof keys)[0], (typeof keys)[0]]
   const file = await changed({ operators: [...policy().operators, second.key], threshold: 2 })
   expect((await apply(file, '--dry-run')).stdout).toMatch(
@@ -81,7 +81,7 @@ test('a second operator with a threshold of two signs too before it counts', asy
   const stranger = await ctl.run(['policy', 'approve', kept, '--key', third.file])
   expect(stranger).toMatchObject({ code: 5, stderr: expect.stringContaining('neither of policy 1 nor of the next') })
   expect(policy().version).toBe(1)
-  // The same operator again is still one.
+  // A second signature from the same operator does not count.
   expect(await ctl.json('policy', 'approve', kept)).toMatchObject({ missing: { current: 0, own: 1 } })
   const done = await ctl.run(['policy', 'approve', kept, '--key', second.file])
   expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/^policy 2 is in force/) })
@@ -90,7 +90,7 @@ test('a second operator with a threshold of two signs too before it counts', asy
   expect(late).toMatchObject({ code: 6, stderr: expect.stringMatching(/does not follow the current policy 2/) })
 })
 
-test('an operator who hands over signs with the one who comes after, who cannot take it alone', async () => {
+test('replacing the operator requires signatures from both the old and the new operator', async () => {
   const [second] = keys as [(typeof keys)[0]]
   const file = await changed({ operators: [second.key] })
   const alone = await apply(file, '--key', second.file)
@@ -104,7 +104,7 @@ test('an operator who hands over signs with the one who comes after, who cannot 
   expect(policy()).toMatchObject({ version: 2, operators: [second.key] })
 })
 
-test('whom a removed operator has revoked is revoked again by one who stays', async () => {
+test("re-signs a removed operator's revocations with a remaining operator's key", async () => {
   const [second] = keys as [(typeof keys)[0]]
   expect(await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).toMatchObject({ code: 0 })
   const by = () => [...fake.authority!.revoked.values()].map(({ body, signers }) => [body.reason, ...signers])
@@ -117,23 +117,23 @@ test('whom a removed operator has revoked is revoked again by one who stays', as
 })
 
 test.each<[string, Record<string, unknown>, number, RegExp]>([
-  ['a threshold that its operators cannot reach', { threshold: 2 }, 2, /2 signatures cannot come from 1 operator/],
+  ['a threshold above the number of operators', { threshold: 2 }, 2, /2 signatures cannot come from 1 operator/],
   ['an unknown key', { operator: [] }, 2, /policy-\d+\.yaml:\d+: unknown key operator; did you mean operators/],
-  ['an unknown key of a group', { groups: { web: { maxDown: 1 } } }, 2, /:\d+: unknown key groups\.web\.maxDown/],
-  ['a budget of nobody', { groups: { '*': { maxUnavailable: 0 } } }, 2, /groups\.\*\.maxUnavailable/],
-  ['a key that is none', { publishers: ['me'] }, 2, /publishers\.0/],
+  ['an unknown key in a group', { groups: { web: { maxDown: 1 } } }, 2, /:\d+: unknown key groups\.web\.maxDown/],
+  ['a budget of zero', { groups: { '*': { maxUnavailable: 0 } } }, 2, /groups\.\*\.maxUnavailable/],
+  ['an invalid publisher key', { publishers: ['me'] }, 2, /publishers\.0/],
   [
-    'other first voters of a group that may have begun',
+    'changed genesis voters',
     { groups: { '*': { genesisVoters: ['12D3KooWGgAJF2KhNzna2fkpNMe4zhg1vAoMQjJpjLdM2SGcHNo9'] } } },
     5,
     /set by an earlier policy/,
   ],
-])('%s is refused, and nothing is signed', async (_, change, code, stderr) => {
+])('rejects a policy with %s', async (_, change, code, stderr) => {
   expect(await apply(await changed(change))).toMatchObject({ code, stderr: expect.stringMatching(stderr) })
   expect(policy().version).toBe(1)
 })
 
-test('edit applies what the editor made of it, and keeps that where it cannot', async () => {
+test('edit applies the edited policy and keeps the file if it cannot be applied', async () => {
   const edit = (script: string) => ctl.run(['policy', 'edit'], { env: { EDITOR: script } })
   expect((await edit('true')).stdout).toBe('nothing was changed\n')
   expect((await edit("sed -i 's/^pushes: .*/pushes: publishers/'")).stdout).toMatch(/^policy 2 is in force/)
@@ -150,7 +150,7 @@ test('edit applies what the editor made of it, and keeps that where it cannot', 
   expect(policy().version).toBe(2)
 })
 
-test('edit does not take back what somebody else has changed meanwhile', async () => {
+test('edit fails with a conflict if the policy changed during editing', async () => {
   const go = join(ctl.dir, 'go')
   const editor = `while [ ! -e ${go} ]; do sleep 0.05; done; sed -i 's/^pushes: .*/pushes: publishers/'`
   const editing = ctl.run(['policy', 'edit'], { env: { EDITOR: editor } })
@@ -162,7 +162,7 @@ test('edit does not take back what somebody else has changed meanwhile', async (
   expect(policy().version).toBe(version + 1)
 })
 
-test('a deployer is added by flags, shown, kept by other changes and removed', async () => {
+test('adds, shows and removes a deployer, and preserves it across other changes', async () => {
   const { key } = keys[0]!
   const add = ['policy', 'edit', '--add-deployer', key, '--apps', 'shop, cart', '--groups', 'web']
   const members = fake.handlers['GET /v1/members']

@@ -13,7 +13,7 @@ test.each([
   ['BROKERS=db:9092,other:9092', `${DB}:9092,other:9092`, 9092],
   ['PGHOST=db', DB, 5432],
   ['CONNECTION=Host=db;Port=6000;Database=db', `Host=${DB};Port=6000;Database=db`, 6000],
-])('%s names the service in DNS, whose port is published and declared', async (variable, value, port) => {
+])("rewrites the host in %s to a DNS name and publishes the service's port", async (variable, value, port) => {
   const { apps, notes } = await withDb([`environment: ["${variable}"]`])
   expect(Object.values(apps.web!.run.env as object)).toEqual([value])
   expect(apps.db!.run).toMatchObject({ ports: [`${OWN}:${port}:${port}`], services: { db: { port } } })
@@ -29,14 +29,14 @@ test.each([
   ['MAIL=db@example.com', false],
   ['STORE=db', true],
   ['IMAGE=db:16', true],
-])('%s stays as it is, and publishes nothing (listed: %s)', async (variable, isListed) => {
+])('leaves %s unchanged and publishes no port (reported: %s)', async (variable, isListed) => {
   const { apps, notes } = await withDb([`environment: ["${variable}"]`])
   expect(Object.entries(apps.web!.run.env as object).map(entry => entry.join('='))).toEqual([variable])
   expect(apps.db!.run.ports).toBeUndefined()
   expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
 })
 
-test('a URL follows a port that is published under another number, and a lone host gets the port itself', async () => {
+test('rewrites a URL to the published port, and publishes the container port for a bare host', async () => {
   const db = 'image: postgres, ports: ["5433:5432"]'
   const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
   expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([
@@ -47,36 +47,36 @@ test('a URL follows a port that is published under another number, and a lone ho
   expect(byHost.apps.db!.run.ports).toEqual(['5433:5432', `${OWN}:5432:5432`])
 })
 
-test('a port that another service has on the host is replaced by a free one', async () => {
+test('picks a free host port when another service already publishes the same one', async () => {
   const { apps } = await withDb(['ports: ["80:80"]', 'environment: [A=http://db/a, B=http://db/b]'], 'image: api')
   expect(apps.web!.run.env).toEqual({ A: `http://${DB}:10080/a`, B: `http://${DB}:10080/b` })
   expect(apps.db!.run.ports).toEqual([`${OWN}:10080:80`])
 })
 
-test("a port on loopback moves to the host's address", async () => {
+test("moves a dependency's loopback port binding to the host's address", async () => {
   const { apps } = await withDb(['environment: [PGHOST=db]'], 'image: postgres, ports: ["127.0.0.1:5432:5432"]')
   expect(apps.db!.run.ports).toEqual([`${OWN}:5432:5432`])
 })
 
-test('aliases count as names, also in commands', async () => {
+test('rewrites container names, network aliases and links in a command to the DNS name', async () => {
   const db = 'image: postgres, container_name: one, networks: { back: { aliases: [two] } }'
   const { apps } = await withDb(['links: ["db:three"]', 'command: wait one:5432 two:5432 -h three'], db)
   expect(apps.web!.run.command).toEqual(['wait', `${DB}:5432`, `${DB}:5432`, '-h', DB])
 })
 
-test('a check of the service itself does not wait for DNS', async () => {
+test("rewrites a service's own name in its healthcheck to 127.0.0.1", async () => {
   const { apps } = await convert(web('healthcheck: { test: "curl http://web:8000/" }'))
   expect(apps.web!.run.checks).toMatchObject([{ exec: 'curl http://127.0.0.1:8000/' }])
 })
 
-test('lists a dependency that no setting names, and a port that is not known', async () => {
+test('reports an unreferenced depends_on entry and a dependency with an unknown port', async () => {
   expect((await withDb(['depends_on: [db]'])).listed).toContain('review web.depends_on.db')
   const { apps, notes } = await withDb(['environment: [API_HOST=db]'], 'image: api')
   expect(apps.web!.run.env).toEqual({ API_HOST: DB })
   expect(notes).toMatchObject([{ service: 'db', text: expect.stringContaining('unknown port') }])
 })
 
-test('names that DNS cannot hold become distinct labels', async () => {
+test('converts service names that are invalid in DNS to unique labels', async () => {
   const { apps } = await convert(
     `${web('environment: [A=http://My_Api]')}  my-api: { image: a }\n  My_Api: { image: a }\n`,
   )

@@ -1,10 +1,13 @@
 import { expect, test } from 'vitest'
 import { convert, runOf, web } from './support.ts'
 
-test.each(['compose.yaml', 'compose.yml', 'docker-compose.yaml', 'docker-compose.yml'])('finds %s', async name => {
-  const { apps } = await convert(undefined, { files: { [name]: web() } })
-  expect(apps.web).toMatchObject({ name: 'web', source: 'docker://shop', placement: { replicas: 1 } })
-})
+test.each(['compose.yaml', 'compose.yml', 'docker-compose.yaml', 'docker-compose.yml'])(
+  'finds a Compose file named %s',
+  async name => {
+    const { apps } = await convert(undefined, { files: { [name]: web() } })
+    expect(apps.web).toMatchObject({ name: 'web', source: 'docker://shop', placement: { replicas: 1 } })
+  },
+)
 
 test('the override file merges mappings, joins lists, and replaces commands and mounts', async () => {
   const base = web(
@@ -38,12 +41,12 @@ test('!reset removes a value, and !override replaces it', async () => {
   expect([run.ports, run.env]).toEqual([['81:81'], { B: '1' }])
 })
 
-test('COMPOSE_FILE names the files', async () => {
+test('reads the files listed in COMPOSE_FILE', async () => {
   const files = { '.env': 'COMPOSE_FILE=compose.yaml:prod.yaml', 'prod.yaml': web('user: app') }
   expect(await runOf(web('user: root'), { files })).toEqual({ user: 'app' })
 })
 
-test('own keys win over merged ones, and an earlier anchor over a later one', async () => {
+test('a YAML merge prefers explicit keys, then earlier anchors', async () => {
   const anchors =
     'x-a: &a { user: a, stop_signal: INT }\nx-b: &b { user: b, stop_signal: HUP, stop_grace_period: 3s }\n'
   const { apps, notes } = await convert(anchors + web('user: own', '<<: [*a, *b]'))
@@ -51,7 +54,7 @@ test('own keys win over merged ones, and an earlier anchor over a later one', as
   expect(notes).toEqual([])
 })
 
-test('extends follows a chain into another file, whose paths start from its own directory', async () => {
+test('follows extends into another file and resolves paths relative to that file', async () => {
   const files = {
     'base/common.yaml': 'services:\n  root: { build: app, env_file: vars }\n  app: { extends: root, user: app }\n',
     'base/vars': 'A=1\nB=1',
@@ -80,7 +83,7 @@ test.each([
   expect((await runOf(web(`environment: { A: "${template}" }`), options)).env).toEqual({ A: value })
 })
 
-test('lists a variable that is not set, or that came from the shell', async () => {
+test('reports variables that are unset or come from the shell', async () => {
   const compose = web('environment: [A=$NONE, "B=${NONE:?}", C=$HERE, HERE, GONE, "D=${NONE:-}"]')
   const { apps, listed } = await convert(compose, { shell: { HERE: 'x' } })
   expect(apps.web!.run.env).toEqual({ A: '', B: '', C: 'x', HERE: 'x', D: '' })
@@ -103,7 +106,7 @@ NOT_SET
 `
 
 test.each([
-  ['as it is', ENV_FILE],
+  ['with LF line endings', ENV_FILE],
   ['with CRLF and a byte order mark', `\ufeff${ENV_FILE.replaceAll('\n', '\r\n')}`],
 ])('reads an env file %s', async (_, vars) => {
   expect((await runOf(web('env_file: vars'), { files: { vars } })).env).toEqual({
@@ -112,14 +115,14 @@ test.each([
   })
 })
 
-test('a later env file wins, a raw one is taken as it is, and a missing one is listed', async () => {
+test('applies env files in order, reads a raw file literally and reports a missing file', async () => {
   const compose = web('env_file: [one, { path: two, format: raw }, gone]')
   const { apps, listed } = await convert(compose, { files: { one: 'A=1\nB=1', two: 'B="$A" # x' } })
   expect(apps.web!.run.env).toEqual({ A: '1', B: '"$A" # x' })
   expect(listed).toContain('dropped web.env_file.2')
 })
 
-test('lists every key that it does not carry over, at any depth, with its line', async () => {
+test('reports every dropped key with its line number', async () => {
   const compose = `${web(
     'privileged: true',
     'future_key: 1',
@@ -155,7 +158,7 @@ test.each([
   [web('extends: { file: gone.yaml, service: a }'), 'compose.yaml:4: extends: there is no file'],
   [web('depends_on: [web]'), 'depends_on goes in a circle'],
   [web('env_file: vars'), 'vars:2: expected NAME=VALUE'],
-])('refuses %j with its cause', async (compose, message) => {
+])('rejects the Compose file %j with a specific error', async (compose, message) => {
   await expect(convert(compose, { files: { vars: 'A=1\nnot a variable' } })).rejects.toMatchObject({
     code: 'bad-input',
     message: expect.stringContaining(message),

@@ -50,13 +50,13 @@ test.each([
   'tmpfs: /$DB_PASSWORD',
   'platform: $DB_PASSWORD',
   `labels: [password=${VALUE}]`,
-])('a credential that cannot be a secret is left out and listed: %s', async line => {
+])('omits and reports a credential that cannot become a secret: %s', async line => {
   const converted = await convert(web(line), { files: { '.env': `DB_PASSWORD=${VALUE}` } })
   expect(JSON.stringify(converted)).not.toMatch(/hunter2|\\u0000/)
   expect(converted.notes).not.toEqual([])
 })
 
-test('settings that are only about credentials stay in the file', async () => {
+test('does not turn settings such as TOKEN_TTL or PUBLIC_KEY into secrets', async () => {
   const env = {
     ...{ TOKEN_TTL: '60', ALLOW_EMPTY_PASSWORD: 'yes', SSL_KEY: '/etc/a.key', PUBLIC_KEY: 'abc', SMTP_PASSWORD: '' },
     ...{ AUTH_METHOD: 'trust', KEYCLOAK_REALM: 'shop', URL: 'https://example.com:8443/@me' },
@@ -64,7 +64,7 @@ test('settings that are only about credentials stay in the file', async () => {
   expect((await convert(web(`environment: ${JSON.stringify(env)}`))).apps.web!.run).toEqual({ env })
 })
 
-test("a URL uses the database's own secret, and a user of the same spelling stays", async () => {
+test("replaces a URL's password with the database's secret and keeps an identical user name", async () => {
   const db = '  db: { image: postgres, environment: [POSTGRES_USER=postgres, POSTGRES_PASSWORD=postgres] }\n'
   const { apps, secrets } = await convert(web('environment: ["URL=postgres://postgres:postgres@db/postgres"]') + db)
   expect(secrets).toMatchObject([{ name: 'POSTGRES_PASSWORD', origin: expect.stringContaining('compose.yaml:5') }])
@@ -75,20 +75,20 @@ test("a URL uses the database's own secret, and a user of the same spelling stay
   })
 })
 
-test('one name with two values becomes two secrets', async () => {
+test('creates two secrets when services give the same variable different values', async () => {
   const others = ['same: { image: a, environment: [TOKEN=one] }', 'other: { image: a, environment: [TOKEN=two] }']
   const { apps } = await convert(`${web('environment: [TOKEN=one]')}  ${others.join('\n  ')}\n`)
   expect([apps.web!.run, apps.same!.run]).toEqual([{ secrets: ['TOKEN'] }, { secrets: ['TOKEN'] }])
   expect(apps.other!.run).toEqual({ env: { TOKEN: '${OTHER_TOKEN}' }, secrets: ['OTHER_TOKEN'] })
 })
 
-test('a copy of a password under a harmless name is replaced too', async () => {
+test('replaces a password that is repeated in an ordinary variable', async () => {
   const { apps } = await convert(web('environment: [PASSWORD=tr0ub4dor, LOGIN=admin/tr0ub4dor]'))
   expect(apps.web!.run.env).toEqual({ LOGIN: 'admin/${PASSWORD}' })
 })
 
 test.each([`[printf, "[%s]", "<$TOKEN>"]`, `[sh, -c, "printf [%s] '<$TOKEN>'"]`, `[sh, -c, 'printf [%s] "<$TOKEN>"']`])(
-  'the command %s gets the secret as one word',
+  'passes the secret to the command %s as a single argument',
   async written => {
     const [program, ...args] = (await convert(web(`command: ${written}`))).apps.web!.run.command as [string]
     expect(execFileSync(program, args, { env: { ...process.env, TOKEN: `a  'b" *` }, encoding: 'utf8' })).toBe(
@@ -97,14 +97,14 @@ test.each([`[printf, "[%s]", "<$TOKEN>"]`, `[sh, -c, "printf [%s] '<$TOKEN>'"]`,
   },
 )
 
-test('a secret of Compose is set from its file, in place of NAME_FILE', async () => {
+test("replaces NAME_FILE with a secret that is read from the Compose secret's file", async () => {
   const service = web('secrets: [db]', 'environment: [DB_PASSWORD_FILE=/run/secrets/db]')
   const { apps, secrets, directory } = await convert(`${service}secrets: { db: { file: db.txt } }\n`)
   expect(apps.web!.run).toEqual({ secrets: ['DB_PASSWORD'] })
   expect(secrets).toMatchObject([{ name: 'DB_PASSWORD', file: `${directory}/db.txt` }])
 })
 
-test('other dollar signs stay literal in a file whose variables refer to a secret', async () => {
+test('keeps escaped dollar signs literal when a variable refers to a secret', async () => {
   const { directory } = await convert(
     web('environment: ["URL=redis://:${TOKEN}@example.com/$$1", HASH=$$2y$$HOME]', 'command: echo $$HOME'),
   )

@@ -2,22 +2,22 @@ import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { convert, runOf, web } from './support.ts'
 
-test('a command is split into words, and no shell sees it', async () => {
+test('splits a command string into arguments without shell expansion', async () => {
   const run = await runOf(web(String.raw`command: echo "a b" 'c\d' e\ f "" $$HOME *`))
   expect(run.command).toEqual(['echo', 'a b', 'c\\d', 'e f', '', '$HOME', '*'])
 })
 
-test('what Compose ignores after an operator is left out and listed', async () => {
+test('drops and reports the part of a command after a shell operator', async () => {
   const { apps, listed } = await convert(web('command: ./migrate && ./serve'))
   expect([apps.web!.run.command, listed]).toEqual([['./migrate'], ['review web.command']])
 })
 
-test('an entrypoint and a command become a line from which the shell gets the same words', async () => {
+test('joins entrypoint and command into a correctly quoted shell line', async () => {
   const run = await runOf(web('entrypoint: printf [%s]', `command: ["it's", "$$HOME", "a  b", "", "*"]`))
   expect(execFileSync('sh', ['-c', run.command as string], { encoding: 'utf8' })).toBe("[it's][$HOME][a  b][][*]")
 })
 
-test('ports of both syntaxes are carried over, and an invalid one is listed', async () => {
+test('converts ports in short and long syntax and reports an invalid port', async () => {
   const { apps, listed } = await convert(
     web(
       'ports:',
@@ -39,7 +39,7 @@ test('ports of both syntaxes are carried over, and an invalid one is listed', as
   expect(listed).toEqual(expect.arrayContaining(['review web.ports.4', 'dropped web.ports.5']))
 })
 
-test('a service with a named volume stays on one host, and is to be pinned', async () => {
+test('disables failover for a service with a named volume and suggests pinning it to a host', async () => {
   const { apps, notes } = await convert(web('volumes: ["a:/a:ro", { type: volume, source: b, target: /b }]'))
   expect(apps.web).toMatchObject({
     run: { volumes: ['a:/a:ro', 'b:/b'] },
@@ -57,20 +57,20 @@ test.each([
   ['./site.conf:/etc/site.conf', undefined, 'dropped'],
   ['~/.ssh:/root/.ssh', undefined, 'dropped'],
   ['C:\\code:/app', undefined, 'dropped'],
-])('the bind mount %s becomes %j, and is listed', async (mount, volumes, code) => {
+])('converts the bind mount %s to %j and reports it', async (mount, volumes, code) => {
   const { apps, listed } = await convert(web(`volumes: ['${mount}']`), { files: { 'data/a': '', 'site.conf': '' } })
   expect(apps.web!.run.volumes).toEqual(volumes)
   expect(listed).toContain(`${code} web.volumes.0`)
 })
 
-test('says that a volume is no longer shared, and that a database without one loses its data', async () => {
+test('warns about a volume shared by two services and a database without a volume', async () => {
   const { listed } = await convert(
     `${web('volumes: ["a:/a"]')}  two: { image: b, volumes: ["a:/a"] }\n  db: { image: "postgres:16" }\n`,
   )
   expect(listed).toEqual(expect.arrayContaining(['review two.volumes.0', 'review db']))
 })
 
-test('tmpfs becomes scratch space', async () => {
+test('converts tmpfs mounts to writable paths', async () => {
   const run = await runOf(web('tmpfs: /run:size=1m', 'volumes: [{ type: tmpfs, target: /tmp }]'))
   expect(run).toEqual({ writable: ['tmp', 'run'] })
 })
@@ -80,11 +80,11 @@ test.each([
   ['mem_limit: 268435456', { memory: '268435456' }],
   ['cpus: 1.5', { cpus: 1.5 }],
   ['deploy: { resources: { limits: { memory: 1.5GB, cpus: "0.25" } } }', { memory: '1.5G', cpus: 0.25 }],
-])('%s becomes a limit of the same size', async (line, resources) => {
+])('converts %s to the equivalent resource limit', async (line, resources) => {
   expect(await runOf(web(line))).toEqual({ resources })
 })
 
-test('a value that deploy would refuse is left out and listed', async () => {
+test('drops and reports values that deploy would reject', async () => {
   const { apps, listed } = await convert(web('user: ":"', 'stop_signal: SIGRTMIN+3', 'stop_grace_period: 1m30s'))
   expect(apps.web!.run).toEqual({ stopTimeout: '1m30s' })
   expect(listed).toEqual(['dropped web.user', 'dropped web.stop_signal'])
@@ -94,7 +94,7 @@ test.each([
   ['deploy: { replicas: 3 }', { replicas: 3 }],
   ['scale: 2', { replicas: 2 }],
   ['deploy: { mode: global }', undefined],
-])('%s is placed as %j', async (line, placement) => {
+])('converts %s to the placement %j', async (line, placement) => {
   expect((await convert(web(line))).apps.web!.placement).toEqual(placement)
 })
 
@@ -108,16 +108,16 @@ test.each([
   expect(apps.web!.rollout).toEqual({ deadline: '370s' })
 })
 
-test.each(['disable: true', 'test: [NONE]', 'test: ok'])("%s turns the image's own check off", async setting => {
+test.each(['disable: true', 'test: [NONE]', 'test: ok'])("%s disables the image's HEALTHCHECK", async setting => {
   expect((await runOf(web(`healthcheck: { ${setting} }`))).healthcheck).toBe(false)
 })
 
-test('a service with one port and no healthcheck gets a check of that port', async () => {
+test('adds a TCP check to a service with one port and no healthcheck', async () => {
   const run = await runOf(web('ports: ["8080:80"]'))
   expect(run).toMatchObject({ checks: [{ tcp: '127.0.0.1:8080' }], services: { web: { port: 8080 } } })
 })
 
-test('a build keeps its settings, and a service that uses its image gets the same', async () => {
+test('converts build settings and copies them to services that use the built image', async () => {
   const build = 'build: { context: app, dockerfile: Prod, target: run, args: [A=1, B] }'
   const files = { 'app/Prod': 'FROM scratch AS run', '.env': 'B=2' }
   const { apps } = await convert(`${web(build, 'platform: linux/x86_64')}  worker: { image: shop }\n`, { files })
@@ -140,7 +140,7 @@ const ORDERED = `services:
   debug: { image: a, profiles: [tools] }
 `
 
-test('services come after those that they need, without one-off commands and inactive profiles', async () => {
+test('orders services by dependency and skips one-off commands and inactive profiles', async () => {
   const toDeploy = async (shell = {}) =>
     (await convert(ORDERED, { shell })).services.filter(each => !each.leftOut).map(({ service }) => service)
   expect(await toDeploy()).toEqual(['cache', 'api', 'web'])

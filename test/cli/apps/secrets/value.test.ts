@@ -9,7 +9,7 @@ test.each([
   ['\ufeffpassword\r\n', 'password'],
   [' password \n', ' password '],
   ['line 1\r\nline 2\r\n', 'line 1\r\nline 2\r\n'],
-])('%j is read as %j, and as it is with --raw', (input, value) => {
+])('parses %j as %j, and leaves it unchanged with --raw', (input, value) => {
   expect(parseValue(Buffer.from(input), false)).toBe(value)
   expect(parseValue(Buffer.from(input), true)).toBe(input)
 })
@@ -18,7 +18,7 @@ test('a file that PowerShell wrote in UTF-16 is read as text', () => {
   expect(parseValue(Buffer.from('\ufeffpässword\r\n', 'utf16le'), false)).toBe('pässword')
 })
 
-test('the largest value may have a newline after it', () => {
+test('accepts a maximum-length value with a trailing newline', () => {
   expect(parseValue(Buffer.from(`${'x'.repeat(LIMITS.secretValue)}\n`), false)).toHaveLength(LIMITS.secretValue)
 })
 

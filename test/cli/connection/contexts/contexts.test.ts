@@ -58,11 +58,11 @@ test.each([
   ],
   [{}, { FLEETCTL_KEY: '/e.key' }, { keyFile: '/e.key' }],
   [{ key: '/f.key' }, {}, { keyFile: '/f.key' }],
-])('the flags %j and variables %j choose the daemon and the key', (options, env, expected) => {
+])('selects the daemon and key from the flags %j and environment %j', (options, env, expected) => {
   expect(chosen(options, env)).toMatchObject(expected)
 })
 
-test('contexts are listed from a private file, and removing the current one leaves local', async () => {
+test('stores contexts with mode 0600 and falls back to local when the current one is removed', async () => {
   expect((await ctl('context list')).stdout).toMatch(/^local +- .*\nlab +- +ssh:\/\/down .*\nprod +yes /m)
   expect(statSync(file).mode & 0o777).toBe(0o600)
   await ctl('context rm prod')
@@ -86,20 +86,20 @@ test.each([
   ['tags --delete role', 'pass --context prod for that host'],
   ['tags', 'ssh to prod failed'],
   ['leave', 'pass --context prod for that host, or --context local'],
-])('%s is refused and changes nothing', async (line, message) => {
+])('"%s" fails and leaves the contexts file unchanged', async (line, message) => {
   const before = readFileSync(file, 'utf8')
   expect((await ctl(line)).stderr).toContain(message)
   expect(readFileSync(file, 'utf8')).toBe(before)
 })
 
-test('a variable that names a missing context does not block the context commands', async () => {
+test('context use works when FLEETCTL_CONTEXT names a missing context', async () => {
   expect(await ctl('context use lab', { FLEETCTL_CONTEXT: 'gone' })).toMatchObject({
     code: 0,
     stderr: expect.stringContaining('FLEETCTL_CONTEXT is set'),
   })
 })
 
-test('a file with a BOM is read, and a damaged one is named but does not affect --api', async () => {
+test('accepts a BOM, reports an invalid contexts file, and ignores that file with --api', async () => {
   writeFileSync(file, `\uFEFF${readFileSync(file, 'utf8')}`)
   expect(chosen({}, {}).keyFile).toBe('/p.key')
   writeFileSync(file, '{"contexts":{"a":{}}}')

@@ -17,14 +17,14 @@ const ARGUMENTS = [
 ]
 
 for (const shell of ['sh', 'bash', 'zsh', 'tcsh', 'fish'])
-  describe.skipIf(lacks(shell))(`with ${shell} as the login shell`, () => {
+  describe.skipIf(lacks(shell))(`login shell ${shell}`, () => {
     function worldOf() {
       const world = standInWorld()
       onTestFinished(world.close)
       return world
     }
 
-    test('a script gets its arguments and its input unchanged', () => {
+    test('passes arguments and stdin to a remote script unchanged', () => {
       const command = remoteCommand('for each; do\n  printf "<%s>" "$each"\ndone\ncat', ARGUMENTS)
       const env = { PATH: process.env.PATH, HOME: worldOf().dir }
       const output = execFileSync(shell, ['-c', command], { env, input: 'input', encoding: 'utf8' })
@@ -32,7 +32,7 @@ for (const shell of ['sh', 'bash', 'zsh', 'tcsh', 'fish'])
     })
 
     if (shell === 'tcsh' || shell === 'fish')
-      test('a host is added, and its ssh:// context works', async () => {
+      test('host add succeeds and saves a working ssh:// context', async () => {
         const world = worldOf()
         await world.host('alpha')
         const env = { LOGIN_SHELL: shell }

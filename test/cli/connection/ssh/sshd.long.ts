@@ -29,7 +29,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
   const file = (name: string): string => join(box.dir, name)
   const logins = (): number => log.match(/Accepted publickey/g)?.length ?? 0
   const flags = (host = 'alpha'): string[] => ['--api', `ssh://${host}${daemon.socket}`, '--key', box.operatorKey]
-  /** The ssh processes and relays of this test, which all name its directory. */
+  /** This test's ssh and relay processes, found by the test directory in their command lines. */
   const running = (): string[] =>
     readdirSync('/proc')
       .filter(pid => /^\d+$/.test(pid))
@@ -53,7 +53,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
        IdentityFile ${file('user')}\nIdentityAgent none\nUserKnownHostsFile ${file('known_hosts')}
        StrictHostKeyChecking yes\nRequestTTY force\nRemoteCommand top\n`,
     )
-    // ssh ignores HOME, so a wrapper names the configuration.
+    // ssh ignores HOME, so a wrapper passes the configuration file.
     mkdirSync(file('bin'))
     writeFileSync(file('bin/ssh'), `#!/bin/sh\nexec ${SSH} -F ${file('ssh_config')} "$@"\n`, { mode: 0o755 })
     env = { HOME: box.dir, PATH: `${file('bin')}:${process.env.PATH}` }
@@ -68,7 +68,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
     await box.close()
   })
 
-  test('an upload of many requests takes one login, and leaves nothing running', async () => {
+  test('a multi-request upload uses one SSH login and leaves no processes behind', async () => {
     mkdirSync(file('app'))
     writeFileSync(file('app/data'), randomBytes(24 * 1024 * 1024))
     const before = logins()

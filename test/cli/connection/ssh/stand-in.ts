@@ -17,7 +17,7 @@ import { type ApiHandlers, createApi } from '../../../../daemon/api/http/index.t
 import { FleetError, type InviteToken, type Millis, parseToken } from '../../../../protocol/index.ts'
 import { type Fake, fakeService, member } from '../../../daemon/api/http/fake/index.ts'
 
-/** Runs the remote command here, with the host's system paths moved into its directory and only its programs at hand. */
+/** Runs the remote command locally, with system paths and PATH redirected into the fake host's directory. */
 const SSH = `
 printf %s "$*" >"$WORLD/logins/$$"
 while [ "$1" != -- ]; do shift; done
@@ -54,7 +54,7 @@ export interface StandInHost {
 
 const linesOf = (file: string): string[] => (existsSync(file) ? readFileSync(file, 'utf8').trim().split('\n') : [])
 
-/** A laptop whose ssh leads to directories with fake daemons. fleetctl runs in this process. */
+/** A workstation with a fake ssh, whose hosts are directories with fake daemons. fleetctl runs in-process. */
 export function standInWorld() {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-ssh-'))
   const apis: ReturnType<typeof createApi>[] = []
@@ -69,7 +69,7 @@ export function standInWorld() {
   for (const [name, script] of Object.entries(PROGRAMS))
     writeFileSync(join(dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
 
-  /** Without a current context, fleetctl would turn to this machine's real socket. */
+  /** Without a current context, fleetctl would fall back to this machine's real socket. */
   const ownDaemon = (): NodeJS.ProcessEnv =>
     linesOf(join(dir, '.config/fleetctl/contexts.json')).some(line => line.includes('"current"'))
       ? {}
@@ -83,7 +83,7 @@ export function standInWorld() {
 
   return {
     dir,
-    /** Daemons that SSH reaches and their peers do not. */
+    /** Daemons that are reachable over SSH but not by their peers. */
     cutOff,
     /** The command lines of ssh so far. */
     logins: (): string[] => pids().map(pid => readFileSync(join(dir, 'logins', String(pid)), 'utf8')),

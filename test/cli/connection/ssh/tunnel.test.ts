@@ -34,7 +34,7 @@ async function clientOf(listener: RequestListener, socketName = 'plain.sock') {
 }
 
 test.each(['ssh://alpha', 'ssh://me@corp.example@alpha:2222/run/a b.sock', 'ssh://root@[2001:db8::1]:22'])(
-  '%s is an address',
+  'round-trips the SSH address %s',
   address => expect(addressOf(parseSshTarget(address))).toBe(address),
 )
 
@@ -55,7 +55,7 @@ test.each([
   expect([code, world.logins()]).toEqual([2, []])
 })
 
-test('a command of several requests runs ssh once, with the user and port, and ends it', async () => {
+test('a multi-request command starts one ssh with the given user and port, and stops it', async () => {
   const { fake } = await world.host('alpha')
   const { code } = await world.ctl(['init', '--api', 'ssh://admin@alpha:2222', '--key', join(world.dir, 'key')])
   expect(code).toBe(0)
@@ -96,25 +96,25 @@ test("a failed login shows ssh's own error", async () => {
   })
 })
 
-test('a missing ssh is named', async () => {
+test('suggests installing OpenSSH when ssh is not on PATH', async () => {
   const { stderr } = await world.ctl(['members', '--api', 'ssh://alpha'], { PATH: world.dir })
   expect(stderr).toContain('install the OpenSSH client')
 })
 
-test('sudo is used only when the socket is out of reach, and never asks for a password', async () => {
+test('uses non-interactive sudo only when the socket is inaccessible', async () => {
   const { root, log } = await world.host('alpha')
   writeFileSync(join(root, 'uid'), '1000')
   writeFileSync(join(root, 'needs-password'), '')
   expect((await world.ctl(['info', '--api', 'ssh://alpha'])).code).toBe(0)
   expect((await world.ctl(['info', '--api', `ssh://alpha${root}/none.sock`])).stderr).toContain('no daemon answers')
   expect(log()).toEqual([])
-  // Root may enter any directory, so a file stands in for one that is closed.
+  // Root can enter any directory, so a regular file simulates an inaccessible one.
   const { stderr } = await world.ctl(['info', '--api', `ssh://alpha${root}/uid/fleetd.sock`])
   expect(stderr).toContain('sudo: a password is required; log in as root, or let admin use sudo without a password')
   expect(log()).toEqual(['sudo -n'])
 })
 
-test('an interrupt ends ssh', async () => {
+test('an interrupt terminates the ssh process', async () => {
   const interrupt = new AbortController()
   await world.host('alpha', { 'GET /v1/info': () => new Promise(() => interrupt.abort(new Error('interrupted'))) })
   expect((await world.ctl(['info', '--api', 'ssh://alpha'], {}, interrupt.signal)).code).toBe(130)

@@ -48,7 +48,7 @@ test.each([
   ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
   [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json .* gives the version/],
   [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
-])('after "%s", %s is refused with the cause', async (script, name, message) => {
+])('after "%s", rejects the package %s with a specific error', async (script, name, message) => {
   const dir = packages()
   sh(dir, script)
   await expect(openPackage(join(dir, name), signal)).rejects.toMatchObject({
@@ -57,7 +57,7 @@ test.each([
   })
 })
 
-test('the default package is the installation behind the link to fleetctl, if it has its own Node', () => {
+test("defaults to fleetctl's own installation if it bundles Node", () => {
   const dir = packages()
   const program = join(dir, 'root/usr/bin/fleetctl')
   expect(installationOf(program)).toBe(join(dir, PROGRAMS))

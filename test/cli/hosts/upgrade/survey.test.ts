@@ -32,12 +32,12 @@ test.each<[string, Partial<Host>, Verdict, Verdict]>([
   ['0.1 and an app named agent', { features: [], layers: running('old', 'zabbix:1') }, 'no-layer', 'no-layer'],
   ['another architecture', { features: ARM }, 'other-architecture', 'other-architecture'],
   ['another architecture and the same version', { features: ARM, version: '0.3.0' }, 'current', 'current'],
-  ['no contact', { status: 'failed' }, 'unreachable', 'unreachable'],
-])('a host with %s gets its verdict, without and with --force', (_, change, plain, forced) => {
+  ['the status failed', { status: 'failed' }, 'unreachable', 'unreachable'],
+])('decides whether to upgrade a host with %s, with and without --force', (_, change, plain, forced) => {
   expect([false, true].map(force => verdictOf(host(change), target, force))).toEqual([plain, forced])
 })
 
-test('hosts with the same obstacle share one line with its remedy', () => {
+test('groups hosts that cannot be upgraded for the same reason on one line', () => {
   const hosts = [host({ name: 'b', features: [] }), host({ features: [] }), host({ name: 'c', features: ARM })]
   expect(describeObstacles(hosts, target, false)).toEqual([
     expect.stringMatching(/^a, b: no agent layer; install the package there/),

@@ -29,14 +29,14 @@ describe.skipIf(lacks('zip', 'xz', 'zstd', 'python3'))('archives (needs zip, xz,
   })
 
   test.each(['tar --format=v7 -cf release a/b/c', 'zip -qD release.zip a/b/c; mv release.zip release'])(
-    'directories that "%s" does not list are added',
+    'adds the parent directories that "%s" omits',
     async command => {
       const dir = workspace(`mkdir -p a/b; touch a/b/c; ${command}`)
       expect(listingOf(await slotOf(await openAsTree(join(dir, 'release'))))).toEqual(['755 a', '755 a/b', '644 a/b/c'])
     },
   )
 
-  test('a zip from Windows, with backslashes and no modes, is readable by all', async () => {
+  test('unpacks a Windows zip with backslashes and no modes as world-readable files', async () => {
     const dir = workspace(`python3 -c "
 import zipfile
 with zipfile.ZipFile('release', 'w') as z:
@@ -44,7 +44,7 @@ with zipfile.ZipFile('release', 'w') as z:
     expect(listingOf(await slotOf(await openAsTree(join(dir, 'release'))))).toEqual(['755 a', '644 a/b'])
   })
 
-  test('patterns apply to members, and the later of two members with one name counts', async () => {
+  test('applies exclude patterns to archive entries and keeps the last duplicate entry', async () => {
     const dir = workspace(`echo old > a; echo map > a.map; ln a.map b; mkfifo pipe; tar cf release a a.map b pipe
       echo new > a; tar rf release a`)
     const slot = await slotOf(await openAsTree(join(dir, 'release'), { exclude: ['*.map', 'pipe'] }))
@@ -67,18 +67,18 @@ with zipfile.ZipFile('release', 'w') as z:
     ['printf BZh91AY > release; chmod +x release', /bzip2 is not supported/],
     ['gzip < f > release', /compressed with gzip but holds no tar archive/],
     ['tar -c f | head -c 1024 > release', /damaged or incomplete \(the end-of-archive marker is missing/],
-  ])('the result of "%s" is refused', async (command, message) => {
+  ])('rejects the archive created by "%s"', async (command, message) => {
     await expect(openAsTree(join(workspace(`echo x > f; ${command}`), 'release'))).rejects.toThrow(message)
   })
 
   const COMPRESSED = ['tar -cz f', 'tar -cJ f', 'tar -c f | zstd -q', 'zip -q - f']
-  // Random bytes are stored as they are, so only a checksum shows that one has changed.
+  // Random bytes are stored uncompressed, so only the checksum can detect a change.
   const packed = (command: string): [string, Buffer] => {
     const file = join(workspace(`head -c 300000 /dev/urandom > f; ${command} > release`), 'release')
     return [file, readFileSync(file)]
   }
 
-  test.each([...COMPRESSED, 'tar -c f'])('the result of "%s" is refused when it is truncated', async command => {
+  test.each([...COMPRESSED, 'tar -c f'])('rejects a truncated archive from "%s"', async command => {
     const [file, bytes] = packed(command)
     for (const length of [600, 150_000, bytes.byteLength - 3]) {
       writeFileSync(file, bytes.subarray(0, length))
@@ -86,7 +86,7 @@ with zipfile.ZipFile('release', 'w') as z:
     }
   })
 
-  test.each(COMPRESSED)('the result of "%s" is refused when one bit has changed', async command => {
+  test.each(COMPRESSED)('rejects an archive from "%s" with one flipped bit', async command => {
     const [file, bytes] = packed(command)
     bytes[150_000]! ^= 1
     writeFileSync(file, bytes)

@@ -23,11 +23,11 @@ import { sh, signal, workspace } from './support.ts'
 
 const NOISE = noise(3_000_000, 31)
 
-// Files that were written just now are never trusted, so the clock is ahead unless a test says otherwise.
+// The cache distrusts recently written files, so the clock runs ahead unless a test resets it.
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 60_000 }))
 afterEach(() => void vi.useRealTimers())
 
-/** Builds with the cache, checks the result against a plain cut of the bytes, and returns how many were read. */
+/** Builds with the cache, compares the result with uncached chunking, and returns the number of bytes read. */
 async function build(path: string, env: NodeJS.ProcessEnv): Promise<number> {
   const context = createContext({ api: 'unix:/none', format: 'json', color: false }, { ...process, env }, signal)
   const content = await openSource(path, {}, signal)
@@ -52,7 +52,7 @@ function fixture(files = 30): { dir: string; env: NodeJS.ProcessEnv; records: st
   return { dir, env, records: join(root, 'cache/fleetctl/builds'), size: files * 90_000 }
 }
 
-/** Waits for the file system's next tick, which the real clock would have left far behind. */
+/** Waits for file timestamps to advance, as they would have between builds with a real clock. */
 function tick(dir: string): void {
   const stamp = (): bigint => {
     writeFileSync(`${dir}.tick`, 'x')
@@ -61,7 +61,7 @@ function tick(dir: string): void {
   for (const first = stamp(); stamp() === first; );
 }
 
-test('a second build reads nothing, and after a change only the chunks around it', async () => {
+test('a rebuild reads nothing if no file changed, and only nearby chunks after a change', async () => {
   const { dir, env, size } = fixture()
   expect(await build(dir, env)).toBeGreaterThan(size)
   expect(await build(dir, env)).toBe(0)
@@ -99,7 +99,7 @@ function apply(
   }
 }
 
-test('a build with the cache equals one without, after any changes', async () => {
+test('cached and uncached builds are identical after random file changes', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.array(change, { maxLength: 3 }), { minLength: 3, maxLength: 4 }), async rounds => {
       const { dir, env } = fixture(10)
@@ -123,7 +123,7 @@ test('a file that was rewritten with its old size and mtime is read again', asyn
   expect(await build(dir, env)).toBeGreaterThan(0)
 })
 
-test('files that were written just before a build are read again by the next', async () => {
+test('rereads files that were modified just before the previous build', async () => {
   const { dir, env, size } = fixture(8)
   vi.setSystemTime(statSync(join(dir, 'f0')).ctimeMs + 1_000)
   await build(dir, env)
@@ -132,7 +132,7 @@ test('files that were written just before a build are read again by the next', a
   expect(await build(dir, env)).toBe(0)
 })
 
-test('a single file is cached too', async () => {
+test('caches a single-file source', async () => {
   const { dir, env } = fixture(0)
   writeFileSync(join(dir, 'disk'), NOISE)
   await build(join(dir, 'disk'), env)
@@ -141,10 +141,10 @@ test('a single file is cached too', async () => {
 
 test.each([
   ['damaged', `sed -i 's/"digest":"./"digest":"x/' *`],
-  ['cut short', 'truncate -s 300 *'],
+  ['truncated', 'truncate -s 300 *'],
   ['writable by others', 'chmod 666 *'],
   ['a named pipe', 'for f in *; do rm $f; mkfifo $f; done'],
-])('a record that is %s is ignored and replaced', async (_, script) => {
+])('ignores and replaces a cache entry that is %s', async (_, script) => {
   const { dir, env, records, size } = fixture(8)
   await build(dir, env)
   sh(records, script)
@@ -152,7 +152,7 @@ test.each([
   expect(await build(dir, env)).toBe(0)
 })
 
-test('builds work without a usable cache directory, with the cache off, and side by side', async () => {
+test('builds succeed with an unusable cache directory, with the cache off, and concurrently', async () => {
   const { dir, env, records, size } = fixture(8)
   await build(dir, { XDG_CACHE_HOME: join(dir, 'f0') })
   await Promise.all([build(dir, env), build(dir, env), build(dir, env)])
@@ -161,7 +161,7 @@ test('builds work without a usable cache directory, with the cache off, and side
   expect(await build(dir, { ...env, FLEETCTL_BUILD_CACHE: 'off' })).toBeGreaterThan(size)
 })
 
-test('the oldest records make way for new ones', async () => {
+test('evicts the oldest cache entries when the cache is full', async () => {
   const { env, records } = fixture(0)
   sh('/', `mkdir -p ${records}; cd ${records}; touch -d 2020-01-01 notes $(seq -f %064g 80)`)
   const cache = openBuildCache(env, 'tree', '/app')!

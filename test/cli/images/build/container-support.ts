@@ -10,7 +10,7 @@ export interface OpenOptions {
   readonly env?: NodeJS.ProcessEnv
   readonly target?: ImageTarget
   readonly signal?: AbortSignal
-  /** Gets what a terminal would show. */
+  /** Receives the terminal output. */
   readonly onOutput?: (text: string) => void
 }
 

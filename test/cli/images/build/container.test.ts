@@ -74,13 +74,13 @@ function recoded(of: Descriptor, suffix: string, encode: (tar: Buffer) => Buffer
 }
 const plain = (of: Descriptor): Descriptor => recoded(of, '', tar => tar)
 
-it('tells container sources from paths', () => {
+it('distinguishes container sources from file paths', () => {
   const sources = ['oci-archive:a.tar', 'docker-archive:a.tar', 'docker://nginx', './docker', 'fleet://a:1']
   expect(sources.map(isContainerSource)).toEqual([true, true, true, false, false])
 })
 
-describe('an archive', () => {
-  it('gives the manifest first and each object once, the same when gzipped', async () => {
+describe('container archives', () => {
+  it('yields the manifest first and each blob once, from a plain or gzipped archive', async () => {
     const { digests } = await openFiles(layout.files(image))
     const { config, layers } = manifestOf(plain(image))
     expect(digests).toEqual([plain(image), config, layers[0], layers[1]].map(({ digest }) => digest))
@@ -88,7 +88,7 @@ describe('an archive', () => {
     expect((await open('docker-archive:a:b.tgz')).digests).toEqual(digests)
   })
 
-  it.skipIf(lacks('skopeo'))('may be a docker-archive that skopeo wrote', async () => {
+  it.skipIf(lacks('skopeo'))('reads a docker-archive written by skopeo', async () => {
     await writeFiles(join(dir, 'layout'), layout.files(image))
     await run('skopeo', 'copy', `oci:${dir}/layout`, `docker-archive:${dir}/saved.tar:shop:1`)
     const { root, digests } = await open('docker-archive:saved.tar')
@@ -97,7 +97,7 @@ describe('an archive', () => {
     expect((await open('docker-archive:saved.tar:shop:1')).digests).toEqual(digests)
   })
 
-  it('may link a repeated layer as old versions of docker save do, and its layers are verified', async () => {
+  it('follows the layer symlinks of older docker save archives and verifies the layers', async () => {
     const layer = await tarOf({ a: '1' })
     const diff_ids = Array(2).fill(`sha256:${sha256(layer)}`)
     const files = {
@@ -113,7 +113,7 @@ describe('an archive', () => {
     )
   })
 
-  it('with several images needs a name', async () => {
+  it('requires an image name when the archive holds several images', async () => {
     const named = (entry: Descriptor, name: string) => ({ ...entry, annotations: { 'io.containerd.image.name': name } })
     const other = await layout.image([{ c: '3' }])
     const files = layout.files(named(image, 'docker.io/library/a:1'), named(other, 'docker.io/library/b:latest'))
@@ -121,7 +121,7 @@ describe('an archive', () => {
     expect((await openFiles(files, ':b')).digests[0]).toBe(plain(other).digest)
   })
 
-  it('is refused when it is missing, cut off, damaged or no image', async () => {
+  it('rejects a missing, truncated, corrupt or non-image archive', async () => {
     await expect(open('oci-archive:none.tar')).rejects.toThrow(`there is no file ${dir}/none.tar`)
     await expect(openFiles({ 'etc/passwd': '' })).rejects.toThrow(/not an image/)
     const whole = await tarOf(layout.files(image))
@@ -136,26 +136,26 @@ describe('an archive', () => {
   })
 })
 
-describe('the layers of an image', () => {
+describe('image layers', () => {
   const zstd = (input: Buffer): Buffer => execFileSync('zstd', ['-c'], { input })
   const halves = (encode: (part: Buffer) => Buffer) => (tar: Buffer) =>
     Buffer.concat([encode(tar.subarray(0, 700)), encode(tar.subarray(700))])
   const digestsOf = async (of: Descriptor): Promise<string[]> => (await openFiles(layout.files(of))).digests
   const edited = (changes: object): Descriptor => layout.add(image.mediaType, { ...manifestOf(image), ...changes })
 
-  it('are stored uncompressed under the same image ID, and annotations are kept', async () => {
+  it('stores layers uncompressed and preserves the image ID and annotations', async () => {
     const { root } = await openFiles(layout.files(edited({ annotations: { a: 'b' } })))
     expect(root).toEqual({ ...manifestOf(plain(image)), config: manifestOf(image).config, annotations: { a: 'b' } })
   })
 
-  it('give the same image when they are plain, in several gzip members or mislabelled', async () => {
+  it('builds the same image from uncompressed, multi-member gzip and mislabelled layers', async () => {
     const expected = await digestsOf(image)
     expect(await digestsOf(plain(image))).toEqual(expected)
     expect(await digestsOf(recoded(image, '+gzip', halves(gzipSync)))).toEqual(expected)
     expect(await digestsOf(recoded(image, '', gzipSync))).toEqual(expected)
   })
 
-  it.skipIf(lacks('zstd'))('give the same image with zstd, as does the archive', async () => {
+  it.skipIf(lacks('zstd'))('builds the same image from zstd layers and from a zstd archive', async () => {
     const expected = await digestsOf(image)
     expect(await digestsOf(recoded(image, '+zstd', halves(zstd)))).toEqual(expected)
     await writeFile(join(dir, 'image.zst'), zstd(await tarOf(layout.files(image))))
@@ -163,7 +163,7 @@ describe('the layers of an image', () => {
     await expect(digestsOf(recoded(image, '+zstd', tar => zstd(tar).subarray(0, 40)))).rejects.toThrow(/decompressed/)
   })
 
-  it('are refused when they are cut off or differ from the configuration', async () => {
+  it('rejects layers that are truncated or do not match the image configuration', async () => {
     const cut = recoded(image, '+gzip', tar => gzipSync(tar).subarray(0, 40))
     await expect(digestsOf(cut)).rejects.toThrow(`layer ${layerOf(cut)} cannot be decompressed`)
     const [a, b] = manifestOf(image).layers
@@ -171,7 +171,7 @@ describe('the layers of an image', () => {
     await expect(digestsOf(edited({ layers: [a, b] }))).rejects.toThrow(/has 2 layers and its configuration 3/)
   })
 
-  it('are refused when together they expand beyond the limit', async () => {
+  it('rejects layers whose total uncompressed size exceeds the limit', async () => {
     const { signal } = new AbortController()
     const store = await createBlobStore(signal)
     const layers = new PlainLayers(store, { signal, maxBytes: 150_000 })
@@ -181,11 +181,11 @@ describe('the layers of an image', () => {
   })
 })
 
-describe('a multi-platform image', () => {
+describe('multi-platform images', () => {
   const indexOf = async (...names: string[]): Promise<Descriptor[]> =>
     Promise.all(names.map(name => layout.image([{ name }], {}, name)))
 
-  it('keeps amd64 and arm64 unless others are asked for', async () => {
+  it('keeps amd64 and arm64 unless other platforms are requested', async () => {
     const all = await indexOf('linux/amd64', 'linux/arm/v7', 'linux/arm64/v8', 'windows/amd64', 'unknown/unknown')
     const files = layout.files(layout.index(all))
     const { root, digests, warnings } = await openFiles(files)
@@ -196,19 +196,19 @@ describe('a multi-platform image', () => {
     await expect(openFiles(files, '?platform=s390x')).rejects.toThrow(/no image for linux\/s390x; .* linux\/amd64/)
   })
 
-  it('skips the platforms that docker save lists and leaves out', async () => {
+  it('skips platforms that docker save lists in the index but does not include', async () => {
     const all = await indexOf('linux/amd64', 'linux/arm64')
     layout.blobs.delete(all[0]!.digest)
     expect((await openFiles(layout.files(layout.index(all)))).digests[0]).toBe(plain(all[1]!).digest)
   })
 
-  it('is refused without a Linux platform', async () => {
+  it('rejects an index without a Linux platform', async () => {
     const index = layout.index(await indexOf('windows/amd64'))
     await expect(openFiles(layout.files(index))).rejects.toThrow(/no image for Linux; .* windows\/amd64/)
   })
 })
 
-describe('a registry', () => {
+describe('registry sources', () => {
   type Handler = (request: IncomingMessage, response: ServerResponse) => unknown
   const LOGIN = Buffer.from('ann:s3cret').toString('base64')
 
@@ -239,7 +239,7 @@ describe('a registry', () => {
     return serve(behind('Bearer t', `Bearer realm="http://${realm}/token",service="reg"`, handler))
   }
 
-  it('is read by tag or digest, with an anonymous token', async () => {
+  it('pulls by tag or digest with an anonymous token', async () => {
     const host = await withTokens(({ url }) => url === '/token?service=reg&scope=repository%3Ateam%2Fshop%3Apull')
     const { digests } = await openFiles(layout.files(image))
     expect((await open(`docker://${host}/team/shop:1`)).digests).toEqual(digests)
@@ -248,7 +248,7 @@ describe('a registry', () => {
   })
 
   it.each(['.docker/config.json', '.config/containers/auth.json', 'run/containers/auth.json'])(
-    'gets the credentials in %s',
+    'authenticates with the credentials in %s',
     async file => {
       const host = await withTokens(({ headers }) => headers.authorization === `Basic ${LOGIN}`)
       await writeFiles(dir, { [file]: JSON.stringify({ auths: { [`${host}/other`]: { auth: LOGIN } } }) })
@@ -258,7 +258,7 @@ describe('a registry', () => {
     },
   )
 
-  it("gets a credential helper's refresh token", async () => {
+  it('authenticates with a refresh token from a credential helper', async () => {
     const host = await withTokens(async request => (await text(request)).includes('refresh_token=r'))
     await writeFiles(dir, { '.docker/config.json': '{"credsStore":"fake"}', 'bin/.keep': '' })
     const script = `#!/bin/sh\nread host; [ "$1 $host" = "get ${host}" ] && echo '{"Username":"<token>","Secret":"r"}'`
@@ -266,7 +266,7 @@ describe('a registry', () => {
     expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
   })
 
-  it('may redirect to a server that never sees the credentials', async () => {
+  it('does not forward credentials on a redirect to another server', async () => {
     const seen = new Set<string | undefined>()
     const storage = await serve((request, response) => {
       seen.add(request.headers.authorization)
@@ -280,7 +280,7 @@ describe('a registry', () => {
     expect([...seen]).toEqual([undefined])
   })
 
-  it('is refused when it sends other bytes or redirects for ever', async () => {
+  it('fails on a digest mismatch or a redirect loop', async () => {
     const host = await serve(objects)
     const layer = layerOf(image)
     layout.blobs.set(layer, Buffer.alloc(layout.blobs.get(layer)!.length))
@@ -293,7 +293,7 @@ describe('a registry', () => {
     await expect(open(`docker://${loop}/shop:1`)).rejects.toThrow(/redirects more than/)
   })
 
-  it('is never quoted with a password', async () => {
+  it('keeps passwords out of error messages', async () => {
     const host = await withTokens(() => false)
     await writeFiles(dir, { '.docker/config.json': '{"auths": s3cret' })
     for (const source of [`docker://ann:s3cret@${host}/shop:1`, `docker://${host}/shop:1`]) {
@@ -303,7 +303,7 @@ describe('a registry', () => {
     }
   })
 
-  it('may use plain HTTP on loopback only', () => {
+  it('allows plain HTTP only on loopback', () => {
     const [local, remote] = [new URL('http://127.0.0.1:1'), new URL('https://registry.invalid')]
     expect(() => assertAllowed(new URL('http://registry.invalid'), local)).toThrow(/not HTTPS/)
     expect(() => assertAllowed(local, remote)).toThrow(/on this machine/)
@@ -316,9 +316,11 @@ describe('a registry', () => {
     ['index.docker.io/nginx:1', 'docker.io library/nginx 1'],
     ['localhost/shop', 'localhost shop latest'],
     ['[::1]:5000/a/b:c', '[::1]:5000 a/b c'],
-  ])('is named by %s', (name, parts) => expect(Object.values(parseReference(name)).join(' ')).toBe(parts))
+  ])('parses the image reference %s', (name, parts) =>
+    expect(Object.values(parseReference(name)).join(' ')).toBe(parts),
+  )
 
-  it.each(['', 'Shop', 'a.b/../c', 'shop@sha256:12', 'a.b:99999/c'])('is not named by "%s"', name =>
+  it.each(['', 'Shop', 'a.b/../c', 'shop@sha256:12', 'a.b:99999/c'])('rejects the image reference "%s"', name =>
     expect(() => parseReference(name)).toThrow(/expected docker:/),
   )
 })

@@ -11,12 +11,12 @@ const KEY = formatKeyFile(generateKeyPair())
 const TLS_KEY = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey.export({ type: 'sec1', format: 'pem' })
 
 test.each([
-  ['as it was written', KEY],
+  ['unmodified', KEY],
   ['on one line', JSON.stringify(JSON.parse(KEY))],
   ['in UTF-16', Buffer.from(`\ufeff${KEY}`, 'utf16le')],
   ['in base64', Buffer.from(KEY).toString('base64').replaceAll(/.{76}/g, '$&\n')],
   ['quoted in a script', `export FLEETCTL_KEY=${JSON.stringify(KEY)}\n`],
-])('a key file is left out %s, with its hard links, of a directory and of an archive', async (_how, content) => {
+])('excludes a key file (%s) and its hard links from directories and archives', async (_how, content) => {
   const dir = workspace('mkdir app; touch app/main; ln -s one app/link')
   writeFileSync(join(dir, 'app/one'), content)
   sh(dir, 'ln app/one app/two; tar -C app --sort=name -czf app.tgz .')
@@ -44,7 +44,7 @@ test.each([
   ['token.js', 'const header = "-----BEGIN PRIVATE KEY-----"; const file = { fleetKey: 1, seed }', false],
   ['node_modules/tls/test/key.pem', TLS_KEY, false],
   ['.env.example', 'A=', false],
-])('%s is kept, and named in a warning only if it looks like credentials (%#)', async (path, content, isNamed) => {
+])('includes %s and warns only if it appears to hold credentials (%#)', async (path, content, isNamed) => {
   const dir = workspace(`mkdir -p "$(dirname ${path})"`)
   writeFileSync(join(dir, path), content)
   const tree = await openAsTree(dir)
@@ -57,7 +57,7 @@ test.each([
   { exclude: ['*'], include: ['api/**'], kept: [], notice: '"api/.env", "api/.env.local"' },
   { exclude: ['.env.local'], include: ['api/.env'], kept: ['api/.env'], notice: '".env"' },
   { exclude: ['!/.env'], include: ['.env.l*'], kept: ['.env', 'api/.env.local'], notice: '"api/.env"' },
-])('a deploy takes a .env file only if it is named: $exclude, $include', async ({ exclude, include, kept, notice }) => {
+])('deploys a .env file only if a pattern names it: $exclude, $include', async ({ exclude, include, kept, notice }) => {
   const dir = workspace(`mkdir -p app/api/py/.env; cd app
     touch .env .env.example api/.env api/.env.local api/.env.example api/py/.env/python
     tar --sort=name -cf ../app.tar .`)

@@ -58,18 +58,18 @@ test('sends only the chunks that the daemon lacks, and closes its upload', async
   expect(routes.at(-1)).toBe('POST /v1/uploads/:id/cancel')
 })
 
-test('sends nothing to a daemon that would have to remove an image', async () => {
+test('uploads nothing if the daemon would have to evict an image', async () => {
   expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
 })
 
-test('gives up without an error when a request fails', async () => {
+test('abandons the early upload without an error when a request fails', async () => {
   const onBatch = (): never => {
     throw new Error('connection reset')
   }
   expect((await send({ onBatch })).routes.length).toBeLessThan(10)
 })
 
-test('gives up when the link holds up reading', async () => {
+test('abandons the early upload when a slow connection stalls the build', async () => {
   const put = store.put
   store.put = async (...chunks) => {
     await put(...chunks)

@@ -9,7 +9,7 @@ import { openSource } from '../../../../cli/images/build/index.ts'
 import { encodeHeader } from '../../../../protocol/tree/tar-header.ts'
 import { hashOf, openAsTree, sh, signal, workspace } from './support.ts'
 
-// Each source is damaged after the place that shows it to be too large, so reading on would give another error.
+// Each source is corrupt past the point that reveals its size, so reading further would give a different error.
 
 const GIB = 2 ** 30
 const TOO_LARGE = { code: 'too-large', message: expect.stringContaining('170 GiB') }
@@ -31,7 +31,7 @@ test.each([
   await expect(openSource(join(workspace(script), 'source'), { kind }, signal)).rejects.toMatchObject(TOO_LARGE)
 })
 
-test('a tar is refused at the header of a member that is too large, or whose path is too long', async () => {
+test('rejects a tar as soon as a header shows an oversized entry or an overlong path', async () => {
   await expect(openAsTree(fileOf(header('big', 171 * GIB)))).rejects.toMatchObject(TOO_LARGE)
   await expect(openAsTree(fileOf(header('a/'.repeat(500_000), GIB)))).rejects.toThrow('path is longer than 4000 bytes')
   await expect(openAsTree(fileOf(header('a'.repeat(256), GIB)))).rejects.toThrow('name is longer than 255 bytes')
@@ -55,12 +55,12 @@ function zipOf(count: number, size: number, claimed = count): Buffer {
   return Buffer.concat([listing, end])
 }
 
-test('a zip is refused by its directory, before anything is unpacked', async () => {
+test('rejects an oversized zip from its central directory, before unpacking', async () => {
   await expect(openAsTree(fileOf(zipOf(100, 2 * GIB)))).rejects.toMatchObject(TOO_LARGE)
   await expect(openAsTree(fileOf(zipOf(1, 0, 1_000_001)))).rejects.toThrow('1000000 entries')
 })
 
-test('zeros in an archive take no room while it is unpacked', async () => {
+test('unpacks runs of zeros into a sparse temporary file', async () => {
   const dir = workspace(
     'mkdir app tmp; echo a > app/a; truncate -s 40M app/a app/z; echo b >> app/a; tar -czf app.tgz -C app .',
   )
@@ -72,7 +72,7 @@ test('zeros in an archive take no room while it is unpacked', async () => {
   expect(await hashOf(archive)).toBe(await hashOf(await openAsTree(join(dir, 'app'))))
 })
 
-test('a container archive is refused at the header of a member that is too large', async () => {
+test('rejects a container archive as soon as a header shows an oversized entry', async () => {
   const store = await createBlobStore(signal)
   onTestFinished(store.close)
   await expect(openArchive(fileOf(header('layer.tar', 171 * GIB)), '/', store)).rejects.toMatchObject(TOO_LARGE)
@@ -82,7 +82,7 @@ test.each([
   ['layers', 2, 90 * GIB, '170 GiB'],
   ['configuration', GIB, 1, 'configuration'],
 ])(
-  'a container image is refused by the stated size of its %s, before the download',
+  'rejects a container image that declares oversized %s, before the download',
   async (_what, configBytes, layerBytes, text) => {
     const store = await createBlobStore(signal)
     onTestFinished(store.close)

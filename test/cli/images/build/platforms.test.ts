@@ -41,7 +41,7 @@ const targetOf = (arches: readonly string[], current: readonly Digest[] = []): I
 
 const withName = (entry: Descriptor, name: string) => ({ ...entry, annotations: { 'io.containerd.image.name': name } })
 
-describe('the choice of platforms', () => {
+describe('platform selection', () => {
   test.each([
     ['amd64/v3 amd64/v2 amd64 arm64/v9 arm64/v8', '', 'amd64 arm64/v8'],
     ['amd64/v3 amd64/v2', '', 'amd64/v2'],
@@ -54,31 +54,31 @@ describe('the choice of platforms', () => {
     ['arm/v5 arm/v6 arm64', 'arm/v7', 'arm/v6'],
     ['amd64 arm', 'arm/v7', 'arm'],
     ['arm/armv6 arm/armv7', 'arm/7', 'arm/armv7'],
-  ])('of %s for "%s" is %s', async (offered, wanted, kept) => {
+  ])('given %s and the request "%s", selects %s', async (offered, wanted, kept) => {
     const { indexed } = await imagesFor(offered)
     expect((await open(indexed(), wanted && `?platform=${wanted}`)).platforms.join(' ')).toBe(kept)
   })
 
-  test('never takes a newer variant than the one that is named', async () => {
+  test('never selects a newer variant than the requested one', async () => {
     const { indexed } = await imagesFor('arm/v7 arm64')
     await expect(open(indexed(), '?platform=arm/v6')).rejects.toThrow('no image for linux/arm/v6')
   })
 
-  test("adds the hosts' platforms, unless platforms are named", async () => {
+  test("adds the hosts' platforms unless platforms are requested explicitly", async () => {
     const { indexed } = await imagesFor('amd64 arm/v6 arm/v7 arm64 ppc64le s390x')
     const target = targetOf(['x64', 'arm', 'ppc64'])
     expect((await open(indexed(), '', target)).platforms).toEqual(['amd64', 'arm/v7', 'arm64', 'ppc64le'])
     expect((await open(indexed(), '?platform=amd64', target)).platforms).toEqual(['amd64'])
   })
 
-  test('warns of hosts that cannot run an image from a laptop', async () => {
+  test('warns about hosts whose architecture the image does not support', async () => {
     const { layout, images } = await imagesFor('arm64')
     expect((await open(layout.files(...images), '', targetOf(['x64', 'arm64', 'x64']))).warnings).toEqual([
       expect.stringMatching(/^web0 and 1 other host are linux\/amd64 .* for linux\/arm64; .* --platform linux\/amd64/),
     ])
   })
 
-  test('passes over attestations and artifacts, with or without a platform', async () => {
+  test('skips attestations and artifacts, with or without a platform', async () => {
     const { layout, images, manifestOf } = await imagesFor('amd64')
     const [image] = images as [Descriptor]
     const artifact = (type: string) =>
@@ -103,7 +103,7 @@ describe('the choice of platforms', () => {
     ['amd64 arm/v7 arm64/v8', '', '76769a8e940082ac'],
     ['arm64 amd64', '?platform=amd64', '21b299ebb6918204'],
     ['arm/v6 s390x', '', '488baa7e6a190079'],
-  ])('of %s "%s" gives the same image as in 0.2', async (offered, suffix, digest) => {
+  ])('builds the same image as 0.2 from the platforms %s and the suffix "%s"', async (offered, suffix, digest) => {
     const { indexed } = await imagesFor(offered)
     expect((await open(indexed(), suffix, targetOf(['x64']))).digests[0]?.slice(0, 16)).toBe(digest)
   })
@@ -118,7 +118,7 @@ describe('the choice of platforms', () => {
   })
 })
 
-describe('a host', () => {
+describe('platform selection on a host', () => {
   test.each([
     ['arm', '7', 'arm/v5 arm/v6 arm/v7 arm/v8', 'linux/arm/v7'],
     ['arm', '6', 'arm/v7 arm/v5', 'linux/arm/v5'],
@@ -126,7 +126,7 @@ describe('a host', () => {
     ['arm', '6', 'arm/v7', undefined],
     ['arm64', undefined, 'amd64 arm/v6 arm/v7', 'linux/arm/v7'],
     ['x64', undefined, '386 amd64/v3', 'linux/amd64/v3'],
-  ])('that is %s %s takes of %s: %s', (arch, version, offered, taken) => {
+  ])('a host with CPU %s %s that is offered %s selects %s', (arch, version, offered, taken) => {
     const offers = offered.split(' ').map(name => {
       const [architecture = '', variant] = name.split('/')
       return { platform: { os: 'linux', architecture, variant } }
@@ -135,7 +135,7 @@ describe('a host', () => {
     expect(best && platformName(best.platform)).toBe(taken)
   })
 
-  test('runs the baseline image of its slot, although a newer variant comes first', async () => {
+  test('selects the baseline variant even when a newer variant is listed first', async () => {
     const { layout, images, manifestOf } = await imagesFor(`${HOST_ARCHITECTURE}/v9 ${HOST_ARCHITECTURE}`)
     const slot = workspace()
     await writeFiles(slot, layout.files(layout.index([...images, layout.add('text/plain', Buffer.from('x'))])))
@@ -143,10 +143,10 @@ describe('a host', () => {
   })
 })
 
-describe('an archive', () => {
+describe('container archives', () => {
   const pathOf = ({ digest }: Descriptor): string => `blobs/${digest.replace(':', '/')}`
 
-  test('may hold the manifest of a platform without its layers', async () => {
+  test('skips a platform whose layers are missing, and fails if no platform is complete', async () => {
     const { layout, images, manifestOf, indexed } = await imagesFor('amd64 arm64')
     layout.blobs.delete(manifestOf(images[1]!).layers[0].digest)
     expect((await open(indexed())).platforms).toEqual(['amd64'])
@@ -159,7 +159,7 @@ describe('an archive', () => {
     ['no layers', () => null],
     ['its layers in the wrong order', layers => layers.toReversed()],
     ['wrong sizes', layers => layers.map(layer => ({ ...layer, size: 1 }))],
-  ])('is read from manifest.json if its OCI manifest has %s', async (_, spoil) => {
+  ])('falls back to manifest.json if the OCI manifest has %s', async (_, spoil) => {
     const { layout, manifestOf } = await imagesFor('amd64')
     const image = await layout.image([{ a: '1' }, { b: '2' }])
     const { config, layers } = manifestOf(image)
@@ -174,7 +174,7 @@ describe('an archive', () => {
     [':team/shop:1', 'amd64'],
     [':own', 's390x'],
     [':@1', 'arm64'],
-  ])('with several images gives for %s the one for %s, in both layouts', async (name, platform) => {
+  ])('resolves the name %s to the %s image in both OCI and Docker layouts', async (name, platform) => {
     const { layout, images, manifestOf } = await imagesFor('amd64 arm64 s390x')
     const names = ['example.org/team/shop:1', 'shop:1', 'localhost/own:latest']
     const files = layout.files(...images.map((image, at) => withName(image, names[at]!)))
@@ -186,7 +186,7 @@ describe('an archive', () => {
       expect((await open(each, name)).platforms).toEqual([platform])
   })
 
-  test('may list several platforms under each of its names', async () => {
+  test('reads an archive that lists several platforms under each image name', async () => {
     const { layout, images } = await imagesFor('amd64 arm64')
     const files = layout.files(...['a:1', 'a:2'].flatMap(name => images.map(image => withName(image, name))))
     for (const name of ['', ':a:1']) expect((await open(files, name)).platforms).toEqual(['amd64', 'arm64'])
@@ -194,7 +194,7 @@ describe('an archive', () => {
     expect((await open(files, ':a:1', targetOf([], first.digests))).digests).toEqual(first.digests)
   })
 
-  test('may repeat an image for each tag, and reach a compressed layer through a linked directory', async () => {
+  test('reads an archive with one entry per tag and a gzipped layer behind a directory symlink', async () => {
     const layer = await tarOf({ a: '1' })
     const rootfs = { diff_ids: [`sha256:${sha256(layer)}`] }
     const entry = (tag: string) => ({ Config: './c.json', RepoTags: [tag], Layers: ['./y/layer.tar'] })
@@ -207,7 +207,7 @@ describe('an archive', () => {
     expect(digests.at(-1)).toBe(sha256(layer))
   })
 
-  test.skipIf(lacks('xz', 'bzip2')).each(['xz', 'bzip2'])('may be compressed with %s', async program => {
+  test.skipIf(lacks('xz', 'bzip2')).each(['xz', 'bzip2'])('reads an archive compressed with %s', async program => {
     const { indexed } = await imagesFor('amd64')
     const dir = workspace()
     writeFileSync(join(dir, 'image'), await tarOf(indexed()))

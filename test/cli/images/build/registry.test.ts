@@ -48,7 +48,7 @@ const cutAfter =
   (response, bytes, request) => {
     const start = startOf(request)
     sendHead(response, bytes, start).write(bytes.subarray(start, start + count))
-    // Not at once, since a client may drop what it has not read when the connection ends.
+    // Delayed, because a client may discard unread data when the connection closes.
     setTimeout(() => response.socket?.end(), 150)
   }
 
@@ -74,24 +74,24 @@ async function registryWith({ onTestFinished }: TestContext, faults: Record<stri
 const challenge: Fault = (response, _, { headers }) =>
   response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end()
 
-describe.concurrent('a pull', () => {
+describe.concurrent('registry pulls', () => {
   test.for<[string, () => Record<string, Fault[]>]>([
     ['a 502 for the manifest', () => ({ 'manifests/1': [status(502)] })],
-    ['a cut manifest', () => ({ 'manifests/1': [cutAfter(20)] })],
+    ['a truncated manifest', () => ({ 'manifests/1': [cutAfter(20)] })],
     ['a 503 for the configuration', () => ({ [`blobs/${manifest.config.digest}`]: [status(503)] })],
     ['a 429 for a layer', () => ({ [LAYER]: [status(429)] })],
     ['a reset connection', () => ({ [LAYER]: [reset] })],
-    ['a failing token server', () => ({ 'manifests/1': [challenge, challenge], token: [status(500)] })],
-    ['a cut token', () => ({ 'manifests/1': [challenge, challenge], token: [cutAfter(3)] })],
+    ['a 500 from the token server', () => ({ 'manifests/1': [challenge, challenge], token: [status(500)] })],
+    ['a truncated token response', () => ({ 'manifests/1': [challenge, challenge], token: [cutAfter(3)] })],
     ['a token that expires before a download is resumed', () => ({ [LAYER]: [cutAfter(1000), challenge] })],
-    ['a server that ignores Range', () => ({ [LAYER]: [cutAfter(100_000), whole] })],
-    ['a server that refuses Range', () => ({ [LAYER]: [cutAfter(100_000), status(416)] })],
-    ['a body that just ends', () => ({ [LAYER]: [(out, bytes) => out.writeHead(200).end(bytes.subarray(0, 999))] })],
+    ['an ignored Range request', () => ({ [LAYER]: [cutAfter(100_000), whole] })],
+    ['a rejected Range request', () => ({ [LAYER]: [cutAfter(100_000), status(416)] })],
+    ['a short response body', () => ({ [LAYER]: [(out, bytes) => out.writeHead(200).end(bytes.subarray(0, 999))] })],
     [
-      'a wrong first piece',
+      'a corrupt partial download',
       () => ({ [LAYER]: [(out, bytes, request) => cutAfter(999)(out, Buffer.alloc(bytes.length), request)] }),
     ],
-  ])('succeeds after %s', async ([, faultsOf], context) => {
+  ])('retries and succeeds after %s', async ([, faultsOf], context) => {
     const faults = faultsOf()
     let output = ''
     const { pull } = await registryWith(context, faults)
@@ -101,7 +101,7 @@ describe.concurrent('a pull', () => {
     context.expect(output).toMatch(/warning: .*; trying again in 1 s\n/)
   })
 
-  test('resumes a download for as long as it advances, and shows its progress', async context => {
+  test('keeps resuming a download while it makes progress, and shows a progress bar', async context => {
     const { pull, layerRequests } = await registryWith(context, { [LAYER]: Array(6).fill(cutAfter(40_000)) })
     let output = ''
     await pull({ onOutput: more => (output += more) })
@@ -110,7 +110,7 @@ describe.concurrent('a pull', () => {
     context.expect(output).toMatch(/downloading █+░+ [\d.]+ KiB of 29\d KiB/)
   })
 
-  test('waits as long as Retry-After says', async context => {
+  test('honours Retry-After', async context => {
     const { pull, layerRequests } = await registryWith(context, { [LAYER]: [status(429, { 'retry-after': '2' })] })
     await pull()
     const [first, second] = layerRequests()
@@ -121,18 +121,18 @@ describe.concurrent('a pull', () => {
     ['a long Retry-After', status(429, { 'retry-after': '7200' }), /429 .*asks for a wait of 2h; .*docker login/],
     ['a 404', status(404), /answered 404/],
     ['a 403', status(403), /answered 403/],
-  ])('fails at once after %s', async ([, fault, message], context) => {
+  ])('fails without retrying after %s', async ([, fault, message], context) => {
     const { pull, layerRequests } = await registryWith(context, { [LAYER]: [fault] })
     await context.expect(pull()).rejects.toThrow(message)
     context.expect(layerRequests()).toHaveLength(1)
   })
 
-  test('gives up early on a host that has never answered', async context => {
+  test('gives up after three attempts on a registry that has never responded', async context => {
     const { pull } = await registryWith(context, { 'manifests/1': Array(9).fill(reset) })
     await context.expect(pull()).rejects.toThrow(/cannot reach .*last of 3 attempts; check the registry's address/)
   })
 
-  test('can be interrupted while it waits', async context => {
+  test('aborts when interrupted during a retry delay', async context => {
     const { pull } = await registryWith(context, { [LAYER]: [status(429, { 'retry-after': '60' })] })
     const interrupt = new AbortController()
     const onOutput = (output: string): void => {
@@ -141,7 +141,7 @@ describe.concurrent('a pull', () => {
     await context.expect(pull({ signal: interrupt.signal, onOutput })).rejects.toThrow('interrupted')
   })
 
-  test('resumes through a redirect, which gets neither the token nor the refresh token', async context => {
+  test('resumes a redirected download without forwarding the access or refresh token', async context => {
     const seen: string[] = []
     const storageFaults = [healthy, cutAfter(1000)]
     const storage = await serve(async (request, response) => {
@@ -161,19 +161,19 @@ describe.concurrent('a pull', () => {
   })
 })
 
-test('the delays double, and the sixth failure is the last', () => {
+test('backs off exponentially and gives up after six failures', () => {
   const error = new TransientError('it answered 502', { remedy: 'try again later' })
   expect([1, 2, 3, 4, 5].map(failures => nextDelayMs(error, failures, 0))).toEqual([500, 1000, 2000, 4000, 8000])
   expect(nextDelayMs(error, 6, 0)).toMatchObject({ code: 'unavailable', message: expect.stringContaining('502') })
 })
 
-test('Retry-After may be seconds, a date or nonsense', () => {
+test('parses Retry-After as seconds or a date and ignores invalid values', () => {
   const headers = ['3', 'Thu, 01 Jan 1970 00:00:15 GMT', 'Thu, 01 Jan 1970 00:00:01 GMT', 'soon']
   expect(headers.map(header => retryAfterMs(header, 10_000))).toEqual([3000, 5000, 0, undefined])
 })
 
-describe('the cache', () => {
-  test('leaves only the manifest to ask for, also after two pulls at once', async context => {
+describe('blob cache', () => {
+  test('requests only the manifest once concurrent pulls have filled the cache', async context => {
     const { pull, requests, cache } = await registryWith(context)
     const [first, second] = await Promise.all([pull(), pull()])
     requests.length = 0
@@ -182,7 +182,7 @@ describe('the cache', () => {
     expect(readdirSync(cache)).toHaveLength(2)
   })
 
-  test('is repaired when an entry is damaged', async context => {
+  test('downloads a corrupt cache entry again', async context => {
     const { pull, layerRequests, cache } = await registryWith(context)
     const first = await pull()
     writeFileSync(join(cache, LAYER.split(':')[1]!), Buffer.alloc(layer.length))
@@ -190,7 +190,7 @@ describe('the cache', () => {
     expect(layerRequests()).toHaveLength(2)
   })
 
-  test('may be deleted during a pull, unusable or turned off', async context => {
+  test('a pull succeeds when the cache is deleted midway, unusable or disabled', async context => {
     const faults: Record<string, Fault[]> = {}
     const { dir, pull, layerRequests, cache } = await registryWith(context, faults)
     faults[LAYER] = [(...args) => [rmSync(cache, { recursive: true }), healthy(...args)]]
@@ -201,7 +201,7 @@ describe('the cache', () => {
     expect(layerRequests()).toHaveLength(3)
   })
 
-  test('drops what was used longest ago when it is full', async context => {
+  test('evicts the least recently used blob when the cache is full', async context => {
     const { dir, cache: directory } = await registryWith(context)
     const store = await createBlobStore(signal)
     context.onTestFinished(store.close)
@@ -217,7 +217,7 @@ describe('the cache', () => {
   })
 })
 
-describe('a proxy', () => {
+describe('HTTP proxies', () => {
   /** Tunnels every request to `target`, or refuses it. */
   async function proxyTo(target?: string) {
     const seen: string[] = []
@@ -232,7 +232,7 @@ describe('a proxy', () => {
     return { address: await listen(server), seen }
   }
 
-  test.skipIf(lacks('openssl'))('carries a pull from a registry that only it can reach', async context => {
+  test.skipIf(lacks('openssl'))('pulls from a registry that is reachable only through the proxy', async context => {
     const { dir, handler, pull } = await registryWith(context)
     sh(
       dir,
@@ -257,7 +257,7 @@ describe('a proxy', () => {
   })
 
   test.for(['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY'])(
-    'in %s is used, but not for loopback',
+    'uses the proxy in %s except for loopback addresses',
     async (name, context) => {
       const { dir, pull } = await registryWith(context)
       const { address, seen } = await proxyTo()
@@ -268,7 +268,7 @@ describe('a proxy', () => {
     },
   )
 
-  test('is bypassed for a host in NO_PROXY', async context => {
+  test('bypasses the proxy for a host in NO_PROXY', async context => {
     const { dir, host } = await registryWith(context)
     const { address, seen } = await proxyTo()
     const { lookup } = dns
@@ -280,13 +280,13 @@ describe('a proxy', () => {
     expect(seen).toEqual([])
   })
 
-  test('is used for an address outside the ranges of NO_PROXY', () => {
+  test('bypasses the proxy only for addresses inside the CIDR ranges of NO_PROXY', () => {
     const proxy = { variable: '', url: '', noProxy: '192.0.2.0/25,2001:db8::/32,192.0.2.0/99,name' }
     const hosts = ['192.0.2.1', '[2001:db8::1]', '192.0.2.200', 'registry.invalid']
     expect(hosts.map(host => isExempt(new URL(`https://${host}`), proxy))).toEqual([true, true, false, false])
   })
 
-  test('with a malformed address is refused without its password', async context => {
+  test('rejects a malformed proxy URL without printing its password', async context => {
     const { dir } = await registryWith(context)
     const env = { HTTPS_PROXY: 'http://ann:s3/cret@127.0.0.1:1' }
     const message = await openImage(dir, 'docker://registry.invalid/a', { env }).catch(error => error.message)

@@ -8,7 +8,7 @@ import { hashOf, listingOf, openAsTree, sh, signal, slotOf, workspace } from './
 const ORDINARY = `mkdir -p a/b a.b empty ${'long/'.repeat(60)}; echo 1 > a/b/c; echo 2 > a-b; echo 3 > é; : > zero
 seq 100000 > a.b/big; echo 'exit 0' > run; chmod 775 run; chmod 444 a-b; ln a-b hard; ln -s ../run a/link`
 
-test('a tree with ordinary modes has the bytes that release 36cb64e gives it', async () => {
+test('packs a tree with ordinary modes to the same bytes as release 36cb64e', async () => {
   const content = await openAsTree(workspace(ORDINARY))
   expect(await hashOf(content)).toBe('abc3f6d422fd1373b1e4e5a5ea9926a9530a827f399051235b5b8edd32bc1ad7')
   expect(content.warnings).toEqual([])
@@ -48,11 +48,11 @@ test.each([
   ['a named pipe', 'mkfifo pipe', /\/pipe": it is a named pipe/],
   ['a name that is not UTF-8', `touch "$(printf 'caf\\351')"`, /caf.": its name is not valid UTF-8/],
   ['a link to such a name', `ln -s "$(printf '\\351')" link`, /\/link": it links to a name/],
-])('%s is refused by name', async (_, script, message) => {
+])('rejects %s and reports its path', async (_, script, message) => {
   await expect(openAsTree(workspace(script))).rejects.toThrow(message)
 })
 
-test('a socket is refused by name', async () => {
+test('rejects a socket and reports its path', async () => {
   const dir = workspace()
   const server = createServer()
   onTestFinished(() => void server.close())
@@ -60,7 +60,7 @@ test('a socket is refused by name', async () => {
   await expect(openAsTree(dir)).rejects.toThrow(/app\.sock": it is a socket/)
 })
 
-test.each(['secret', 'locked'])('the unreadable path %s is named', async name => {
+test.each(['secret', 'locked'])('reports the unreadable path %s', async name => {
   const dir = workspace(`chmod 755 .; mkdir locked; echo x > secret; chmod 0 ${name}`)
   // Root can read anything.
   const isRoot = process.geteuid!() === 0
@@ -79,7 +79,7 @@ test.each([
   [': > lib/a', /lib\/a" changed while/],
   ['rm lib/a', /lib\/a" was removed while/],
   ['touch lib/b', /lib\/b" was added while/],
-])('reading fails and names the path after "%s"', async (change, message) => {
+])('fails with the changed path when "%s" runs during a build', async (change, message) => {
   const dir = workspace('mkdir lib; echo one > lib/a; touch -d 2020-01-01 lib/a')
   const content = await openAsTree(dir)
   await hashOf(content)
@@ -87,7 +87,7 @@ test.each([
   await expect(hashOf(content)).rejects.toThrow(message)
 })
 
-test('what an image loses is named, in a bounded number of lines', async () => {
+test('warns about setuid bits and non-portable paths in a bounded number of lines', async () => {
   const dir = workspace(`for n in $(seq 10 59); do touch s$n; chmod 4755 s$n; done
     touch g; chmod 2755 g; ln -s "$PWD/g" inside; ln -s /etc/hosts outside
     printf '#!%s/venv/bin/python\\n' "$PWD" > pip; printf '#!/bin/sh\\n' > fine; chmod +x pip fine`)
@@ -100,7 +100,7 @@ test('what an image loses is named, in a bounded number of lines', async () => {
 })
 
 test.skipIf(lacks('root', 'setcap'))(
-  'a file capability is named, wherever the file is (needs root and setcap)',
+  'warns about file capabilities in a directory, file or tar (needs root and setcap)',
   async () => {
     const dir = workspace(`mkdir app; cp /bin/true app/ping; cp /bin/true app/plain; setcap cap_net_raw+ep app/ping
       tar --xattrs -cf app.tar -C app .`)
@@ -108,7 +108,7 @@ test.skipIf(lacks('root', 'setcap'))(
       expect((await openAsTree(join(dir, source))).warnings).toEqual([
         expect.stringMatching(/^"(\.\/)?ping": an image does not keep file capabilities/),
       ])
-    // Where getcap does not work, tar is asked.
+    // The build falls back to tar if getcap fails.
     sh(dir, 'ln -s /bin/false getcap')
     const { PATH } = process.env
     process.env.PATH = `${dir}:${PATH}`
@@ -118,7 +118,7 @@ test.skipIf(lacks('root', 'setcap'))(
 )
 
 test.skipIf(lacks('python3', 'zip')).each(['app', 'app.tgz', 'pax.tar', 'app.zip'])(
-  'Python uses the bytecode from %s as it is in the slot (needs python3 and zip)',
+  'Python bytecode from %s stays valid after unpacking (needs python3 and zip)',
   async source => {
     const dir = workspace(`mkdir -p app/pkg; cd app; echo 'X = 1' > pkg/mod.py; echo 'import pkg.mod' > top.py
       touch -d '2021-02-03 04:05:07.9' top.py pkg/mod.py; python3 -m compileall -q --invalidation-mode timestamp .
@@ -134,24 +134,27 @@ test.skipIf(lacks('python3', 'zip')).each(['app', 'app.tgz', 'pax.tar', 'app.zip
   },
 )
 
-test.skipIf(lacks('python3'))('stale bytecode is named, and hash-based needs no mtime (needs python3)', async () => {
-  const dir = workspace(`mkdir stale hashed; echo 'X = 1' | tee stale/a.py > hashed/a.py
+test.skipIf(lacks('python3'))(
+  'warns about stale bytecode and ignores mtimes for hash-based bytecode (needs python3)',
+  async () => {
+    const dir = workspace(`mkdir stale hashed; echo 'X = 1' | tee stale/a.py > hashed/a.py
     python3 -m compileall -q --invalidation-mode timestamp stale; touch -d 2020-01-01 stale/a.py
     python3 -m compileall -q --invalidation-mode checked-hash hashed`)
-  expect((await openAsTree(join(dir, 'stale'))).warnings).toEqual([expect.stringContaining('does not match')])
-  const before = await hashOf(await openAsTree(join(dir, 'hashed')))
-  sh(dir, 'touch -d 2020-01-01 hashed/a.py')
-  expect(await hashOf(await openAsTree(join(dir, 'hashed')))).toBe(before)
-})
+    expect((await openAsTree(join(dir, 'stale'))).warnings).toEqual([expect.stringContaining('does not match')])
+    const before = await hashOf(await openAsTree(join(dir, 'hashed')))
+    sh(dir, 'touch -d 2020-01-01 hashed/a.py')
+    expect(await hashOf(await openAsTree(join(dir, 'hashed')))).toBe(before)
+  },
+)
 
-test('one executable becomes a tree under its own name, also if a download lost its mode', async () => {
+test('packs a single binary as an executable in a tree, even if it lacks the execute bit', async () => {
   const dir = workspace('cat /bin/true > tool; ln -s tool alias; echo notes > notes.txt')
   expect(listingOf(await slotOf(await openAsTree(join(dir, 'tool'))))).toEqual(['755 tool'])
   expect(listingOf(await slotOf(await openAsTree(join(dir, 'alias'))))).toEqual(['755 alias'])
   await expect(openAsTree(join(dir, 'notes.txt'))).rejects.toThrow(/neither an archive .* nor an executable/)
 })
 
-test('a file stays a file by default, with a warning about the modes that it loses', async () => {
+test('builds a file source as kind file by default and warns that its mode is lost', async () => {
   const dir = workspace('cp /bin/true tool; chmod 700 tool; tar cf tool.tar tool')
   expect(await openSource(join(dir, 'tool.tar'), {}, signal)).toMatchObject({ kind: 'file', warnings: [] })
   expect((await openSource(join(dir, 'tool'), {}, signal)).warnings).toEqual([
