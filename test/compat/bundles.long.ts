@@ -35,7 +35,7 @@ async function exported(ctl: Operator, ...args: string[]): Promise<{ file: strin
   return { file, magic: readFileSync(file).toString('latin1', 0, 15) }
 }
 
-test('bundles pass both ways between 0.1 and this version, with either fleetctl', async () => {
+test("0.1 and this version import each other's bundles, with either fleetctl", async () => {
   const { current, old, oldCtl, oldDaemon } = await mixedFleet()
   const routes = [
     [old, current],
@@ -57,7 +57,7 @@ test('bundles pass both ways between 0.1 and this version, with either fleetctl'
   await expect(exported(oldDaemon, 'shop:1.1', '--bundle-format', '2')).rejects.toThrow(/daemon runs fleetd 0.1/)
 }, 120_000)
 
-test('the next version of an image passes both ways between 0.1 and this version', async () => {
+test('0.1 and this version fetch successive image versions from each other', async () => {
   const { current, old } = await mixedFleet()
   for (const [at, [from, to]] of (
     [

@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('an upgraded host stays where 0.1 left it, and follows newer plans under the permits of 0.1 voters', async () => {
+test('an upgraded host keeps its image and follows later plans with permits from 0.1 voters', async () => {
   const hosts = await box.fleet(3, at => ({
     ...{ program: OLD_FLEETD, group: 'web', flags: ['--tag', `place=${at}`] },
     layers: appLayer(box, `n${at}`),

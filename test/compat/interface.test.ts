@@ -83,7 +83,7 @@ async function routesOf(name: string, program: string): Promise<Map<string, Reco
 }
 
 test.each([V0_1, V0_2])(
-  'every route of $version still takes and answers the same fields',
+  'every API route of $version keeps its request and response fields',
   async ({ version, fleetd }) => {
     const [old, next] = [await routesOf(`old-${version}`, fleetd), current.routes]
     expect(old.size).toBeGreaterThan(50)
@@ -107,12 +107,12 @@ test.each([
   ['output', withHost({ name: z.string().optional() }), '.hosts[].name is no longer always there'],
   ['input', withHost({ state: z.enum(['up']).nullable() }), '.hosts[].state lost the value "down"'],
   ['input', withHost({ zone: z.string() }), '.hosts[].zone is now required'],
-] as const)('the comparison of an %s finds a planted change (%#)', (direction, next, expected) => {
+] as const)('the %s schema comparison reports only breaking changes (%#)', (direction, next, expected) => {
   const changes = breakingChanges(z.toJSONSchema(OLD) as Schema, z.toJSONSchema(next) as Schema, direction, '')
   expect(changes.at(-1)).toBe(expected)
 })
 
-test('a clone without the old commit fails with the remedy', async () => {
+test('building an old release in a shallow clone fails and suggests git fetch --unshallow', async () => {
   const clone = join(box.dir, 'shallow')
   await run('git', ['clone', '--quiet', '--depth=1', '--no-checkout', `file://${ROOT}`, clone])
   await expect(extractCommit(clone, V0_1.commit, join(box.dir, 'tree'))).rejects.toThrow(

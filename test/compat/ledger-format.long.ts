@@ -74,7 +74,7 @@ async function expectOldFleetctlsToRead(): Promise<void> {
   }
 }
 
-test('a group with old members has one rollout at a time, and names them when it refuses a placement', async () => {
+test('a group with 0.2 members rejects concurrent rollouts and placements', async () => {
   await upgrade(0)
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1')), 6)
   for (const args of [deployOf(box, 'cart', 'v1', { placement: { replicas: 1 } }), ['scale', 'shop', '2']]) {
@@ -85,14 +85,14 @@ test('a group with old members has one rollout at a time, and names them when it
   expect(await state()).toEqual(before)
 })
 
-test('the upgrade restarts no program, and keeps the paused rollout, its permit and the format', async () => {
+test('the upgrade restarts no program and keeps the paused rollout, permit and ledger format', async () => {
   await upgrade(1)
   await upgrade(2)
   await expectOldFleetctlsToRead()
   expect(await state()).toEqual(before)
 })
 
-test('the next deploy changes the format, and goes ahead beside the paused rollout', async () => {
+test('the first deploy after the upgrade migrates the ledger while another rollout is paused', async () => {
   const [{ permits }, untouched] = [await ledger(), programs()]
   expectExit(await ctl.run(...deployOf(box, 'cart', 'v1', AT_ONCE)), 0)
   expect(running(hosts, 'cart')).toEqual(['v1', 'v1', 'v1'])
@@ -110,10 +110,10 @@ test('the rollout that 0.2 paused resumes and completes', async () => {
   expect(await ledger()).toMatchObject({ permits: [] })
 })
 
-test('rollback reaches a release from before the upgrade', async () => {
+test('rolls back to a release from before the upgrade', async () => {
   expectExit(await ctl.run('rollback', 'shop'), 0)
   expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
-  // This one is in neither slot, so only the converted history knows it.
+  // v0 is in neither slot, so it can only come from the migrated history.
   expectExit(await ctl.run('rollback', 'shop', '--to', 'v0'), 0)
   expect(running(hosts, 'shop')).toEqual(['v0', 'v0', 'v0'])
 })

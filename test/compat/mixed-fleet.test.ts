@@ -67,7 +67,7 @@ function writeOrdinaryTree(): string {
   return tree
 }
 
-test('a tree and a file have the same digest, whichever fleetctl and daemon build them', async () => {
+test('old and new versions of fleetctl and fleetd build identical image digests', async () => {
   const tree = writeOrdinaryTree()
   for (const [version, path] of Object.entries({ tree, file: join(tree, 'run.sh') })) {
     const { digest } = await buildApp(ctlOf('old', 'old'), path, version)
@@ -94,7 +94,7 @@ test.each([
   { fleetctl: 'old', daemon: 'new', version: 'v2' },
   { fleetctl: 'new', daemon: 'old', version: 'v3' },
 ] as const)(
-  'the $fleetctl fleetctl completes a rollout through the $daemon daemon, and a broken image is rolled back',
+  'the $fleetctl fleetctl rolls out and rolls back through the $daemon daemon',
   async ({ fleetctl, daemon, version }) => {
     const ctl = ctlOf(fleetctl, daemon)
     await buildApp(ctl, writeApp(box, version), version)
@@ -125,7 +125,7 @@ test.each([
   { fleetctl: 'old', daemon: 'new' },
   { fleetctl: 'new', daemon: 'old' },
 ] as const)(
-  'the $fleetctl fleetctl reads everything from the $daemon daemon',
+  'read-only commands of the $fleetctl fleetctl work against the $daemon daemon',
   async ({ fleetctl, daemon }) => {
     const ctl = ctlOf(fleetctl, daemon)
     const limit = pLimit(2)
@@ -136,7 +136,7 @@ test.each([
   90_000,
 )
 
-test('deploy names the hosts that are too old, and touches nothing', async () => {
+test('deploy lists the hosts that are too old and changes nothing', async () => {
   const ctl = ctlOf('new', 'new')
   const snapshot = async () => ({
     images: (await ctl.json<ImageList>('image', 'list')).images.map(({ digest }) => digest),
@@ -157,13 +157,13 @@ test('deploy names the hosts that are too old, and touches nothing', async () =>
   expect(await snapshot()).toEqual(before)
 })
 
-test('a release that leaves the old hosts out is deployed and restarted under their votes', async () => {
+test('deploys and restarts a release on the new host only, with old daemons as voters', async () => {
   const ctl = ctlOf('new', 'new')
   await ctl.json('tags', '--set', 'fleetd=new')
   expect(await ctl.run('deploy', writeRelease(box, 'worker', { select: { fleetd: 'new' } }))).toMatchObject({ code: 0 })
   expect(await ctl.run('restart', 'worker', '--min-healthy', '100ms')).toMatchObject({ code: 0 })
 
-  // It has heard of the release, and must not have stored anything that keeps it from starting.
+  // The old daemon has seen the release, and must not have stored anything that prevents it from starting.
   oldDaemon = await oldDaemon.restart()
   const old = ctlOf('old', 'old')
   await membersThat(old, 3, serves('v3'))

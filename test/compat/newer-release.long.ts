@@ -33,7 +33,7 @@ const post = ({ socket }: Daemon, path: string, statement: string): Promise<numb
       .end(JSON.stringify({ statement }))
   })
 
-test('a fleet with a newer release loses nothing in a rollout and a policy change, and refuses what it must', async () => {
+test("preserves a newer release's unknown fields and rejects its unknown critical fields", async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const program = join(ROOT, 'dist/test/newer/fleetd.js')
@@ -85,7 +85,7 @@ test('a fleet with a newer release loses nothing in a rollout and a policy chang
     async () => (await ctl.json<LedgerView>('ledger', 'show', 'web')).voters.length === 3,
   )
 
-  // A plan with a new field. One of today's daemons starts it, and so writes the ledger.
+  // A plan with a new field. A current daemon starts it, and therefore writes the ledger.
   const plan = await asNewer(PLAN, rolloutOf('v2'), body => ({ ...body, pace: 3 }))
   await ctl.json('rollout', 'approve', plan.file)
   await allRun('v2')
@@ -112,7 +112,7 @@ test('a fleet with a newer release loses nothing in a rollout and a policy chang
     })
   await membersThat(ctl, 3, ({ needsUpgrade }) => needsUpgrade === undefined)
 
-  // A plan and a policy with a field that must be understood.
+  // A plan and a policy with an unknown critical field.
   const frozen = (body: object) => markCritical({ ...body, freeze: 'weekends' }, 'freeze')
   const criticalPlan = await asNewer(PLAN, rolloutOf('v1'), frozen)
   expect(await ctl.run('rollout', 'approve', criticalPlan.file)).toMatchObject({
@@ -120,7 +120,7 @@ test('a fleet with a newer release loses nothing in a rollout and a policy chang
     stderr: expect.stringMatching(/the plan uses the field "freeze".*upgrade fleetd/s),
   })
   expect(await post(hosts[1]!, '/v1/rollouts', criticalPlan.text)).toBe(422)
-  // The newer daemon spreads the plan at once, and then waits in vain for the other voters.
+  // The newer daemon gossips the plan immediately, but the other voters never accept it.
   post(hosts[0]!, '/v1/rollouts', criticalPlan.text).catch(() => {})
   await expect
     .poll(async () => (await viaNewer.json('rollout', 'explain', 'n2')).reason, POLL)
@@ -132,7 +132,7 @@ test('a fleet with a newer release loses nothing in a rollout and a policy chang
   expect(await ctl.run(...grant('blog'))).toMatchObject({ code: 5, stderr: expect.stringContaining('would fork it') })
   await allRun('v2')
 
-  // An upgraded host fetches what it refused.
+  // Once upgraded, a host fetches the policy that it rejected.
   await hosts[2]!.restart({ program })
   await expect.poll(() => policyAt(other), POLL).toMatchObject({ version: 4, freeze: 'weekends' })
   await membersThat(ctl, 1, ({ needsUpgrade }) => needsUpgrade !== undefined)

@@ -12,7 +12,7 @@ import { isInstalled } from '../../build.mjs'
 
 export const ROOT = resolve(import.meta.dirname, '../..')
 
-/** A published version, and where its build is kept. Everything that it offers has to keep working. */
+/** A published version and the location of its build. Its whole interface must keep working. */
 export interface OldRelease {
   readonly version: string
   readonly commit: string
@@ -36,7 +36,7 @@ export const OLD_FLEETD: string = V0_1.fleetd
 export const OLD_FLEETCTL: string = V0_1.fleetctl
 export const buildOldRelease = (): Promise<void> => buildRelease(V0_1)
 
-/** Enough for `npm ci`, which the first build needs once the checkout's dependencies have moved on. */
+/** Allows for `npm ci`, which the first build needs if the checkout's dependencies have changed. */
 export const BUILD_TIMEOUT_MS = 300_000
 
 const LOCK_POLL_MS = 100
@@ -53,7 +53,7 @@ export async function buildRelease(release: OldRelease): Promise<void> {
   }
 }
 
-/** Test files run side by side. The lock is an abstract socket, which the kernel frees if its holder is killed. */
+/** Test files run concurrently. The lock is an abstract socket, which the kernel frees if its holder is killed. */
 async function lockOf(root: string): Promise<Server> {
   for (;;) {
     const server = createServer().listen(`\0fleetd-compat-${hash('sha1', root)}`)

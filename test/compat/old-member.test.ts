@@ -11,7 +11,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('a 0.1 member that is no voter starts, pauses and undoes a rollout, and is drained', async () => {
+test('a non-voting 0.1 member can start, pause and undo a rollout, and be drained', async () => {
   const [, member] = await box.fleet(2, at => ({
     ...{ program: at === 0 ? FLEETD : OLD_FLEETD, group: 'web' },
     layers: appLayer(box, `n${at}`),

@@ -34,13 +34,13 @@ afterAll(() => box?.close())
 
 const hasStarted = (): boolean => existsSync(join(host.dir, 'data/shop/started'))
 
-test('rollout start of fleetctl 0.2 is refused for a release with preDeploy', async () => {
+test('rejects rollout start from fleetctl 0.2 for a release with preDeploy', async () => {
   const result = await operator(V0_2.fleetctl, box, host).run(...start)
   expect(result).toMatchObject({ code: 5, stderr: expect.stringMatching(/preDeploy.*upgrade fleetctl/s) })
   expect(hasStarted()).toBe(false)
 })
 
-test('rollout start through a daemon of 0.2 is refused for it too', async () => {
+test('rejects rollout start through a 0.2 daemon for a release with preDeploy', async () => {
   const { token } = await ctl.json<{ token: string }>('invite', '--group', 'office')
   const old = await box.start({ name: 'n1', group: 'office', program: V0_2.fleetd, join: [token] })
   await membersThat(operator(FLEETCTL, box, old), 2, isAlive)
@@ -51,7 +51,7 @@ test('rollout start through a daemon of 0.2 is refused for it too', async () => 
   await membersThat(ctl, 1, isAlive)
 })
 
-test('once its preDeploy has run, fleetctl 0.2 can roll it out again', async () => {
+test('fleetctl 0.2 can roll out a release whose preDeploy has already run', async () => {
   expectExit(await ctl.run(...start), 0)
   const plain = {
     name: 'shop',

@@ -18,7 +18,7 @@ interface Command {
   readonly flags?: readonly Flag[]
 }
 
-/** What a flag's value is called is only help text. */
+/** Ignores the name of a flag's value, which is only help text. */
 const spellings = ({ flags }: Flag): string[] =>
   (flags.match(/(?<=^| )--?[\w-]+/g) ?? []).map(name => (/[<[]/.test(flags) ? `${name} VALUE` : name))
 

@@ -104,7 +104,7 @@ function randomAction(random: Random, value: LegacyValue, now: Millis): LedgerAc
 /** The text of a refusal is not stored, and may change. */
 const outcomeOf = (result: ReturnType<typeof apply>): unknown => (isRefusal(result) ? result.refused : result)
 
-test('the reducer gives the same values as that of 0.2 until the format changes', () => {
+test('the ledger reducer matches the 0.2 reducer on random actions in the old format', () => {
   const [phases, accepted] = [new Set<string>(['idle']), new Set<string>()]
   let hasTrimmedHistory = false
   for (let seed = 1; seed <= SEEDS; seed++) {

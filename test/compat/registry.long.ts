@@ -32,7 +32,7 @@ async function pushLatest(repository: string, algorithm: string): Promise<{ mani
   return { manifest, layer }
 }
 
-test('0.1 follows --oci-keep, and replicates a sha512 image that it serves once it is upgraded', async () => {
+test('a 0.1 node honours --oci-keep, replicates a sha512 image and serves it after an upgrade', async () => {
   const addresses = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
   const [atCurrent, atOld] = addresses.map(address => `http://${address}/v2/shop`)
   const [current, old] = await box.fleet(2, at => ({
@@ -54,7 +54,7 @@ test('0.1 follows --oci-keep, and replicates a sha512 image that it serves once 
   expect(digestOf(Buffer.from(layer), 'sha512')).toBe(second.layer)
 }, 120_000)
 
-test('either version refuses a data directory that the other holds, and takes it over after kill -9', async () => {
+test("0.1 and this version respect each other's data directory lock and reclaim it after kill -9", async () => {
   const current = await box.start({ name: 'n0', init: true })
   const pidFile = (): string => readFileSync(join(current.dir, 'fleetd.pid'), 'utf8')
   const refusalOf = (program: string): string =>

@@ -87,7 +87,7 @@ const addDeployer = (ctl: Operator): Promise<unknown> =>
 
 const policy = async (): Promise<PolicyView['policy']> => (await getJson<PolicyView>(upgraded, '/v1/policy')).policy
 
-/** What the data directory holds, as the API shows it. */
+/** The stored state, as the API reports it. */
 async function storedState(): Promise<object> {
   const { images } = await getJson<ImageList>(upgraded, '/v1/images')
   const { generation, plan, targets } = await eventually('the ledger', () =>
@@ -109,7 +109,7 @@ async function storedState(): Promise<object> {
   }
 }
 
-test('the upgraded daemon has the releases, secrets, invites and deployers of 0.2, and its metrics', async () => {
+test('an upgrade from 0.2 preserves releases, secrets, invites, deployers and metric names', async () => {
   expect(before.state).toMatchObject({
     policy: { policy: { deployers: [{ key: deployer }] } },
     invites: { invites: expect.arrayContaining([expect.objectContaining({ state: 'revoked' })]) },
@@ -123,14 +123,14 @@ test('the upgraded daemon has the releases, secrets, invites and deployers of 0.
   expect(await newCtl().json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
 })
 
-test('it adopts the running release with its slot and its log', async () => {
+test('the upgraded daemon adopts the running release with its slot and log', async () => {
   expect(startsOn(upgraded)).toEqual([`1 ${SECRET}`, `2 ${SECRET}`])
   expect(await newCtl().run('drift', '--scan')).toMatchObject({ code: 0 })
   for (const ctl of [oldCtl(upgraded), newCtl(other)])
     expect((await ctl.run('logs', 'shop')).stdout.match(/serving 2/g)).toHaveLength(2)
 })
 
-test('a repeated deploy or build keeps its image, and warns of the credentials in it', async () => {
+test('repeating a 0.2 deploy or build reuses the image and warns about credentials in it', async () => {
   const repeated = await newCtl().run(...deployOf('2'))
   expect(repeated).toMatchObject({ code: 0, stdout: expect.stringContaining('nothing to do') })
   expect(repeated.stderr).toMatch(/shop:2 .* still holds/)
@@ -141,7 +141,7 @@ test('a repeated deploy or build keeps its image, and warns of the credentials i
   expect(await newCtl().run(...changed)).toMatchObject({ code: 6 })
 })
 
-test('the fleetctl and the deployer key of 0.2 deploy through the new daemon, and the new fleetctl through 0.2', async () => {
+test("a 0.2 deployer key deploys with either fleetctl through the other version's daemon", async () => {
   await oldCtl(upgraded, deployerKey()).json(...deployOf('3'))
   await newCtl(other, deployerKey()).json(...deployOf('4'))
   await oldCtl().json('rollback', 'shop', '--to', '1', '--min-healthy', '100ms')
@@ -151,7 +151,7 @@ test('the fleetctl and the deployer key of 0.2 deploy through the new daemon, an
   expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
-test('a host of 0.2 refuses a variable that it would leave literal, and takes one that deploy has replaced', async () => {
+test('a 0.2 host rejects variables that need host-side expansion but accepts expanded values', async () => {
   const dryRun = (env: object) => {
     const file = { name: 'tool', group: 'web', source: '.', interpolate: true, run: { command: 'true', env } }
     return newCtl().run(
@@ -167,7 +167,7 @@ test('a host of 0.2 refuses a variable that it would leave literal, and takes on
   })
 })
 
-test('a release with preDeploy is refused by a host of 0.2, and through a daemon of 0.2', async () => {
+test('rejects a deploy with preDeploy to a 0.2 host or through a 0.2 daemon', async () => {
   const file = { name: 'tool', group: 'web', source: '.', preDeploy: 'true', run: { command: 'true' } }
   const directory = writeFiles(join(box.dir, 'migration'), { 'deploy.yaml': stringify(file) })
   expect(await Promise.all([newCtl(), newCtl(other)].map(ctl => ctl.run('deploy', directory)))).toMatchObject([
@@ -181,7 +181,7 @@ const READS = [
   ...['rollout status', 'rollout history', 'ledger show', 'why n0', 'why n1', 'drift n0', 'drift n1', 'audit verify'],
 ]
 
-test('each fleetctl reads everything from the other daemon', async () => {
+test("read-only commands of each fleetctl work against the other version's daemon", async () => {
   const limit = pLimit(2)
   const read = async (ctl: Operator, line: string) => ({ line, ...(await ctl.run(...line.split(' '))) })
   const results = await Promise.all(
@@ -190,7 +190,7 @@ test('each fleetctl reads everything from the other daemon', async () => {
   expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
 })
 
-test('a new daemon joins with an invite of 0.2 and gets the release and its secret, but not with a revoked one', async () => {
+test('a new daemon joins with a 0.2 invite and runs the release, unless the invite is revoked', async () => {
   const join = (name: string, token: string) => box.start({ name, group: 'web', join: [token] })
   const late = await join('late', invites.open)
   await membersThat(oldCtl(other), 3, runs('1'))
@@ -216,7 +216,7 @@ test('a policy from fleetctl 0.1, which would drop the deployers, is refused', a
   expect(await policy()).toEqual(current)
 })
 
-test('the last deployer can still be removed on purpose', async () => {
+test('allows removing the last deployer explicitly', async () => {
   await oldCtl().json('policy', 'edit', '--remove-deployer', deployer)
   expect(await policy()).not.toHaveProperty('deployers')
   await addDeployer(newCtl())
@@ -235,7 +235,7 @@ test('a host logs a warning if a 0.2 daemon let fleetctl 0.1 drop the deployers'
   await expect.poll(upgraded.log, { timeout: 30_000 }).toMatch(`policy ${version + 1} leaves out all deployers`)
 })
 
-test('0.2 opens the directory again, and restarts the release with its secret', async () => {
+test('after a downgrade, 0.2 opens the data directory and restarts the release with its secret', async () => {
   const starts = startsOn(upgraded)
   upgraded = await upgraded.restart({ program: V0_2.fleetd })
   await membersThat(oldCtl(), 3, runs('1'))

@@ -10,7 +10,7 @@ import { appLayer, buildApp, operator, rolloutOf, startsOn, writeApp } from './s
 
 const MTIME_SECONDS = 1_700_000_000
 
-/** What later releases pack differently. */
+/** Sources that later releases pack differently. */
 const TREES: Readonly<Record<string, (directory: string) => void>> = {
   key: directory => copyFileSync(box.operatorKey, join(directory, 'operator.key')),
   bytecode(directory) {
@@ -57,7 +57,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-test('the new fleetctl gives a 0.1 daemon no key to store', async () => {
+test('refuses to build an image that contains a private key through a 0.1 daemon', async () => {
   const ctl = operator(FLEETCTL, box, host)
   const before = await ctl.json('image', 'list')
   const refused = await ctl.run('image', 'build', directoryOf('key'), '--name', 'shop', '--version', 'other')
@@ -65,7 +65,7 @@ test('the new fleetctl gives a 0.1 daemon no key to store', async () => {
   expect(await ctl.json('image', 'list')).toEqual(before)
 })
 
-test('after the upgrade, the script restarts nothing', async () => {
+test('repeating a build and rollout after the upgrade restarts nothing', async () => {
   const starts = startsOn(box, 'n0')
   host = await host.restart({ program: FLEETD })
   for (const fleetctl of [FLEETCTL, V0_1.fleetctl])
@@ -73,7 +73,7 @@ test('after the upgrade, the script restarts nothing', async () => {
   expect(startsOn(box, 'n0')).toEqual(starts)
 })
 
-test('it also keeps the image of a tree with bytecode, or with a key, of which it warns', async () => {
+test('rebuilding a tree with bytecode or a key keeps the 0.1 digest and warns about the key', async () => {
   expect(await script(FLEETCTL, 'bytecode')).toMatchObject({ digest: digests.bytecode })
   const warnings = expect.arrayContaining([expect.stringMatching(/shop:key .* still holds/)])
   expect(await script(FLEETCTL, 'key')).toMatchObject({ digest: digests.key, warnings })
@@ -81,7 +81,7 @@ test('it also keeps the image of a tree with bytecode, or with a key, of which i
   expect(await buildApp(old, directoryOf('key'), 'key')).toMatchObject({ digest: digests.key })
 })
 
-test('it works although fleetctl 0.2 has built the same files again under that version', async () => {
+test('a repeated build and rollout succeed after fleetctl 0.2 has rebuilt the same version', async () => {
   const { digest } = await script(V0_2.fleetctl, 'private')
   expect(digest).not.toBe(digests.private)
   expect(await script(FLEETCTL, 'private')).toMatchObject({ digest })
@@ -90,9 +90,15 @@ test('it works although fleetctl 0.2 has built the same files again under that v
 test.each([
   ['content', 'bytecode', (directory: string) => writeFileSync(join(directory, 'version'), 'BYTECODE')],
   ['execute bit', 'private', (directory: string) => chmodSync(join(directory, 'version'), 0o755)],
-])('a version that was built with another %s is still ambiguous', async (_what, version, change) => {
-  const ctl = operator(FLEETCTL, box, host)
-  change(directoryOf(version))
-  expect((await buildApp(ctl, directoryOf(version), version)).digest).not.toBe(digests[version])
-  expect(await ctl.run(...rolloutOf(version))).toMatchObject({ code: 6, stderr: expect.stringContaining('ambiguous') })
-})
+])(
+  "rollout rejects a version as ambiguous after a rebuild that changes a file's %s",
+  async (_what, version, change) => {
+    const ctl = operator(FLEETCTL, box, host)
+    change(directoryOf(version))
+    expect((await buildApp(ctl, directoryOf(version), version)).digest).not.toBe(digests[version])
+    expect(await ctl.run(...rolloutOf(version))).toMatchObject({
+      code: 6,
+      stderr: expect.stringContaining('ambiguous'),
+    })
+  },
+)

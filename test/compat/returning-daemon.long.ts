@@ -22,7 +22,7 @@ vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
 
 beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
 
-describe.each([V0_1, V0_2])('a group of $version', release => {
+describe.each([V0_1, V0_2])('a group upgraded from $version', release => {
   let box: Sandbox
   let hosts: Daemon[]
   let ctl: Operator
@@ -61,7 +61,7 @@ describe.each([V0_1, V0_2])('a group of $version', release => {
     expect(isRunning(starts.at(-1)!.pid)).toBe(true)
   }
 
-  test('changes its format once the last old member has left, and keeps its history', async () => {
+  test('migrates the ledger format and keeps the history once the last old member has left', async () => {
     await terminate(hosts[2]!)
     await membersThat(ctl, 1, ({ status }) => status === 'failed')
     await ctl.json('force-leave', 'n2')
@@ -74,18 +74,18 @@ describe.each([V0_1, V0_2])('a group of $version', release => {
     expect(startsOn(box, 'n1').map(({ version }) => version)).toEqual(['v1', 'v2', 'v3'])
   })
 
-  test('an old daemon that returns keeps its program, does not vote and stalls no rollout, and doctor names it', async () => {
+  test('a returning old daemon keeps its program, does not vote and does not stall rollouts', async () => {
     const { epoch, voters } = await ctl.json('ledger', 'show', 'web')
     await expectRolloutWithoutOldHost('v1')
     expect(await ctl.run('restart', 'app')).toMatchObject({ code: 0, stderr: expect.stringContaining('n2') })
     expect(await ctl.json('ledger', 'show', 'web')).toMatchObject({ epoch, voters })
   })
 
-  test('that host catches up and votes once it is upgraded', async () => {
+  test('the returning host catches up and becomes a voter once it is upgraded', async () => {
     await restart(2, FLEETD)
     await membersThat(ctl, 3, serves('v1'))
     await votersBecome(hosts[0]!, 3)
   })
 
-  test('a voter that is downgraded keeps its program and stalls no rollout', () => expectRolloutWithoutOldHost('v3'))
+  test('a downgraded voter keeps its program and does not stall rollouts', () => expectRolloutWithoutOldHost('v3'))
 })

@@ -13,10 +13,10 @@ export interface Schema {
   readonly default?: unknown
 }
 
-/** `input` is what a user sends or configures; `output` is what the daemon answers. */
+/** `input` is a request or configuration; `output` is a response. */
 export type Direction = 'input' | 'output'
 
-/** How `next` breaks somebody who relies on `old`. Additions break nobody. */
+/** Lists the changes in `next` that break clients of `old`. Optional additions are compatible. */
 export function breakingChanges(old: Schema, next: Schema | undefined, direction: Direction, path: string): string[] {
   if (next === undefined) return [`${path} is gone`]
   const changedDefault =

@@ -10,7 +10,7 @@ import { eventually } from '../support/wait.ts'
 /** One build of fleetctl, pointed at one daemon. */
 export interface Operator {
   run(...args: string[]): Promise<CtlResult>
-  /** What the command prints with `--format json`. Throws unless it exits with 0. */
+  /** Runs with `--format json` and returns the parsed output. Throws on a non-zero exit code. */
   json<T = Record<string, unknown>>(...args: string[]): Promise<T>
 }
 
@@ -27,7 +27,7 @@ export function operator(fleetctl: string, box: Sandbox, daemon: Daemon, key: st
     async json<T>(...args: string[]): Promise<T> {
       const { code, stdout, stderr } = await run('--format', 'json', ...args)
       if (code !== 0) throw new Error(`fleetctl ${args.join(' ')} exited with ${code}: ${stderr}${stdout}`)
-      // A command that follows something prints a line for each change; the last one is its result.
+      // A streaming command prints a line per update; the last line is its result.
       return JSON.parse(stdout.startsWith('{\n') ? stdout : stdout.trimEnd().split('\n').at(-1)!) as T
     },
   }
@@ -51,7 +51,7 @@ export function startsOn(box: Sandbox, host: string): { pid: number; version: st
   return lines.map(line => line.split(' ')).map(([pid, version]) => ({ pid: Number(pid), version: version! }))
 }
 
-/** A zombie does not run. */
+/** A zombie process does not count as running. */
 export function isRunning(pid: number): boolean {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8') !== ''

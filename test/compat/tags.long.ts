@@ -15,7 +15,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('0.1 keeps members, invites and plans whose tag keys it would reject', async () => {
+test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/role', async () => {
   const host = (name: string) => ({ name, group: 'web', layers: appLayer(box, name) })
   const voter = await box.start({ ...host('voter'), init: true, program: OLD_FLEETD })
   const [old, ctl] = [operator(OLD_FLEETCTL, box, voter), operator(FLEETCTL, box, voter)]
@@ -42,7 +42,7 @@ test('0.1 keeps members, invites and plans whose tag keys it would reject', asyn
   expect(await upgraded.json('tags')).toMatchObject({ tags: { 'team/name': 'shop', 'k8s.io/role': 'node' } })
 }, 180_000)
 
-test('6.6 KiB of tags reach 0.1, and too many are refused wherever tags are set', async () => {
+test('gossips 6.6 KiB of tags to 0.1 and enforces the size limit wherever tags are set', async () => {
   const full = Object.fromEntries(Array.from({ length: 14 }, (_, at) => [`t${at + 10}`, 'x'.repeat(481)]))
   const extra = { a: 'x'.repeat(451), b: 'x'.repeat(452) }
   const over = { ...full, ...extra }

@@ -33,7 +33,7 @@ let box: Sandbox
 let host: Daemon
 let oldCtl: Operator
 let newCtl: Operator
-/** What the old release produced before the upgrade. */
+/** State captured from the old release before the upgrade. */
 let before: { state: StoredState; audit: string; metrics: string[]; token: string }
 
 beforeAll(buildOldRelease, BUILD_TIMEOUT_MS)
@@ -95,7 +95,7 @@ const get = <T>(path: string): Promise<T> => getJson<T>(host, path)
 
 type StoredState = Awaited<ReturnType<typeof storedState>>
 
-/** Everything that the data directory holds, as the API shows it. */
+/** The stored state, as the API reports it. */
 async function storedState() {
   const { id, fleet, tags } = await get<Info>('/v1/info')
   const { images } = await get<ImageList>('/v1/images')
@@ -115,10 +115,10 @@ async function storedState() {
   }
 }
 
-/** Without the first line, which lists the signed heads. A daemon signs another from time to time. */
+/** Omits the first line, which lists the signed heads and changes whenever the daemon signs a new one. */
 const auditLog = async (): Promise<string> => (await oldCtl.run('audit', 'export')).stdout.replace(/^.*\n/, '')
 
-test('the upgraded daemon has everything that the old one stored', async () => {
+test('an upgrade from 0.1 preserves all stored state', async () => {
   expect(before.state).toMatchObject({
     identity: { tags: { rack: 'r7' } },
     events: expect.stringContaining('cache-flushed'),
@@ -131,13 +131,13 @@ test('the upgraded daemon has everything that the old one stored', async () => {
   for (const version of ['v1', 'v2']) await newCtl.json('image', 'verify', `shop:${version}`)
 })
 
-test('it continues the audit log of the old daemon', async () => {
+test('the upgraded daemon continues the existing audit log', async () => {
   expect(before.audit).toContain('permit-taken')
   expect((await auditLog()).slice(0, before.audit.length)).toBe(before.audit)
   expect(await newCtl.json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
 })
 
-test('it adopts the running program, and finds its slot and its settings unchanged', async () => {
+test('the upgraded daemon adopts the running program and reports no drift or settings change', async () => {
   const [member] = await membersThat(newCtl, 1, serves('v2'))
   expect(startsOn(box, 'n0').map(({ version }) => version)).toEqual(['v1', 'v2', 'bad', 'v2'])
   expect(isRunning(startsOn(box, 'n0').at(-1)!.pid)).toBe(true)
@@ -146,13 +146,13 @@ test('it adopts the running program, and finds its slot and its settings unchang
   expect(await get<Info>('/v1/info')).toMatchObject({ taint: [] })
 })
 
-test('it exports every metric of the old daemon', async () => {
+test('the upgraded daemon exports every metric that 0.1 exported', async () => {
   const now = await metricNames(host)
   expect(before.metrics.length).toBeGreaterThan(30)
   expect(before.metrics.filter(name => !now.includes(name))).toEqual([])
 })
 
-test('the upgrade opens no slot to other users', () => {
+test('the upgrade does not make slots readable by other users', () => {
   expect(statSync(host.dir).mode & 0o077).toBe(0)
   if (lacks('root')) return
   const readAsNobody = (path: string) => spawnSync('cat', [path], { uid: NOBODY, gid: NOBODY, encoding: 'utf8' })
@@ -162,7 +162,7 @@ test('the upgrade opens no slot to other users', () => {
   expect(readAsNobody(inSlot)).toMatchObject({ status: 1, stdout: '' })
 })
 
-test('a bundle and a signed plan of the old fleetctl roll out, and the image that failed is still denied', async () => {
+test('rolls out a bundle and plan from fleetctl 0.1, and still denies the failed image', async () => {
   // A live 0.1 member in any group keeps the ledger in the old format, which the downgrade below needs.
   const { token } = await oldCtl.json<{ token: string }>('invite')
   const old = await box.start({ name: 'old', group: 'spare', join: [token], program: OLD_FLEETD })
@@ -176,25 +176,25 @@ test('a bundle and a signed plan of the old fleetctl roll out, and the image tha
   await old.exited()
 }, 120_000)
 
-test('a publisher key of the old fleetctl signs images', async () => {
+test('signs images with a publisher key created by fleetctl 0.1', async () => {
   const { digest } = await buildApp(operator(FLEETCTL, box, host, publisherKey()), writeApp(box, 'v4'), 'v4')
   expect(await get(`/v1/images/${digest}`)).toMatchObject({ endorsed: true })
 })
 
-test('a new daemon joins with an invite of the old fleetctl', async () => {
+test('a new daemon joins with an invite created by fleetctl 0.1', async () => {
   const late = await box.start({ name: 'late', group: 'late', join: [before.token] })
   await membersThat(newCtl, 2, isAlive)
   await late.json('leave')
   await late.exited()
 })
 
-test('it refuses releases, and says which setting accepts them', async () => {
+test('the upgraded daemon rejects releases by default and suggests "releases: true"', async () => {
   const refused = await newCtl.run('deploy', writeRelease(box, 'worker'))
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringMatching(/n0.*"releases: true"/s) })
   expect(await get('/v1/ledger/web')).toMatchObject({ generation: 4 })
 })
 
-test('the old daemon opens the directory again, keeps the program running and rolls out', async () => {
+test('after a downgrade, 0.1 keeps the program running and completes a rollout', async () => {
   const starts = startsOn(box, 'n0')
   const stored = await storedState()
   host = await host.restart({ program: OLD_FLEETD })
@@ -218,7 +218,7 @@ test('with "releases: true" the upgraded daemon runs a release', async () => {
   expect(await get('/v1/ledger/web')).toMatchObject({ perApp: true })
 }, 60_000)
 
-test('the old daemon refuses a directory that holds a release, and damages nothing', async () => {
+test('0.1 refuses to open a data directory that holds a release, and leaves it intact', async () => {
   const stored = await storedState()
   const starts = startsOn(box, 'n0')
   host.kill('SIGTERM')

@@ -12,7 +12,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  'a leaving member has the epoch of its offer closed while most voters run %s',
+  'leaving with a pending voter offer advances the ledger epoch when most voters run %s',
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

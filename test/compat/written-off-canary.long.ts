@@ -11,7 +11,7 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 vi.setConfig({ testTimeout: 240_000 })
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-test('voters of 0.2 accept the rollback, and the release can be deployed again without --force', async () => {
+test('a canary write-off rolls back with a 0.2 voter, and redeploying needs no --force', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts = await box.fleet(3, at => ({ group: 'web', program: at === 2 ? V0_2.fleetd : FLEETD }))
