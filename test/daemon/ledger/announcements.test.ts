@@ -32,14 +32,14 @@ function nodes() {
   return { near: all[1]!, far: all[2]!, write, fetched }
 }
 
-test('a node fetches its first notice, and rebuilds later ones from their announcements', async () => {
+test('fetches the first ledger value in full and rebuilds later values from deltas', async () => {
   const { near, write, fetched } = nodes()
   for (const { bytes, announcement } of [write(0), write(100), write(1_000)])
     expect(await near.take(announcement, NODES[0]!, true)).toSatisfy(same(bytes))
   expect(fetched).toHaveLength(1)
 })
 
-test('a large change is announced in under 2,000 bytes, and each node fetches it from the one before', async () => {
+test('announces a large change in under 2,000 bytes, and nodes fetch it hop by hop', async () => {
   const { near, far, write, fetched } = nodes()
   for (const moreBytes of [0, 1_380, 10_000]) {
     const { bytes, announcement } = write(moreBytes)
@@ -51,7 +51,7 @@ test('a large change is announced in under 2,000 bytes, and each node fetches it
   expect(fetched.map(bytes => Math.round(bytes / 1_000))).toEqual([50, 50, 10, 10])
 })
 
-test('a node that missed an announcement fetches the next notice whole', async () => {
+test('fetches the full ledger value after a missed announcement', async () => {
   const { near, write } = nodes()
   await near.take(write(0).announcement, NODES[0]!, true)
   write(100)
@@ -59,7 +59,7 @@ test('a node that missed an announcement fetches the next notice whole', async (
   expect(await near.take(announcement, NODES[0]!, true)).toSatisfy(same(bytes))
 })
 
-test('a repeated announcement is not new, even after its notice was dropped', async () => {
+test('ignores a duplicate announcement even after its value was evicted', async () => {
   const { near, write } = nodes()
   const all = []
   for (let count = 0; count < 10; count++) {
@@ -69,7 +69,7 @@ test('a repeated announcement is not new, even after its notice was dropped', as
   expect(all.map(announcement => near.take(announcement, NODES[0]!, true))).toEqual(all.map(() => undefined))
 })
 
-test('gives no notice if the delta leads to other bytes, or the neighbour lacks it', async () => {
+test('returns no value if a delta fails verification or the neighbour lacks the value', async () => {
   const { near, far, write } = nodes()
   const { announcement } = write(0)
   expect(await far.take(announcement, NODES[1]!, true)).toBeUndefined()
@@ -77,7 +77,7 @@ test('gives no notice if the delta leads to other bytes, or the neighbour lacks 
   expect(await near.take({ ...announcement, delta }, NODES[0]!, true)).toBeUndefined()
 })
 
-test("announcements of other members do not displace a voter's", async () => {
+test("a flood of non-voter announcements does not evict a voter's announcement", async () => {
   const { write } = nodes()
   const network = { request: () => new Promise(() => {}) }
   const node = new Announcements('web', { network } as never)

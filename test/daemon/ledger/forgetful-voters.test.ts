@@ -22,7 +22,7 @@ const LOSSES: [string, (disk: Disk, snapshot: Disk) => Disk][] = [
   ['is restored from a snapshot', (_, snapshot) => snapshot],
 ]
 
-/** Voter c is off while a is drained, which a fourth member hears of. Then b loses its state. */
+/** Drains a while voter c is down, with a fourth member as witness. Then b loses its state. */
 async function loseState(lose: (typeof LOSSES)[number][1]) {
   const [a, b, witness] = [
     await peers.start(1, diskWith(first)),
@@ -37,7 +37,7 @@ async function loseState(lose: (typeof LOSSES)[number][1]) {
   return { a, disk: lose(b.disk, snapshot) }
 }
 
-test.each(LOSSES)('a voter whose file %s does not vote until the one that knows is back', async (_, lose) => {
+test.each(LOSSES)('a voter whose file %s abstains until an up-to-date voter returns', async (_, lose) => {
   const { a, disk } = await loseState(lose)
   await a.stop()
   const [b, c] = [await peers.start(2, disk), await peers.start(3, diskWith(first))]
@@ -48,7 +48,7 @@ test.each(LOSSES)('a voter whose file %s does not vote until the one that knows 
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
 })
 
-test.each(LOSSES)('a voter whose file %s gets its state back from the others', async (_, lose) => {
+test.each(LOSSES)('a voter whose file %s restores its state from the other voters', async (_, lose) => {
   const { a, disk } = await loseState(lose)
   const [c, b] = [await peers.start(3, diskWith(first)), await peers.start(2, disk)]
   await b.groups.read('web', soon())
@@ -57,7 +57,7 @@ test.each(LOSSES)('a voter whose file %s gets its state back from the others', a
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
 })
 
-test('the only voter does not start the ledger again after it has lost its file', async () => {
+test('a sole voter does not reinitialize the ledger after losing its file', async () => {
   const founder = await peers.start(0)
   expect(await founder.groups.propose('web', drain(founder), soon())).toMatchObject({ type: 'committed' })
   await founder.stop()
@@ -67,7 +67,7 @@ test('the only voter does not start the ledger again after it has lost its file'
   expect((await again.quorum.survey(undefined, soon())).silent.get(again.id)).toMatch(/the only voter/)
 })
 
-test('voters that restart with their files vote although the third is dead', async () => {
+test('two voters restarted with intact files commit while the third is down', async () => {
   const [a] = [await peers.start(1, diskWith(first)), await peers.start(2, diskWith(first))]
   expect(await a.groups.propose('web', drain(a), soon())).toMatchObject({ type: 'committed' })
 })

@@ -9,7 +9,7 @@ beforeEach(() => {
 afterEach(() => peers.stop())
 
 test.each(['the founder', 'a new host'])(
-  '%s finds the voter although the founder knows only of a successor that is gone',
+  '%s finds the current voter although the founder points to a dead successor',
   async who => {
     const first = genesis('web', [ids[0]!])
     const closed = { ...first, version: 1, successors: [ids[1]!] }

@@ -24,11 +24,11 @@ const report: LedgerAction = { type: 'unwell', node: ids[3]!, generation: 1, rea
 interface Peer {
   readonly forward: Forward
   readonly network: Network
-  /** What it proposed, for itself or for others. */
+  /** The actions that it proposed, for itself or for others. */
   readonly proposed: LedgerAction[]
-  /** How often it was asked whether it may propose for others. */
+  /** How many forwarded proposals it received. */
   served: () => number
-  /** What becomes of what it proposes. */
+  /** The outcome of its proposals. */
   outcome: () => Promise<ProposerOutcome>
 }
 let hub: MemoryHub
@@ -103,7 +103,7 @@ const propose = (at: number, action: LedgerAction = report) =>
   peers[at]!.forward(value, action, soon()).then(({ outcome }) => outcome)
 const counts = (): number[] => peers.map(({ proposed }) => proposed.length)
 
-test('what many want at once is proposed by the first voter, one after the other', async () => {
+test('the first voter serializes concurrent forwarded proposals', async () => {
   let running = 0
   let most = 0
   peers[0]!.outcome = async () => {
@@ -118,7 +118,7 @@ test('what many want at once is proposed by the first voter, one after the other
   expect(most).toBe(1)
 })
 
-test('who asks for a permit in vain learns so without a quorum', async () => {
+test('refuses a permit from a recently read value without a quorum round', async () => {
   let letGo = (): void => undefined
   const held = new Promise<void>(resolve => {
     letGo = resolve
@@ -130,7 +130,7 @@ test('who asks for a permit in vain learns so without a quorum', async () => {
   const all = [propose(1), propose(2, grant), propose(3, grant), propose(3)]
   await expect.poll(() => peers[0]!.served()).toBe(4)
   letGo()
-  // No plan has begun, so that nothing is granted.
+  // No rollout has started, so no permit is granted.
   expect((await Promise.all(all)).map(outcome => outcome?.type)).toEqual([
     'committed',
     'refused',
@@ -138,33 +138,36 @@ test('who asks for a permit in vain learns so without a quorum', async () => {
     'committed',
   ])
   expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'unwell'])
-  // What was seen too long ago does not count.
+  // A stale value is not used to refuse.
   clock += 3_000
   expect((await propose(3, grant))?.type).toBe('committed')
 })
 
-test('a voter asks a quorum again once it knows of a newer value, such as its own release', async () => {
+test('runs a quorum round instead of refusing from cache once a newer value is known', async () => {
   await propose(1)
   expect((await propose(3, grant))?.type).toBe('refused')
   cached = { ...value, version: value.version + 1 }
   expect((await propose(3, grant))?.type).toBe('committed')
 })
 
-test.each([{ drain: true }, { reboot: 'holder' }] as const)('only a quorum refuses a permit for %o', async purpose => {
-  await propose(1)
-  const unavailable = [{ node: ids[1]!, zone: 'z' }]
-  await propose(3, { ...grant, ...purpose, unavailable })
-  expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'grant'])
-})
+test.each([{ drain: true }, { reboot: 'holder' }] as const)(
+  'never refuses a permit for %o from the cache',
+  async purpose => {
+    await propose(1)
+    const unavailable = [{ node: ids[1]!, zone: 'z' }]
+    await propose(3, { ...grant, ...purpose, unavailable })
+    expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'grant'])
+  },
+)
 
-test('the first voter that is here proposes for itself', async () => {
+test('the first live voter does not forward its own proposals', async () => {
   expect(await propose(0)).toBeUndefined()
   gone.add(ids[0]!)
   expect(await propose(1)).toBeUndefined()
   expect(counts()).toEqual([0, 0, 0, 0])
 })
 
-test('a voter that reaches no majority, or is not to be had, is passed over for a minute', async () => {
+test('skips a voter for a minute if it is unreachable or has no quorum', async () => {
   peers[0]!.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
   await peers[1]!.network.stop()
   expect((await propose(3))?.type).toBe('committed')
@@ -175,7 +178,7 @@ test('a voter that reaches no majority, or is not to be had, is passed over for 
   expect(counts()).toEqual([2, 0, 3, 0])
 })
 
-test('one that stands still is passed over as soon as the members notice', async () => {
+test('fails over from a hung voter as soon as it is marked down', async () => {
   peers[0]!.outcome = () => new Promise(() => undefined)
   const outcome = propose(3)
   await expect.poll(counts).toEqual([1, 0, 0, 0])
@@ -184,12 +187,12 @@ test('one that stands still is passed over as soon as the members notice', async
   expect(counts()).toEqual([1, 1, 0, 0])
 })
 
-test('no voter that is down is asked', async () => {
+test('does not forward to voters that are down', async () => {
   for (const voter of VOTERS) gone.add(voter)
   expect(await propose(3)).toBeUndefined()
 })
 
-test('what waits too long comes to nothing, and nobody else is asked meanwhile', async () => {
+test('fails a proposal that is queued too long, without trying another voter', async () => {
   peers[0]!.outcome = async () => {
     await expect.poll(() => peers[0]!.served()).toBe(2)
     clock += 9_000
@@ -200,7 +203,7 @@ test('what waits too long comes to nothing, and nobody else is asked meanwhile',
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter of fleetd 0.1 is not asked for what it does not propose for others', async () => {
+test('forwards to a 0.1 voter only the actions that it supports', async () => {
   oldReleases.add(ids[0]!)
   const release = { type: 'release', node: ids[3]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   for (const action of [report, release, { type: 'pause', reason: '', now: 1 as Millis } as const])
@@ -208,7 +211,7 @@ test('a voter of fleetd 0.1 is not asked for what it does not propose for others
   expect(counts()).toEqual([1, 2, 0, 0])
 })
 
-test("a voter's release joins the first voter's batch, if the ledger takes batches", async () => {
+test('a voter forwards its own permit release only if the ledger supports batching', async () => {
   const release = { type: 'release', node: ids[1]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   expect(await propose(1, release)).toBeUndefined()
   cached = ledgerWith({}, 'per-app')
@@ -216,7 +219,7 @@ test("a voter's release joins the first voter's batch, if the ledger takes batch
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter stops waiting for a stalled voter in time to write its release itself', async () => {
+test('a voter abandons a stalled forward in time to release its permit itself', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)
@@ -225,14 +228,14 @@ test('a voter stops waiting for a stalled voter in time to write its release its
   expect(leave.aborted).toBe(false)
 })
 
-test('a host that may not write asks a voter again that it has passed over', async () => {
+test('a non-voter retries voters that it previously skipped', async () => {
   for (const peer of peers) peer.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
   expect(await peers[3]!.forward(value, report, soon())).toEqual({ error: 'alone' })
   peers[1]!.outcome = async () => ({ type: 'committed', value })
   expect((await propose(3))?.type).toBe('committed')
 })
 
-test('a daemon proposes for no group that it has no vote in', async () => {
+test('rejects a forwarded proposal for a group in which the node is not a voter', async () => {
   expect((await peers[3]!.forward(genesis('db', VOTERS), grant, soon())).error).toMatch(/no voter of group db/)
   expect(counts()).toEqual([0, 0, 0, 0])
 })

@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test('a voter gossips the value of a batch even if it first sees it in a refusal', async () => {
+test("gossips a batch's committed value even if a refusal returned it first", async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -37,7 +37,7 @@ const rolling = applied(
 )
 const newer = { ...rolling, version: rolling.version + 1 }
 
-/** A host that is no voter, and whose neighbours answer its polls like this. Polls are 2.5 s apart. */
+/** A non-voter whose neighbours reply to its polls with `answer`. Polls are 2.5 s apart. */
 function follower(value: LedgerValue, answer: () => Promise<object | undefined> = async () => undefined) {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
@@ -70,7 +70,7 @@ test('a host that cannot get an announced value asks three neighbours before it 
   expect(asked).toEqual(['neighbour', 'neighbour', 'neighbour', 'voters'])
 })
 
-test("a neighbour that is ahead of the voter's notice causes no read if the notice follows", async () => {
+test("skips the quorum read when voter gossip confirms a neighbour's newer value", async () => {
   const { view, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(4_000)
   view.value = newer
@@ -78,20 +78,20 @@ test("a neighbour that is ahead of the voter's notice causes no read if the noti
   expect(new Set(asked)).toEqual(new Set(['neighbour']))
 })
 
-test('a neighbour that is ahead causes a read if no notice follows', async () => {
+test("reads from the voters when no voter gossip confirms a neighbour's newer value", async () => {
   const { asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await vi.advanceTimersByTimeAsync(10_000)
   expect(asked.at(-1)).toBe('voters')
 })
 
-test('a device that meets a neighbour that is ahead does not wait for a notice', async () => {
+test('a device that is catching up reads from the voters as soon as a neighbour is ahead', async () => {
   const { ledger, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await ledger.catchUp(NODES[4])
   await vi.advanceTimersByTimeAsync(10)
   expect(asked).toEqual(['neighbour', 'voters'])
 })
 
-test('a host polls less often while its neighbours time out, and as before once they answer', async () => {
+test('backs off polling while neighbours time out and recovers when they reply', async () => {
   let isSlow = true
   const timeOut = () => new Promise<never>((_, reject) => setTimeout(reject, 5_000, new Error('timeout')))
   const { asked } = follower(rolling, async () => (isSlow ? timeOut() : undefined))

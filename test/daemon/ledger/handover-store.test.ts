@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test('a handover moves a ledger that has not begun as a change of voters would', async () => {
+test('a handover moves an uninitialized ledger exactly as a reconfiguration would', async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -32,7 +32,7 @@ test('a handover moves a ledger that has not begun as a change of voters would',
     expect(await peer.groups.read('db', soon())).toEqual(successor(closed as LedgerValue))
 })
 
-test('each ledger stays with the node that began it', async () => {
+test('a handover leaves existing ledgers with the node that created them', async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.read('a', soon())
   await handOver(founder, heir)
@@ -42,7 +42,7 @@ test('each ledger stays with the node that began it', async () => {
   expect(values.map(value => value?.voters)).toEqual([[founder.id], [heir.id], [third.id]])
 })
 
-test('the founder begins no ledger while it stores its handover, nor after a restart', async () => {
+test('the founder creates no ledger during or after its handover, even across a restart', async () => {
   const { peers, founder, heir, third } = await threePeers()
   const [, reply] = await Promise.all([founder.handovers.handTo(heir.id, async () => []), begin(founder, 'db')])
   expect(reply).toMatchObject({ type: 'moved', first: { voters: [heir.id] } })
@@ -52,7 +52,7 @@ test('the founder begins no ledger while it stores its handover, nor after a res
   await expect(handOver(restarted, third)).rejects.toThrow('does not hold the seat')
 })
 
-test('the founder begins no ledger if it cannot tell whether it has handed over', async () => {
+test('the founder creates no ledger if its handover file is unwritable or corrupt', async () => {
   const { peers, founder, heir } = await threePeers()
   vi.spyOn(founder.disk, 'set').mockImplementationOnce(() => {
     throw new Error('disk full')
@@ -63,7 +63,7 @@ test('the founder begins no ledger if it cannot tell whether it has handed over'
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test('a handover that omits a begun ledger does not move its voters', async () => {
+test("a handover that omits an existing ledger does not change that ledger's voters", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])
@@ -73,7 +73,7 @@ test('a handover that omits a begun ledger does not move its voters', async () =
   expect(await third.groups.read('web', soon())).toMatchObject({ voters: [third.id] })
 })
 
-test('rejects a handover from another node, a revoked one, or an earlier turn', async () => {
+test('rejects a handover that is replayed, or signed by the wrong node or a revoked node', async () => {
   const { peers, founder, heir } = await threePeers()
   const { id, authority } = peers.fleet
   const by = ({ key }: Peer) => sign(HANDOVER, id, now(), { previous: null, heir: heir.id, except: [] }, [key])

@@ -32,17 +32,17 @@ beforeEach(() => {
 })
 afterEach(() => peers.stop())
 
-test('voters that start again find one another by what is on their disks', async () => {
+test('restarted voters find each other from their stored state', async () => {
   const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   expect(await one.quorum.read(soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
-test('a host that knows nothing asks its neighbours where the voters are', async () => {
+test('a new host discovers the voters through its neighbours', async () => {
   const [, , stranger] = [await start(1, diskWith(second)), await start(2, diskWith(second)), await start(5)]
   expect(await stranger.groups.read('web', soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
-test('one that looked in vain, because it had no neighbours yet, finds them once it has', async () => {
+test('retries voter discovery once the host has neighbours', async () => {
   const stranger = await start(5)
   const looking = stranger.groups.read('web', soon())
   await start(1, diskWith(second))
@@ -50,15 +50,15 @@ test('one that looked in vain, because it had no neighbours yet, finds them once
   expect(await looking).toMatchObject({ epoch: 2 })
 })
 
-test('neighbours that are too busy to answer take nothing of the time in which the voters are read', async () => {
+test('unresponsive neighbours do not delay a read from the voters', async () => {
   const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   for (const at of [3, 4]) (await start(at)).network.serve('ledger-news', () => new Promise(() => undefined))
-  // The voters are no neighbours of each other.
+  // The voters are not neighbours of each other.
   peers.up.splice(0, 2)
   expect(await one.groups.read('web', AbortSignal.timeout(2_000))).toMatchObject({ epoch: 2, version: 8 })
 })
 
-test('it is said that nobody answers, however long one could wait: it may be this host that is cut off', async () => {
+test('a read without quorum returns null within a minute, even with no caller timeout', async () => {
   const one = await start(1, diskWith(second))
   vi.useFakeTimers()
   try {
@@ -70,13 +70,13 @@ test('it is said that nobody answers, however long one could wait: it may be thi
   }
 })
 
-test('what a neighbour says is only where to look: without a quorum nothing is known', async () => {
+test("does not trust a neighbour's ledger value without a quorum", async () => {
   const [, stranger] = [await start(1, diskWith(second)), await start(5)]
   expect(await stranger.groups.read('web', AbortSignal.timeout(500))).toBeNull()
   expect(stranger.groups.known('web')).toBeUndefined()
 })
 
-test('a ledger whose voters answer is not recovered by a host that knows nothing of it', async () => {
+test('a new host refuses to recover a ledger that still has a quorum', async () => {
   const [, , stranger] = [await start(1, diskWith(second)), await start(2, diskWith(second)), await start(5)]
   const found = await survey(stranger)
   expect(found.newest).toMatchObject({ epoch: 2, version: 8 })
@@ -84,7 +84,7 @@ test('a ledger whose voters answer is not recovered by a host that knows nothing
   expect(() => draft(found)).toThrow(/2 of the 3 voters .* is not lost/)
 })
 
-test('a recovery goes on from what a single voter that is left has on its disk', async () => {
+test('bases a recovery on the stored state of the only surviving voter', async () => {
   const newest = { ...second, version: 12, generation: 5 }
   const [, stranger] = [await start(1, diskWith(newest, second)), await start(5)]
   const found = await survey(stranger)
@@ -95,21 +95,21 @@ test('a recovery goes on from what a single voter that is left has on its disk',
   expect(draft(found)).toMatchObject({ version: 13, generation: 105, lost: [ids[2], ids[3]] })
 })
 
-test('successors are asked where those who made way for them are gone', async () => {
+test('surveys the successor voters when the previous voters are gone', async () => {
   const [one] = [await start(1), await start(2, diskWith(second)), await start(3, diskWith(second))]
   const found = await one.quorum.survey(closed, soon())
   expect(found.newest.epoch).toBe(2)
   expect(() => draft(found)).toThrow(/is not lost/)
 })
 
-test('successors that do not answer are lost too', async () => {
+test('counts unreachable successor voters as lost', async () => {
   const one = await start(1)
   const found = await one.quorum.survey(closed, soon())
   expect([...found.silent.keys()].sort()).toEqual([FOUNDER, ids[2], ids[3]].sort())
   expect(draft(found).lost.toSorted()).toEqual([FOUNDER, ids[2], ids[3]].sort())
 })
 
-test('a ledger that plans were made for does not begin anew from nothing', async () => {
+test('refuses to recover from empty state if plans exist for the group', async () => {
   const stranger = await start(5)
   const found = await survey(stranger)
   expect(draft(found)).toMatchObject({ generation: 100, lost: [FOUNDER] })
@@ -118,7 +118,7 @@ test('a ledger that plans were made for does not begin anew from nothing', async
   expect(() => draft(found, plans)).toThrow(/no reachable host has any state of its ledger/)
 })
 
-test('a voter that goes by a recovery already is not counted among the silent ones', async () => {
+test('refuses a survey until the host has the recovery that a voter already accepted', async () => {
   const recovery = draftRecovery(second, {
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
@@ -127,7 +127,7 @@ test('a voter that goes by a recovery already is not counted among the silent on
   await expect(survey(stranger)).rejects.toThrow(
     /a recovery .* is signed already.*wait until this host has received it/,
   )
-  // The same said by the voter itself, to a host that knows where it is.
+  // The voter gives the same error when it is surveyed directly.
   await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/is signed already/)
   stranger.view.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)

@@ -15,7 +15,7 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { soon } from '../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// Members 1 to 3 vote. Member 4 holds the only permit of a running rollout, and member 5 has been broken into.
+// Members 1 to 3 vote. Member 4 holds the only permit of a running rollout, and member 5 is compromised.
 
 const [HOLDER, ROGUE] = [ids[4]!, ids[5]!]
 const update = plan({ roster: [HOLDER, ROGUE, ids[1]!], maxUnavailable: 1, notAfter: 9e12 as Millis })
@@ -62,7 +62,7 @@ const accept = (value: LedgerValue, action?: LedgerAction): VoterRequest => ({
   change: action === undefined ? null : { from: running, action },
 })
 
-test('voters propose nothing that a member asks for another, or without a fitting order', async () => {
+test('voters refuse actions on behalf of another node or without a matching signed order', async () => {
   const { propose, ledger } = await startFleet()
   const attempts = [
     release,
@@ -88,7 +88,7 @@ test('voters propose nothing that a member asks for another, or without a fittin
   expect(await ledger()).toEqual(running)
 })
 
-test('a member acts for itself and passes on a signed order, which works once', async () => {
+test('a member can release its own permit and relay a signed order, but not replay it', async () => {
   const { propose, holder, ledger } = await startFleet()
   expect(await holder.groups.propose('web', release, soon())).toMatchObject({ value: { permits: [] } })
   const pause = signed('pause')
@@ -98,7 +98,7 @@ test('a member acts for itself and passes on a signed order, which works once', 
   expect(await ledger()).toMatchObject({ phase: 'rolling' })
 })
 
-test.each([false, true])('a member cannot write or install a value (it poses as 0.1: %s)', async posesAsOld => {
+test.each([false, true])('a non-voter cannot write or install a ledger value (posing as 0.1: %s)', async posesAsOld => {
   const { send, ledger, holder } = await startFleet()
   if (posesAsOld) peers.old.announced.add(ROGUE)
   const takeover = { ...running, epoch: 3, voters: [HOLDER, ROGUE, ids[1]!] }
@@ -118,7 +118,7 @@ test.each([false, true])('a member cannot write or install a value (it poses as 
 test.each([
   [{}, 'aborted'],
   [{ signedOrders: true }, 'rolling'],
-])('under the policy %j, an unsigned abort from a host that joined with 0.1 leaves it %s', async (policy, phase) => {
+])('under policy %j, an unsigned abort from a 0.1 host leaves the rollout %s', async (policy, phase) => {
   const { send, ledger } = await startFleet(policy)
   peers.old.announced.add(ROGUE)
   peers.old.certified.add(ROGUE)
@@ -126,7 +126,7 @@ test.each([
   expect(await ledger()).toMatchObject({ phase })
 })
 
-test("a member's notice is not cached, and does not make it the voter of a new host", async () => {
+test('neither existing nor new hosts trust a ledger value signed by a non-voter', async () => {
   const { rogue, holder } = await startFleet()
   const notice = (value: LedgerValue) => {
     rogue.news.keep(signNotice({ trust: rogue.trust, network: rogue.network } as never, value))
@@ -145,7 +145,7 @@ test("a member's notice is not cached, and does not make it the voter of a new h
   expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
 })
 
-test("a member's announcement is neither cached nor passed on by a host that follows the ledger", async () => {
+test("a follower neither caches nor forwards a non-voter's announcement", async () => {
   const { rogue, holder } = await startFleet()
   await holder.groups.read('web', soon())
   holder.groups.follow('web')
@@ -157,7 +157,7 @@ test("a member's announcement is neither cached nor passed on by a host that fol
   expect(holder.groups.known('web')).toEqual(running)
 })
 
-test("a voter does not take an implausible time from a member's accept", async () => {
+test("a voter ignores an implausible timestamp in a member's accept request", async () => {
   const { send, ledger } = await startFleet()
   peers.old.announced.add(ROGUE)
   const already = { type: 'already', node: ROGUE, generation: 1, image: update.body.image, now: 0 as Millis } as const
@@ -167,7 +167,7 @@ test("a voter does not take an implausible time from a member's accept", async (
   expect(value?.progressAt).toBeGreaterThanOrEqual(running.progressAt)
 })
 
-test('a host that is cut off with one member does not take it for the voter', async () => {
+test("a host without quorum ignores a member's claim to be the new voter", async () => {
   const { voters, rogue, holder } = await startFleet()
   const value = encodeValue({ ...running, version: 99, epoch: 9, voters: [ROGUE] })
   const { bytes } = sign(NOTICE, peers.fleet.id, now(), { group: 'web', epoch: 9, version: 99, value }, [rogue.key])
@@ -179,7 +179,7 @@ test('a host that is cut off with one member does not take it for the voter', as
   }
 })
 
-test('a host does not sign a value that it has only from a claim', async () => {
+test('a host does not sign or serve an unverified ledger value', async () => {
   const { rogue, holder } = await startFleet()
   holder.view.useVotersOf({ ...running, epoch: 9, voters: [ROGUE] }, 'unverified')
   const question = encode(['web', running.epoch, running.version])

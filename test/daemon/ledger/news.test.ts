@@ -2,7 +2,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { soon } from '../network/support.ts'
 import { ledgerPeers, now } from './peers.ts'
 
-test('a host that has missed a notice gets the value from the neighbour that it asks', async () => {
+test('a host that missed a ledger update catches up from a neighbour', async () => {
   const peers = ledgerPeers()
   onTestFinished(async () => void (await peers.stop()))
   const [voter, device] = [await peers.start(0), await peers.start(1)]

@@ -21,7 +21,7 @@ function voter() {
   return { gossiped, publisher: new NoticePublisher(news as never, undefined as never, deps as never) }
 }
 
-test("a voter does not repeat the writer's notice", () => {
+test('a voter does not gossip a value that the proposer already gossiped', () => {
   const { gossiped, publisher } = voter()
   publisher.backUp(at(5))
   publisher.heard(at(5))
@@ -29,7 +29,7 @@ test("a voter does not repeat the writer's notice", () => {
   expect(gossiped).toEqual([])
 })
 
-test('a voter gossips a write whose writer has announced only an older one', () => {
+test('a voter gossips a value if the proposer gossiped only an older version', () => {
   const { gossiped, publisher } = voter()
   publisher.backUp(at(5))
   publisher.heard(at(4))
@@ -37,7 +37,7 @@ test('a voter gossips a write whose writer has announced only an older one', () 
   expect(gossiped).toEqual([5])
 })
 
-test('further writes of a silent writer do not postpone the notice', () => {
+test('further writes by a silent proposer do not postpone the backup gossip', () => {
   const { gossiped, publisher } = voter()
   for (const version of [5, 6]) {
     publisher.backUp(at(version))
@@ -52,7 +52,7 @@ test("another voter's write to a ledger in the old format is gossiped at once", 
   expect(gossiped).toEqual([5])
 })
 
-test("in a large rollout a voter waits longer for the writer's notice", () => {
+test("a voter waits longer for the proposer's gossip in a large rollout", () => {
   const { gossiped, publisher } = voter()
   publisher.backUp({ ...at(5), apps: started.apps.map(app => ({ ...app, budget: { hosts: 25, perZone: null } })) })
   vi.advanceTimersByTime(21_000)

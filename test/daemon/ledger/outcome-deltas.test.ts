@@ -22,7 +22,7 @@ const base = { id: baseIdOf(bytes), bytes }
 const value = withPermits(4)
 const refused = (reason: string) => ({ type: 'refused', refusal: { refused: 'budget', reason }, value }) as const
 
-test('each host of a batch gets its own outcome, as a small difference from the notice that it has', () => {
+test("encodes each outcome of a batch as a small delta against the host's known value", () => {
   for (const outcome of [{ type: 'committed', value } as const, refused('full'), refused('zone')]) {
     const answer = encodeAnswer(outcome, base)
     expect(answer.byteLength).toBeLessThan(500)
@@ -30,7 +30,7 @@ test('each host of a batch gets its own outcome, as a small difference from the 
   }
 })
 
-test('a host that names no notice gets an answer that 0.2 can read', () => {
+test('encodes an outcome in the 0.2 format when the host names no base value', () => {
   encodeAnswer({ type: 'committed', value }, base)
   expect(decodeOutcome(encodeAnswer({ type: 'committed', value }, undefined))).toEqual({ type: 'committed', value })
 })

@@ -30,7 +30,7 @@ export function diskWith(value: LedgerValue, first = value, round = 1) {
 
 export type Peer = Awaited<ReturnType<ReturnType<typeof ledgerPeers>['start']>>
 
-/** The real ledger parts of up to six members of group web, on a network in memory. The policy names the first as voter. */
+/** Real ledger components for up to six members of group web, on an in-memory network. The first is the voter. */
 export function ledgerPeers(policy = {}) {
   const hub = createMemoryHub()
   const of = fleet(undefined, { groups: { '*': { genesisVoters: [ids[0]] } }, ...policy } as never)
@@ -49,7 +49,7 @@ export function ledgerPeers(policy = {}) {
     }
   }
 
-  /** Starts a member on these files, linked to all that run already. */
+  /** Starts a member on these files, linked to all running members. */
   async function start(at: number, disk = new Map<string, Uint8Array>()) {
     const key = keys[at]!
     const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })

@@ -36,7 +36,7 @@ afterEach(() => peers.stop())
 const signed = (body: Recovery, key = peers.fleet.operator) =>
   openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
 
-/** A member that lists those that run and `failed`, and had `knew` as peers before it started. */
+/** A member that lists the running members and `failed`. `knew` is its stored peer list. */
 async function host(
   at: number,
   disk?: Map<string, Uint8Array>,
@@ -66,7 +66,7 @@ async function host(
 }
 const nodesOf = ({ members }: Recovery) => members.map(({ node }) => node)
 
-test('a host uses nothing of a rival recovery until it has the document, and their tokens differ', async () => {
+test('competing recoveries get distinct eras and token ranges', async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const drafts = [(await a.draft()).recovery, (await a.draft()).recovery]
   const [lower, higher] = drafts.sort((x, y) => x.epoch - y.epoch) as [Recovery, Recovery]
@@ -76,12 +76,12 @@ test('a host uses nothing of a rival recovery until it has the document, and the
   expect(higher.nextToken - lower.nextToken).toBeGreaterThanOrEqual(1_000_000)
 })
 
-test('a recovery is refused before its tokens reach those of a local ledger', async () => {
+test('refuses a recovery whose tokens would overlap the range of local ledgers', async () => {
   const a = await host(1, diskWith({ ...last, nextToken: 2 ** 39 }, first), { failed: [ids[2]!] })
   await expect(a.draft()).rejects.toThrow(/tokens are used up/)
 })
 
-test('a host that only another member lists gets a permit', async () => {
+test('a recovery includes a host that only another member knows', async () => {
   const [a] = [await host(1, diskWith(last, first)), await host(4, undefined, { failed: [ids[5]!] })]
   expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
 })
@@ -92,20 +92,20 @@ test('one member cannot block a recovery with a long list of hosts', async () =>
   expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
 })
 
-test('a new host that has reached nobody neither advises a recovery nor drafts one', async () => {
+test('a host that has never reached a member neither suggests nor drafts a recovery', async () => {
   const alone = await host(5)
   await expect(alone.draft()).rejects.toThrow(/has never reached another member/)
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
 })
 
-test('a host that has reached nobody since it started needs every peer that it knew named as lost', async () => {
+test('a recovery on a host isolated since startup treats all stored peers as lost', async () => {
   const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
   const { silent, recovery } = await alone.draft()
   expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())
   expect(recovery.fenced).toContain(ids[4])
 })
 
-test('a recovery of a removed operator is listed until a current one signs it again', async () => {
+test("lists a removed operator's recovery as orphaned until a current operator re-signs it", async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed(recovery))
@@ -125,7 +125,7 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   ['drops the denial', () => ({ denied: [] })],
   ['drops the write-off', ({ lost }) => ({ fenced: lost })],
   ['would repeat tokens', () => ({ nextToken: 1 })],
-])('a new voter does not vote under a recovery that %s, and drafts a sound one', async (fault, change) => {
+])('a voter abstains under a recovery that %s, and drafts a valid replacement', async (fault, change) => {
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))
@@ -163,13 +163,13 @@ test.each(['deleted', 'damaged'])('the only voter is recovered, not written off,
   })
 })
 
-test('a voter that does not know what it has lost does not begin an old recovery again', async () => {
+test('a voter with corrupt state does not reinitialize from an old recovery', async () => {
   const founder = await forgetfulFounder('damaged')
   founder.recoveries.accept(signed({ ...(await founder.draft()).recovery, at: millis(now() - 86_400_000) }))
   expect(await founder.quorum.read(briefly())).toBeNull()
 })
 
-test('of a dead voter and one that has lost its state, only the dead one is written off', async () => {
+test('a recovery writes off a dead voter but not a live voter that lost its state', async () => {
   const [a] = [await host(1, diskWith(last, first)), await host(2, new Map([['ledger/web', Uint8Array.of(1)]]))]
   const { recovery, rebuilt } = await a.draft()
   expect({ lost: recovery.lost, rebuilt }).toEqual({ lost: [ids[3]], rebuilt: undefined })

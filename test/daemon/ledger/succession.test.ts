@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test('hosts that join after the founder was revoked get its handover from the only member that has it', async () => {
+test("new hosts accept a revoked founder's handover from the only remaining member", async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -64,7 +64,7 @@ test('hosts that join after the founder was revoked get its handover from the on
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
-test('the seat passes through several hosts that are each revoked after they leave', async () => {
+test('the first-voter role passes through a chain of hosts that leave and are revoked', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const third = await join(2)
@@ -74,7 +74,7 @@ test('the seat passes through several hosts that are each revoked after they lea
   expect(await last.groups.read('db', soon())).toMatchObject({ voters: [last.id], epoch: 4 })
 })
 
-test('one member with a revoked key cannot give a new host another chain', async () => {
+test('a member with a stolen, revoked key cannot give a new host a forged handover chain', async () => {
   const { founder, second, join, joinAsThief, retire } = await fleetOfTwo()
   await retire(founder)
   const other = await join(2)
@@ -86,7 +86,7 @@ test('one member with a revoked key cannot give a new host another chain', async
   expect(await fresh.handovers.firstVoter()).toBe(second.id)
 })
 
-test('one member with a revoked key cannot make up a handover for a founder that signed none', async () => {
+test("a member with a stolen, revoked key cannot forge the founder's first handover", async () => {
   const { founder, second, join, joinAsThief, revoke, passMinute } = await fleetOfTwo()
   await passMinute(second)
   await revoke(founder)
@@ -95,7 +95,7 @@ test('one member with a revoked key cannot make up a handover for a founder that
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test('one member is not believed while another gives no valid answer, and sends the chain again', async () => {
+test('defers a handover chain while another member replies invalidly, and accepts a resend', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

@@ -25,7 +25,7 @@ test.each([
   ['lost-state', 'reworded', true],
   ['disputed-recovery', 'it has lost its ledger state', false],
   ['a-newer-cause', 'reworded', false],
-])('a voter that abstains with the code %s is not lost, whatever its message', async (abstains, text, hasLostState) => {
+])('does not count a voter that abstains with code %s as lost', async (abstains, text, hasLostState) => {
   expect(await surveyOf(text, { abstains })).toEqual({ lost: [], hasLostState })
 })
 
@@ -33,11 +33,11 @@ test.each([
   ['it has lost its ledger state, and is the only voter', true],
   ['its ledger state is older than one that other members have, and is the only voter', true],
   ['it disputes the last recovery, which would repeat tokens or generations; recover again on that host', false],
-])('a voter of fleetd 0.2 that says "%s" is not lost', async (text, hasLostState) => {
+])('does not count a 0.2 voter as lost when it replies "%s"', async (text, hasLostState) => {
   expect(await surveyOf(text)).toEqual({ lost: [], hasLostState })
 })
 
-test('an unreachable voter is lost', async () => {
+test('counts an unreachable voter as lost', async () => {
   expect(await surveyOf('connection refused')).toEqual({ lost: [ids[0]], hasLostState: false })
 })
 
@@ -48,18 +48,18 @@ const expectAbstention = ({ groups }: Peer, abstains: string, phrase: string) =>
     message: expect.stringContaining(phrase),
   })
 
-test('a voter with a damaged file sends a code, and the phrase that fleetd 0.2 matches', async () => {
+test('a voter with a corrupt file abstains with a code and a 0.2-compatible message', async () => {
   const voter = await peers.start(0, new Map([['ledger/web', Uint8Array.of(1)]]))
   await expectAbstention(voter, 'lost-state', 'it has lost its ledger state')
 })
 
-test('a voter with an outdated file sends a code, and the phrase that fleetd 0.2 matches', async () => {
+test('a voter with a stale file abstains with a code and a 0.2-compatible message', async () => {
   const voter = await peers.start(0, diskWith(first))
   voter.view.update({ ...first, version: 5 })
   await expectAbstention(voter, 'lost-state', 'its ledger state is older')
 })
 
-test('a voter that disputes a recovery sends a code, and the phrase that fleetd 0.2 matches', async () => {
+test('a voter that disputes a recovery abstains with a code and a 0.2-compatible message', async () => {
   const voter = await peers.start(0)
   const recovery = draftRecovery(first, {
     voters: [voter.id],

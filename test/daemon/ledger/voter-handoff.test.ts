@@ -99,20 +99,20 @@ test.each([
   expect(world.value).toMatchObject({ voters: [A], epoch: 2 })
 })
 
-test('a leaving member hands on the vote that a delayed change gives it meanwhile', async () => {
+test('a member that becomes a voter while leaving hands off its vote', async () => {
   const { world, resume, leave } = await delayedChange()
   setTimeout(resume, 1_000)
   expect((await leave(B)).kept).toEqual([])
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leave is not clean if no voter closes the epoch', async () => {
+test('a leaving member reports a pending voter offer that it could not withdraw', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
 })
 
-test('a member that cannot store an offer does not accept it', async () => {
+test('a member rejects a voter offer that it cannot persist', async () => {
   const { world, request } = await delayedChange()
   world.isDiskFull = true
   for (const _attempt of [1, 2])
@@ -126,7 +126,7 @@ test('an offer for an epoch that does not exist neither blocks a leave nor hides
   expect(world.value.epoch).toBe(2)
 })
 
-test('a member that keeps withdrawing closes at most one epoch in five seconds', async () => {
+test('rate-limits voter withdrawals to one epoch change per five seconds', async () => {
   const { world, request } = await delayedChange()
   for (let ms = 0; ms < 12_000; ms += 100) {
     await request(A, 'voter-withdraw', encode(['web', world.value.epoch]))
@@ -135,7 +135,7 @@ test('a member that keeps withdrawing closes at most one epoch in five seconds',
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('if all voters run 0.2, a member waits for as long as the change may take', async () => {
+test('a leaving member waits out a pending voter change if all voters run 0.2', async () => {
   const { leave } = await delayedChange(['releases'])
   expect(await leave(B)).toEqual({ kept: [], tookMs: 7_000 })
 })

@@ -8,7 +8,7 @@ import { ids, now } from './peers.ts'
 
 const succession = { spread() {}, leave() {} }
 
-test('a voter that cannot vote tries to restore its state every few seconds, until it can', async () => {
+test('a voter that lost its state retries the restore until it succeeds', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const voters = ids.slice(0, 3)

@@ -20,12 +20,12 @@ function electorate(statuses: readonly Status[], { since = 0, startedAt = 0, fen
   return electorateOf({ directory, isRevoked: node => node === D, ...times }, { group: 'web', voters: [A], fenced })
 }
 
-test('a voter is gone once it has left, was written off or was revoked, and not because it failed', () => {
+test('counts a voter as gone if it left, was written off or revoked, but not if it failed', () => {
   const { isGone } = electorate(['failed', 'left', 'alive', 'alive'], { fenced: [C] })
   expect([A, B, C, D].map(isGone)).toEqual([false, true, true, true])
 })
 
-test('an absence counts from the failure, or from the start of this daemon if that is later', () => {
+test("measures a voter's absence from its failure or daemon start, whichever is later", () => {
   expect(electorate(['failed'], { since: 40_000 }).absentMs(A)).toBe(60_000)
   expect(electorate(['failed'], { since: 40_000, startedAt: 90_000 }).absentMs(A)).toBe(10_000)
   expect(electorate([], { startedAt: 90_000 }).absentMs(A)).toBe(10_000)
@@ -69,7 +69,7 @@ test('a vote is not handed to a member that is leaving or cannot write', async (
   expect([B, C].map(node => neither.declined.get(node)?.answered)).toEqual([true, false])
 })
 
-test('a member that accepted an offer remembers it until it is settled', async () => {
+test('keeps an accepted voter offer until its epoch is superseded', async () => {
   const { c, accepted, clock, heirs } = connected()
   c.setLeaving(true)
   await heirs()

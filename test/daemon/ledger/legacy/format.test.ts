@@ -10,7 +10,7 @@ const value = ledgerWith({}, 'legacy')
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
 const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
 
-test('an upgraded group converts with any plan but one for fleetd itself', () => {
+test("any plan except a fleetd upgrade may convert an upgraded group's legacy ledger", () => {
   expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
 })
 
@@ -18,21 +18,21 @@ test.each([
   ['member that is down', 4, { status: 'failed' }],
   ['live member of another group', 4, { group: 'db' }],
   ['voter that has left', 0, { status: 'left' }],
-])('an old %s prevents the conversion', (_, at, change) => {
+])('an outdated %s blocks the format conversion', (_, at, change) => {
   expect(hostsTooOld(value, withOld(at, change))).toEqual([`n${at}`])
   expect(mayConvert(value, 'app', withOld(at, change))).toBe(false)
 })
 
-test('a voter that is not listed prevents the conversion', () => {
+test('a voter missing from the member list blocks the format conversion', () => {
   expect(mayConvert(value, 'app', members.slice(1))).toBe(false)
 })
 
-test('an old member that has left or was written off does not prevent the conversion', () => {
+test('an outdated member that left or was written off does not block the format conversion', () => {
   expect(mayConvert(value, 'app', withOld(4, { status: 'left' }))).toBe(true)
   expect(mayConvert({ ...value, fenced: [NODES[4]!] }, 'app', withOld(4, {}))).toBe(true)
 })
 
-test('the conversion waits for a permit that may be for a new system', () => {
+test('defers the format conversion while a permit may belong to a system update', () => {
   const holder = NODES[4]!
   const held = group('legacy')
     .start('v1', { roster: [holder] })
