@@ -5,7 +5,7 @@ import { parseAddress } from '../../../daemon/network/index.ts'
 import { isOnLink } from '../../../daemon/network/interfaces.ts'
 import { FleetError } from '../../../protocol/index.ts'
 
-describe('an address', () => {
+describe('address parsing and classification', () => {
   test.each([
     ['192.0.2.1:7946', '/ip4/192.0.2.1/tcp/7946'],
     ['0.0.0.0:0', '/ip4/0.0.0.0/tcp/0'],
@@ -16,19 +16,19 @@ describe('an address', () => {
     ['/ip4/127.0.0.1/tcp/1', '/ip4/127.0.0.1/tcp/1'],
     ['/dns4/seed.example/tcp/1', '/dns/seed.example/tcp/1'],
     ['/ip6/fd00::1/tcp/1/p2p/12D3KooWCFt4uGyqM1ZXJFDrnvMaX5cZ7gZADXNUiDvPR4WpvGLT', '/ip6/fd00::1/tcp/1'],
-  ])('%s is read as %s', (text, address) => {
+  ])('parses %s as %s', (text, address) => {
     expect(parseAddress(text)).toBe(address)
   })
 
   test.each(['', 'host', 'host:', ':1', '::1:7946', '1.2.3:1', '1.2.3.4:65536', '[fe80::1%eth0]:1', '/ip4/::1/tcp/1'])(
-    '%j is refused with what was expected',
+    'rejects %j and names the expected format',
     text => {
       expect(() => parseAddress(text)).toThrow(FleetError)
       expect(() => parseAddress(text)).toThrow('expected HOST:PORT')
     },
   )
 
-  test('reads back what it wrote, and never throws anything but a FleetError', () => {
+  test('round-trips addresses and throws only FleetError on invalid input', () => {
     const host = fc.oneof(fc.ipV4(), fc.ipV6())
     fc.assert(
       fc.property(host, fc.integer({ min: 0, max: 65_535 }), (host, port) => {
@@ -72,7 +72,7 @@ describe('an address', () => {
     '::ffff:8.8.8.8',
   ])('%s is not local', host => expect(isLocalHost(host)).toBe(false))
 
-  test('only the networks of this host are on its links', () => {
+  test("isOnLink matches only addresses in this host's subnets", () => {
     const all = { eth0: [{ address: '10.1.0.7', family: 'IPv4' as const, cidr: '10.1.0.7/24' as string | null }] }
     expect(['10.1.0.1', '10.1.1.1', 'fd00::1'].map(address => isOnLink(address, all))).toEqual([true, false, false])
   })

@@ -4,7 +4,7 @@ import { generateKeyPair } from '../../../protocol/index.ts'
 import { createMemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, bytes, recorder, soon, text } from './support.ts'
 
-test('a member that is no neighbour is asked at the addresses that it is known to have', async () => {
+test("looks up a member's addresses for requests and channels when there is no link", async () => {
   const hub = createMemoryHub()
   const started = async () => {
     const key = generateKeyPair()

@@ -32,19 +32,19 @@ const advertised = (host: HostNetwork, settings: Partial<AdvertiseSettings> = {}
 const hostsOf = (...given: Parameters<typeof advertised>): string[] =>
   advertised(...given).addresses.map(address => endpointOf(address).host)
 
-describe('the advertised addresses', () => {
+describe('advertised addresses', () => {
   test.each(['docker0', 'br-0123456789ab', 'podman0', 'cni0', 'cni-podman0', 'virbr0', 'lxdbr0', 'flannel.1'])(
-    'omit %s, even with no default route',
+    'omits bridge %s even without a default route',
     iface => expect(hostsOf(hostWith([`${iface} 172.17.0.1/16`, 'eth0 10.0.0.1/24']))).toEqual(['10.0.0.1']),
   )
 
-  test('include a container interface that has the default route, or is all there is', () => {
+  test('includes a container interface if it has the default route or is the only interface', () => {
     const lines = ['eth1 10.1.0.1/24', 'veth0 10.0.0.1/24']
     expect(hostsOf(hostWith(lines, [via('veth0')]))).toEqual(['10.0.0.1', '10.1.0.1'])
     expect(advertised(hostWith(lines.slice(1)))).toEqual({ addresses: ['/ip4/10.0.0.1/tcp/7946'], reach: 1 })
   })
 
-  test('list the default route, plain interfaces, VPNs, other bridges and link-local addresses in that order', () => {
+  test('orders addresses: default route, plain interfaces, VPNs, bridges, link-local', () => {
     const lines = ['eth2 169.254.0.5/16', 'apps 10.4.0.1/24', 'wg0 10.3.0.1/24', 'eth1 10.2.0.1/24', 'br0 10.1.0.1/24']
     expect(hostsOf(hostWith(lines, [via('br0')]))).toEqual([
       '10.1.0.1',
@@ -55,44 +55,44 @@ describe('the advertised addresses', () => {
     ])
   })
 
-  test('start with the default route of the lowest metric, in the subnet of its gateway', () => {
+  test('prefers the address in the gateway subnet of the lowest-metric default route', () => {
     const lines = ['wlan0 10.1.0.1/24', 'eth0 10.9.0.1/32', 'eth0:1 10.0.0.1/24']
     const routes = [via('wlan0', { metric: 600 }), via('eth0', { metric: 100, gateway: '10.0.0.254' })]
     expect(hostsOf(hostWith(lines, routes))).toEqual(['10.0.0.1', '10.1.0.1', '10.9.0.1'])
   })
 
-  test('start with a stable IPv6 address on a host whose only IPv4 address belongs to a VPN', () => {
+  test('prefers a stable IPv6 address when the only IPv4 address belongs to a VPN', () => {
     const lines = ['tailscale0 100.64.0.1/32', 'eth0 fd00::bad/64', 'eth0 fd00::1/64', 'eth0 fe80::1/64']
     expect(hostsOf(hostWith(lines, [via('eth0', { family: 'IPv6' })]))).toEqual(['fd00::1', '100.64.0.1', 'fd00::bad'])
   })
 
-  test('keep every interface and family within the limit', () => {
+  test('keeps an address per interface and family when trimming to the limit', () => {
     const many = Array.from({ length: 30 }, (_, index) => `eth0 10.0.0.${index + 1}/24`)
     const hosts = hostsOf(hostWith([...many, 'eth0 fd00::1/64', 'wg0 10.3.0.1/24'], [via('eth0')]))
     expect(hosts).toHaveLength(16)
     expect(hosts.slice(0, 3)).toEqual(['10.0.0.1', 'fd00::1', '10.3.0.1'])
   })
 
-  test('are those of the chosen interfaces, in their order', () => {
+  test('advertises only the configured interfaces, in the configured order', () => {
     const host = hostWith(['eth0 10.0.0.1/24', 'virbr0 192.168.122.1/24', 'wg0 10.3.0.1/24'], [via('eth0')])
     expect(hostsOf(host, { interfaces: ['virbr0', 'wg0'] })).toEqual(['192.168.122.1', '10.3.0.1'])
     expect(advertised(host, { interfaces: ['eth1'] })).toEqual({ addresses: [], reach: 0 })
   })
 
-  test('cannot come from an unknown interface', () => {
+  test('rejects an unknown interface name', () => {
     expect(() => assertInterfacesExist(['nope0'])).toThrow(/"nope0": this host has no such interface; .* one of .*lo/)
   })
 })
 
-describe('a wildcard', () => {
-  test('stands for addresses of this host, and anything else for itself', () => {
+describe('wildcard expansion', () => {
+  test("expands a wildcard to the host's addresses and leaves other addresses unchanged", () => {
     expect(expandWildcard({ host: '192.0.2.1', port: 1 })).toEqual([{ host: '192.0.2.1', port: 1 }])
     const expanded = expandWildcard({ host: '0.0.0.0', port: 7946 })
     expect(expanded.length).toBeGreaterThan(0)
     expect(expanded.every(({ host, port }) => host !== '0.0.0.0' && port === 7946)).toBe(true)
   })
 
-  test('stands for loopback only if neither family leads outward, and never for an IPv6 link-local address', () => {
+  test('uses loopback only as a last resort, and never an IPv6 link-local address', () => {
     const host = hostWith(['eth0 fd77::1/64', 'eth0 fe80::1/64'])
     expect(expandWildcard({ host: '0.0.0.0', port: 1 }, [], host)).toEqual([])
     expect(expandWildcard({ host: '::', port: 1 }, [], host)).toEqual([{ host: 'fd77::1', port: 1 }])
@@ -100,7 +100,7 @@ describe('a wildcard', () => {
   })
 })
 
-test("default routes are read from the kernel's tables, without half-range and unreachable ones", () => {
+test("parses the kernel's default routes, skipping /1 and unreachable routes", () => {
   const ipv4 = [
     'Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT',
     'tun0\t00000000\t0100080A\t0003\t0\t0\t0\t00000080\t0\t0\t0',

@@ -34,7 +34,7 @@ async function listening(server: Server): Promise<Server> {
   return server
 }
 
-/** Both ends of a connection, of which `pieces` is what `other` sends. */
+/** Both ends of a connection. `pieces` receives the data that `other` sends. */
 async function connected(): Promise<TlsEndpoint & { readonly other: TLSSocket }> {
   const given = offer()
   const taken: TLSSocket[] = []
@@ -49,8 +49,8 @@ async function connected(): Promise<TlsEndpoint & { readonly other: TLSSocket }>
   return { ...end, other: taken[0]! }
 }
 
-describe('a connection with an agreed secret', () => {
-  test('is TLS 1.3 without a certificate, and carries bytes', async () => {
+describe('TLS-PSK bulk connections', () => {
+  test('negotiates TLS 1.3 without a certificate and transfers data', async () => {
     const { socket, pieces, other } = await connected()
     expect(socket.getProtocol()).toBe('TLSv1.3')
     expect(socket.getCipher().name).toBe('TLS_AES_128_GCM_SHA256')
@@ -68,7 +68,7 @@ describe('a connection with an agreed secret', () => {
     expect(await came).toBe('hello')
   })
 
-  test('that trickles is read in few goes, and whole, though its reader stops it at any moment', async () => {
+  test('batches reads of a slow stream and loses no data when the reader pauses', async () => {
     const { pieces, other } = await connected()
     const hash = createHash('sha256')
     let came = 0
@@ -90,7 +90,7 @@ describe('a connection with an agreed secret', () => {
       return false
     }, heard)
     other.setNoDelay(true)
-    // Enough for it to be taken for a bulk transfer, then a packet at a time.
+    // Enough data to count as a bulk transfer, then one packet at a time.
     const all = [randomBytes(600_000), ...Array.from({ length: 300 }, () => randomBytes(1_000))]
     for (const part of all) {
       other.write(part)
@@ -103,7 +103,7 @@ describe('a connection with an agreed secret', () => {
     expect(heard.mock.calls.length).toBeGreaterThanOrEqual(turns)
   })
 
-  test('that brings much is read without a rest, however little comes in one turn of the loop', async () => {
+  test('does not pause a fast stream that arrives in small pieces', async () => {
     const { socket, pieces, other } = await connected()
     const rests = vi.spyOn(socket, 'pause')
     let came = 0
@@ -115,16 +115,16 @@ describe('a connection with an agreed secret', () => {
       () => undefined,
     )
     const part = randomBytes(16 * 1024)
-    // Never more at a time: what had gathered during a rest would look like much.
+    // One part at a time, because data that piled up during a pause would look like a fast stream.
     for (let sent = 1; sent <= 100; sent++) {
       other.write(part)
       while (came < sent * part.byteLength) await nextTurn()
     }
-    // Each rest is up to 50 ms. A busy machine may bring one about.
+    // Each pause lasts up to 50 ms. A busy machine may cause a few.
     expect(rests.mock.calls.length).toBeLessThan(5)
   })
 
-  test('is read no further than its reader wants, at either end, and then to its end', async () => {
+  test('applies back pressure in both directions and then delivers every frame', async () => {
     const given = offer()
     const ends: TlsEndpoint[] = []
     const tls = bulkServer(
@@ -148,7 +148,7 @@ describe('a connection with an agreed secret', () => {
       while (!waits) {
         const sent = from.send(randomBytes(65_000)).then(() => true)
         given += 1
-        // Not handed on after a while: it waits for its reader.
+        // A send still pending after 300 ms is blocked by its reader.
         waits = !(await Promise.race([sent, later(300).then(() => false)]))
       }
       expect(to.receivedBytes).toBeLessThan(1024 * 1024)
@@ -158,7 +158,7 @@ describe('a connection with an agreed secret', () => {
     expect((await other.incoming.next()).done).toBe(true)
   })
 
-  test('ends with an error for its reader where it is cut in the middle of a frame, or a frame is too long', async () => {
+  test('fails the reader on a truncated or oversized frame', async () => {
     for (const bytes of [Buffer.of(100, 1, 2, 3), Buffer.of(0xff, 0xff, 0x7f)]) {
       const given = offer()
       const ends: TlsEndpoint[] = []
@@ -177,9 +177,9 @@ describe('a connection with an agreed secret', () => {
   })
 
   test.each([
-    ['another secret', { secret: randomBytes(32) }],
-    ['a name that was never given out', { name: randomBytes(16).toString('hex') }],
-  ])('is not made with %s', async (_what, wrong) => {
+    ['the wrong secret', { secret: randomBytes(32) }],
+    ['an unknown PSK identity', { name: randomBytes(16).toString('hex') }],
+  ])('rejects a handshake with %s', async (_what, wrong) => {
     const given = offer()
     let taken = 0
     const tls = bulkServer(
@@ -191,7 +191,7 @@ describe('a connection with an agreed secret', () => {
     expect(taken).toBe(0)
   })
 
-  test('is not made with one who shows a certificate instead', async () => {
+  test('rejects a server that presents a certificate instead of the PSK', async () => {
     const dir = await mkdtemp(join(tmpdir(), 'fleetd-bulk-'))
     closing.push(() => rm(dir, { recursive: true }))
     const [key, cert] = [join(dir, 'key'), join(dir, 'cert')]
@@ -204,7 +204,7 @@ describe('a connection with an agreed secret', () => {
   })
 })
 
-test('an offer reads back as it was, and what is none is refused', () => {
+test('round-trips a connection offer and throws only FleetError on invalid input', () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ minLength: 16, maxLength: 16 }),
@@ -231,7 +231,7 @@ test('an offer reads back as it was, and what is none is refused', () => {
   )
 })
 
-describe('two nodes', () => {
+describe('bulk channels between nodes', () => {
   interface Member {
     readonly network: Network
     readonly admission: ReturnType<typeof admissionOf>
@@ -269,7 +269,7 @@ describe('two nodes', () => {
       }
     }).then(({ count }) => count)
 
-  test('carry a channel over a connection of its own, on the same port, for as long as both are admitted', async () => {
+  test('opens a separate connection on the same port and closes it on revocation', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const before = await connectionsTo(b.network)
@@ -286,7 +286,7 @@ describe('two nodes', () => {
     await eventually('the connections to be gone', async () => (await connectionsTo(b.network)) === 0)
   })
 
-  /** Neither end lets go of the link while the channel is open, and one does when it is closed. */
+  /** Expects a released link to stay up while the channel is open, and to close afterwards. */
   async function expectKeptFor(channel: Channel, a: Network, b: Network): Promise<void> {
     a.release(b.self)
     b.release(a.self)
@@ -298,7 +298,7 @@ describe('two nodes', () => {
     })
   }
 
-  test('keep a link that is not wanted for as long as a channel needs it', async () => {
+  test('keeps a released link up while a channel is open', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })
@@ -306,9 +306,9 @@ describe('two nodes', () => {
     await expectKeptFor(channel, a.network, b.network)
   })
 
-  test('go on over libp2p where nothing but that gets through', async () => {
+  test('falls back to libp2p when TLS connections are blocked', async () => {
     const port = await freePort()
-    // Lets libp2p's first byte through, and nothing that begins with another.
+    // Forwards only connections that start with libp2p's first byte.
     const refused: number[] = []
     const middle = await listening(
       createServer(near => {
@@ -339,7 +339,7 @@ describe('two nodes', () => {
     await expectKeptFor(channel, a.network, b.network)
   })
 
-  test('wait longer for a handshake where the offer was long in coming: the link is slow, not closed', async () => {
+  test('extends the handshake timeout when the offer was slow to arrive', async () => {
     const port = await freePort()
     const delays = { libp2p: 0, tls: 0 }
     const middle = await listening(
@@ -363,7 +363,7 @@ describe('two nodes', () => {
     expect(channel.memory, 'memory of a channel over libp2p').not.toBe(unpooledMemory)
   })
 
-  test('a stranger who begins a handshake where nothing was offered is cut off', async () => {
+  test('drops an unsolicited TLS handshake without replying', async () => {
     const a = await member()
     const { port } = /\/tcp\/(?<port>\d+)/.exec(a.network.addresses()[0]!)!.groups as { port: string }
     const socket = connect(Number(port), '127.0.0.1', () => socket.write(Buffer.of(0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0)))
@@ -376,14 +376,14 @@ describe('two nodes', () => {
     expect(received).toBe(0)
   })
 
-  test('a connection that says its first byte while the node stops is cut off, and holds nothing up', async () => {
+  test('closes connections whose first byte arrives during shutdown', async () => {
     const a = await member()
     const { port } = /\/tcp\/(?<port>\d+)/.exec(a.network.addresses()[0]!)!.groups as { port: string }
     const sockets = Array.from({ length: 20 }, () => connect(Number(port), '127.0.0.1'))
     for (const socket of sockets) socket.on('error', () => undefined)
     const gone = sockets.map(socket => new Promise(resolve => socket.on('close', resolve)))
     await Promise.all(sockets.map(socket => once(socket, 'connect')))
-    // Some bytes are on their way when the listener closes: what is thrown at them would end the process.
+    // These bytes are in flight when the listener closes. An exception while handling them would crash the process.
     for (const socket of sockets) socket.write(Buffer.of(0x13))
     await a.network.stop()
     await Promise.all(gone)

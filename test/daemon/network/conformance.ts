@@ -12,7 +12,7 @@ import {
 import { eventually } from '../../support/wait.ts'
 import { admissionOf, bytes, type Recorder, recorder, soon, type TestAdmission, text } from './support.ts'
 
-/** One implementation of Network, as the suite makes its nodes. */
+/** A Network implementation under test. */
 export interface Implementation {
   readonly name: string
   create(key: KeyPair, admission: TestAdmission): Network
@@ -62,7 +62,7 @@ export function conforms({ name, create }: Implementation): void {
   const errorOf = failureOf as unknown as (attempt: Promise<unknown>) => Promise<FleetError>
 
   describe(`${name}: links`, () => {
-    test('two members that connect have one link, told to each of them once', async () => {
+    test('connecting creates one link and emits one linkUp on each side', async () => {
       const [a, b] = [await member(), await member()]
       expect(await a.network.connect(b.id, b.addresses, soon())).toBe(b.id)
       await eventually('both links', () => a.events.links.length === 1 && b.events.links.length === 1, { everyMs: 2 })
@@ -72,13 +72,13 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.network.links()).toEqual([a.id])
     })
 
-    test('connecting by address alone tells who answered', async () => {
+    test("connecting by address alone returns the peer's id", async () => {
       const [a, b] = [await member(), await member()]
       expect(await a.network.connect(undefined, b.addresses, soon())).toBe(b.id)
       expect(a.network.links()).toEqual([b.id])
     })
 
-    test('connecting to a linked peer changes nothing', async () => {
+    test('connecting to an already linked peer is a no-op', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       expect(await a.network.connect(b.id, [], soon())).toBe(b.id)
@@ -88,7 +88,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.links).toEqual([`up ${a.id}`])
     })
 
-    test('two that dial each other at the same time end with one link each', async () => {
+    test('simultaneous dials result in a single link', async () => {
       for (let round = 0; round < 5; round++) {
         const [a, b] = [await member(), await member()]
         await Promise.all([
@@ -107,7 +107,7 @@ export function conforms({ name, create }: Implementation): void {
       }
     })
 
-    test('frames arrive whole and in order, and count as a sign of life', async () => {
+    test('delivers frames intact and in order, and reports the sender as heard', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       for (let i = 0; i < 200; i++) expect(a.network.send(b.id, bytes(`frame ${i}`))).toBe(true)
@@ -116,7 +116,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.heardFrom).toEqual(new Set([a.id]))
     })
 
-    test('a frame of the largest size goes through, one byte more does not', async () => {
+    test('sends a maximum-size frame and refuses an oversized or empty frame', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       expect(a.network.send(b.id, new Uint8Array(LIMITS.linkFrame).fill(97))).toBe(true)
@@ -127,12 +127,12 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.network.links()).toEqual([b.id])
     })
 
-    test('nothing can be sent where there is no link', async () => {
+    test('send returns false when there is no link', async () => {
       const [a, b] = [await member(), await member()]
       expect(a.network.send(b.id, bytes('hello'))).toBe(false)
     })
 
-    test('a disconnect is told to both as a polite end, once, and they can meet again', async () => {
+    test('a disconnect emits one clean close on each side and allows reconnecting', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       a.network.disconnect(b.id)
@@ -145,7 +145,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.links.at(-1)).toBe(`up ${a.id}`)
     })
 
-    test.each(['disconnects', 'stops'])('frames that a peer sent just before it %s arrive', async how => {
+    test.each(['disconnects', 'stops'])('delivers frames sent just before the peer %s', async how => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       // A busy host takes longer to read these than the peer waits for an answer to its goodbye.
@@ -160,7 +160,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(b.events.links.at(-1)).toBe(`closed ${a.id}`)
     })
 
-    test('a network that stops says goodbye to its peers and is told nothing more', async () => {
+    test('stopping closes links cleanly and emits no further local events', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       await a.network.stop()
@@ -173,7 +173,7 @@ export function conforms({ name, create }: Implementation): void {
   })
 
   describe(`${name}: admission`, () => {
-    test('a member of another fleet is a stranger, and neither hears of the other', async () => {
+    test('rejects a member of another fleet and emits no events on either side', async () => {
       const [a, b] = [await member('fleet-one'), await member('fleet-two')]
       expect((await failureOf(a.network.connect(b.id, b.addresses, soon()))).failure).toBe('stranger')
       expect((await failureOf(b.network.connect(undefined, a.addresses, soon()))).failure).toBe('stranger')
@@ -183,7 +183,7 @@ export function conforms({ name, create }: Implementation): void {
       }
     })
 
-    test('a daemon without credentials admits nobody, and is let in once it has them', async () => {
+    test('a node can neither dial nor be dialled until it has credentials', async () => {
       const [a, b] = [await member(null), await member('fleet-one')]
       expect((await failureOf(a.network.connect(b.id, b.addresses, soon()))).failure).toBe('stranger')
       expect((await failureOf(b.network.connect(a.id, a.addresses, soon()))).failure).toBe('stranger')
@@ -197,7 +197,7 @@ export function conforms({ name, create }: Implementation): void {
       })
     })
 
-    test('a peer that is put out loses its link at once and is not let in again', async () => {
+    test('disconnects a revoked peer and rejects its reconnection', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       a.admission.revoked.add(b.id)
@@ -209,7 +209,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.network.links()).toEqual([])
     })
 
-    test('reconsidering with nothing changed changes nothing', async () => {
+    test('rechecking admission keeps the links of valid peers', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       a.network.reconsider()
@@ -220,7 +220,7 @@ export function conforms({ name, create }: Implementation): void {
   })
 
   describe(`${name}: dialling`, () => {
-    test('a dial says how it failed', async () => {
+    test('classifies a failed dial as refused, unreachable, stranger or aborted', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       expect((await failureOf(a.network.connect(undefined, [NOBODY], soon()))).failure).toBe('refused')
       expect((await failureOf(a.network.connect(b.id, [NOBODY], soon()))).failure).toBe('refused')
@@ -231,20 +231,20 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.network.links()).toEqual([])
     })
 
-    test('one good address among bad ones is enough', async () => {
+    test('connects if any of the addresses works', async () => {
       const [a, b] = [await member(), await member()]
       expect(await a.network.connect(b.id, [NOBODY, ...b.addresses], soon())).toBe(b.id)
     })
 
-    test('the address of a node that stopped is refused', async () => {
+    test('dialling a stopped node is refused', async () => {
       const [a, b] = [await member(), await member()]
       await b.network.stop()
       expect((await failureOf(a.network.connect(b.id, b.addresses, soon()))).failure).toBe('refused')
     })
   })
 
-  describe(`${name}: knocking`, () => {
-    test('a host where somebody listens is open, one where nobody does refuses, and no link is made', async () => {
+  describe(`${name}: TCP probes`, () => {
+    test('reports a port as open or refused without creating a link', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       expect(await a.network.tcpProbe(b.addresses, 1_000)).toBe('open')
       expect(await a.network.tcpProbe([NOBODY, ...b.addresses], 1_000)).toBe('open')
@@ -257,7 +257,7 @@ export function conforms({ name, create }: Implementation): void {
   })
 
   describe(`${name}: gossip`, () => {
-    test('a message reaches everybody along the links, once, and not its author', async () => {
+    test('delivers a message once to every node except its publisher', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       await linked(a, b)
       await linked(b, c)
@@ -276,7 +276,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(a.events.gossiped).toEqual([])
     })
 
-    test('a message that is ignored or rejected does not travel on', async () => {
+    test('does not forward an ignored or rejected message', async () => {
       const [a, b, c] = [await member(), await member(), await member()]
       await linked(a, b)
       await linked(b, c)
@@ -297,7 +297,7 @@ export function conforms({ name, create }: Implementation): void {
     })
 
     test.for(['events', 'members', 'rollouts'] as const)(
-      'a message on %s that was published before the neighbour listened, while it was linked, reaches it',
+      'delivers a message on %s published before a new neighbour has subscribed',
       async topic => {
         const [a, b, c] = [await member(), await member(), await member()]
         await linked(b, c)
@@ -308,7 +308,7 @@ export function conforms({ name, create }: Implementation): void {
       },
     )
 
-    test('publishing with nobody there is no failure, publishing too much is', async () => {
+    test('allows publishing without peers but rejects an oversized message', async () => {
       const a = await member()
       a.network.publish('members', bytes('hello'))
       a.network.publish('members', bytes('hello'))
@@ -339,13 +339,13 @@ export function conforms({ name, create }: Implementation): void {
       })
     }
 
-    test('a request is answered by the peer that was asked, who knows who asks', async () => {
+    test("passes the caller's id to the handler and returns its response", async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       await linked(a, b)
       expect(text(await a.network.request(b.id, 'echo', bytes('hello'), { signal: soon() }))).toBe(`${a.id} said hello`)
     })
 
-    test('a request dials where it must, and makes no link', async () => {
+    test('a request dials on demand without creating a link', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       const answer = await a.network.request(b.id, 'echo', bytes('hi'), { signal: soon(), addresses: b.addresses })
       expect(text(answer)).toBe(`${a.id} said hi`)
@@ -354,7 +354,7 @@ export function conforms({ name, create }: Implementation): void {
       await linked(b, a)
     })
 
-    test('many requests at once are all answered', async () => {
+    test('answers 300 concurrent requests', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       await linked(a, b)
       const asked = Array.from({ length: 300 }, (_, i) =>
@@ -364,7 +364,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(answers.map(text)).toEqual(Array.from({ length: 300 }, (_, i) => `${a.id} said ${i}`))
     })
 
-    test('the largest body goes both ways', async () => {
+    test('round-trips a maximum-size body and rejects a larger body', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       await linked(a, b)
       const body = new Uint8Array(LIMITS.rpcMessage).fill(7)
@@ -376,7 +376,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(error.code).toBe('too-large')
     })
 
-    test('an error arrives with its code, message and particulars', async () => {
+    test("propagates a handler's error code, message and detail", async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       await linked(a, b)
       const error = await errorOf(a.network.request(b.id, 'fail', bytes(''), { signal: soon() }))
@@ -390,7 +390,7 @@ export function conforms({ name, create }: Implementation): void {
       expect((await errorOf(a.network.request(b.id, 'nope', bytes(''), { signal: soon() }))).code).toBe('not-found')
     })
 
-    test('an answer that does not come in time is a timeout, and the handler is told', async () => {
+    test('times out a slow request and aborts its handler', async () => {
       let told = false
       const slow = (network: Network) =>
         network.serve('slow', (_from, _body, signal) => {
@@ -408,7 +408,7 @@ export function conforms({ name, create }: Implementation): void {
       await eventually('the handler to be told', () => told)
     })
 
-    test('asking a peer that is gone or unknown is unavailable', async () => {
+    test('a request to a stopped or unknown peer fails as unavailable', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       expect((await errorOf(a.network.request(b.id, 'echo', bytes(''), { signal: soon() }))).code).toBe('unavailable')
       const gone = { signal: soon(), addresses: b.addresses }
@@ -416,7 +416,7 @@ export function conforms({ name, create }: Implementation): void {
       expect((await errorOf(a.network.request(b.id, 'echo', bytes(''), gone))).code).toBe('unavailable')
     })
 
-    test('a request that is under way when the peer stops is unavailable', async () => {
+    test('an in-flight request fails as unavailable when the peer stops', async () => {
       let asked = false
       const silent = (network: Network) =>
         network.serve('silent', () => {
@@ -439,7 +439,7 @@ export function conforms({ name, create }: Implementation): void {
       return all
     }
 
-    test('frames go both ways in order, and closing either end ends both', async () => {
+    test('carries frames in order both ways, and a close ends both sides', async () => {
       const accepted: Promise<string[]>[] = []
       const [a, b] = [
         await member(),
@@ -475,7 +475,7 @@ export function conforms({ name, create }: Implementation): void {
       await expect(channel.send(bytes('late'))).rejects.toMatchObject({ code: 'unavailable' })
     })
 
-    test('what was sent before closing still arrives', async () => {
+    test('delivers frames sent before the channel closed', async () => {
       const got: Promise<string[]>[] = []
       const [a, b] = [
         await member(),
@@ -490,7 +490,7 @@ export function conforms({ name, create }: Implementation): void {
       expect((await got[0])?.map(frame => `${frame.length} ${frame[0]}`)).toEqual(['100000 a', '100000 b', '100000 c'])
     })
 
-    test('the end that only sends learns that the other closed', async () => {
+    test('send fails once the peer has closed the channel', async () => {
       const [a, b] = [
         await member(),
         await member('fleet-one', network => network.acceptChannels('rude', channel => channel.close())),
@@ -505,13 +505,13 @@ export function conforms({ name, create }: Implementation): void {
       expect(await collect(channel)).toEqual([])
     })
 
-    test('a channel to a service that nobody takes ends', async () => {
+    test('closes a channel to an unknown service', async () => {
       const [a, b] = [await member(), await member()]
       const channel = await a.network.openChannel(b.id, 'nope', { signal: soon(), addresses: b.addresses })
       expect(await collect(channel)).toEqual([])
     })
 
-    test('a receiver that does not read holds its sender back', async () => {
+    test('applies back pressure when the receiver does not read', async () => {
       const taken: Channel[] = []
       const [a, b] = [
         await member(),
@@ -525,7 +525,7 @@ export function conforms({ name, create }: Implementation): void {
         channel.close()
       })()
       await eventually('the channel', () => taken.length === 1)
-      // A request overtakes the bulk, and shows that the connection itself is not what is held back.
+      // A request still gets through, so only the channel is blocked, not the connection.
       await b.network.request(a.id, 'nope', bytes(''), { signal: soon() }).catch(() => {})
       expect(sent).toBeLessThan(frames - 2)
       let received = 0

@@ -36,7 +36,7 @@ const into = (socket: Socket) => async (source: AsyncIterable<{ subarray(): Uint
 
 type Noise = ReturnType<typeof directNoise>
 
-/** Both ends after the handshake, each with the noise that it is given. */
+/** Both ends after the handshake, each using the given Noise implementation. */
 async function secured(ours: Noise, theirs: Noise) {
   const protector = rawSocketProtector()
   const end = async (create: Noise, socket: Socket) => {
@@ -67,10 +67,10 @@ async function all(source: AsyncIterable<{ subarray(): Uint8Array }>): Promise<B
 }
 
 test.each([
-  ['both ends of it', directNoise(), directNoise()],
-  ['one that dials libp2p as it comes', directNoise(), plain],
-  ['one that libp2p as it comes dials', plain, directNoise()],
-])('whatever is written comes out whole and in order: %s', async (_, ours, theirs) => {
+  ['our Noise at both ends', directNoise(), directNoise()],
+  ['our Noise dials stock libp2p', directNoise(), plain],
+  ['stock libp2p dials our Noise', plain, directNoise()],
+])('delivers data intact and in order: %s', async (_, ours, theirs) => {
   const pieces = fc.array(fc.integer({ min: 1, max: 200_000 }), { minLength: 1, maxLength: 12 })
   await fc.assert(
     fc.asyncProperty(pieces, pieces, async (out, back) => {
@@ -92,7 +92,7 @@ test.each([
   )
 })
 
-test('a byte changed on the way ends the connection with an error, and so does a reset', async () => {
+test('fails the connection on tampered ciphertext or a TCP reset', async () => {
   const changed = await secured(directNoise(), directNoise())
   changed.near.write(Buffer.from([0, 17, ...Buffer.alloc(17)]))
   await expect(all(changed.there.source as never)).rejects.toThrow()
@@ -115,7 +115,7 @@ async function listening() {
   return { ...ends, seen, reading, out, shortcut: shortcutOf(ends.here)! }
 }
 
-test('takes a lone heartbeat at the socket, and passes on another message of its size', async () => {
+test('consumes a heartbeat at the socket but passes on other messages of the same size', async () => {
   const { seen, reading, out, shortcut } = await listening()
   const other = Buffer.alloc(BEAT.byteLength, 7)
   for (const count of [1, 2]) {
@@ -136,7 +136,7 @@ test('ends the connection on a forged message of the size of a heartbeat', async
   expect(seen).toEqual({ beats: 0, pieces: [] })
 })
 
-test('sends no heartbeat into the middle of a large write, or after the end', async () => {
+test('sends no heartbeat during a large write or after the stream ends', async () => {
   const { seen, reading, out, shortcut, near, far } = await listening()
   const large = Buffer.alloc(32 * 2 ** 20, 1)
   far.pause()
@@ -150,7 +150,7 @@ test('sends no heartbeat into the middle of a large write, or after the end', as
   expect(shortcut.send()).toBe(false)
 })
 
-test('an unmodified libp2p reads a heartbeat from the shortcut as a yamux ping', async () => {
+test('stock libp2p reads a fast-path heartbeat as a yamux ping', async () => {
   const { here, there, near } = await secured(directNoise(), plain)
   shortcutOf(here)!.send()
   near.end()

@@ -6,7 +6,7 @@ import { CHUNK } from '../../../protocol/index.ts'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-test('no two frames that are in use ever share a byte, and each is as long as was asked for', () => {
+test('allocates non-overlapping buffers of the requested length', () => {
   fc.assert(
     fc.property(fc.array(fc.record({ bytes: fc.nat(CHUNK.max + 200), back: fc.nat(7) }), { maxLength: 60 }), wanted => {
       const memory = createFrameMemory()
@@ -15,7 +15,7 @@ test('no two frames that are in use ever share a byte, and each is as long as wa
         const frame = memory.take(bytes)
         expect(frame.byteLength).toBe(bytes)
         used.push({ frame: frame.fill(mark), mark })
-        // In part, as who has decoded it has it; and once more, which is no business of anybody else.
+        // Returns a subarray, as a decoder would, and does so twice, which must be harmless.
         const [done] = back < used.length ? used.splice(back, 1) : []
         for (let times = 0; times < 2; times++) if (done !== undefined) memory.giveBack(done.frame.subarray(bytes >> 1))
       }
@@ -24,7 +24,7 @@ test('no two frames that are in use ever share a byte, and each is as long as wa
   )
 })
 
-test('what is given back is used again, no more is kept than a transfer needs, and nothing once it is over', () => {
+test('reuses returned buffers, pools at most 16 MiB and frees the pool when idle', () => {
   const memory = createFrameMemory()
   const first = memory.take(70_000)
   memory.giveBack(first)

@@ -10,7 +10,7 @@ const MAX = 300_000
 const framed = (frames: readonly Uint8Array[]): Buffer =>
   Buffer.concat(frames.map(frame => encode.single(frame).subarray()))
 
-/** Gives the bytes to a reader, cut at these places. */
+/** Feeds the bytes to a reader, split at these offsets. */
 function read(bytes: Buffer, cuts: readonly number[], max = MAX) {
   const frames: Uint8Array[] = []
   const reader = createFrameReader(max, unpooledMemory, frame => void frames.push(frame))
@@ -24,7 +24,7 @@ function read(bytes: Buffer, cuts: readonly number[], max = MAX) {
   return { frames, inTheMiddle: reader.inTheMiddle }
 }
 
-test('frames are what it-length-prefixed made of them, wherever they are cut', () => {
+test('decodes length-prefixed frames split at any offsets', () => {
   fc.assert(
     fc.property(
       fc.array(fc.oneof(fc.nat(300), fc.constantFrom(0, 1, 127, 128, 4_096, 16_384, 70_000, MAX)), { maxLength: 8 }),
@@ -40,13 +40,13 @@ test('frames are what it-length-prefixed made of them, wherever they are cut', (
   )
 })
 
-test('the end of the bytes in the middle of a frame, or of its length, can be told from the end of one', () => {
+test('detects input that ends inside a frame or its length prefix', () => {
   const bytes = framed([randomBytes(200)])
   for (let end = 1; end < bytes.byteLength; end++) expect(read(bytes.subarray(0, end), []).inTheMiddle).toBe(true)
   expect(read(bytes, []).inTheMiddle).toBe(false)
 })
 
-test('a length over the limit, or of no end, is refused before any of it is kept', () => {
+test('rejects an oversized or unterminated length prefix', () => {
   expect(() => read(framed([randomBytes(65)]), [], 64)).toThrow(/longer than 64 bytes/)
   expect(read(framed([randomBytes(64)]), [], 64).frames).toHaveLength(1)
   for (const hostile of [
@@ -58,7 +58,7 @@ test('a length over the limit, or of no end, is refused before any of it is kept
 })
 
 test.each([0, 1, 127, 128, 16_383, 16_384, 2_097_151, 2_097_152])(
-  'a frame of %i bytes is sent as it-length-prefixed would, in its own memory where there is room before it',
+  'length-prefixes a frame of %i bytes, in place if there is headroom',
   length => {
     const memory = randomBytes(10 + length)
     const frame = memory.subarray(10)

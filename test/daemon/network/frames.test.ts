@@ -14,7 +14,7 @@ const streamOf = (...pieces: Uint8Array[]): Stream =>
     abort() {},
   }) as unknown as Stream
 
-test('a frame that comes in crumbs is given up before they fill the memory, however long the stream', async () => {
+test('rejects a frame that arrives in too many fragments', async () => {
   const frame = encode.single(new Uint8Array(64 * 1024)).subarray()
   const byByte = (bytes: Uint8Array): Uint8Array[] => Array.from(bytes, byte => Uint8Array.of(byte))
   const whole = frames(streamOf(...byByte(frame)), 64 * 1024)
@@ -22,7 +22,7 @@ test('a frame that comes in crumbs is given up before they fill the memory, howe
     code: 'corrupt',
     message: 'frame arrived in too many fragments',
   })
-  // What is small may be as crumbled as it likes, for ever: each frame is counted anew.
+  // Fragments are counted per frame, so any number of small fragmented frames is accepted.
   const small = encode.single(new Uint8Array(200)).subarray()
   let read = 0
   for await (const _ of frames(streamOf(...Array.from({ length: 100 }, () => byByte(small)).flat()), 64 * 1024)
@@ -31,7 +31,7 @@ test('a frame that comes in crumbs is given up before they fill the memory, howe
   expect(read).toBe(100)
 })
 
-test('a reader of very many small frames leaves everybody else their turn', async () => {
+test('yields to the event loop while reading many small frames', async () => {
   const count = 10_000
   const frame = encode.single(Uint8Array.of(1)).subarray()
   const all = new Uint8Array(count * frame.byteLength)

@@ -7,7 +7,7 @@ import { eventually } from '../../support/wait.ts'
 import { libp2pMember } from './fixtures.ts'
 import { soon } from './support.ts'
 
-test('nothing of a connection is kept when it is closed', async () => {
+test('sockets of closed connections are garbage-collected', async () => {
   const dialled: WeakRef<Socket>[] = []
   const onSocket = (message: unknown) => void dialled.push(new WeakRef((message as { socket: Socket }).socket))
   subscribe('net.client.socket', onSocket)
@@ -22,9 +22,9 @@ test('nothing of a connection is kept when it is closed', async () => {
     expect(dialled).toHaveLength(5)
     setFlagsFromString('--expose-gc')
     const collectGarbage: () => void = runInNewContext('gc')
-    // To look at one keeps it for as long as that job runs, so collecting and looking take turns.
+    // deref() keeps its target alive for the current job, so garbage is collected on a separate timer.
     const collecting = setInterval(collectGarbage, 50)
-    // What belongs to the latest may still be in somebody's hands, as the last value of a variable.
+    // A variable may still reference the most recent socket.
     await eventually('the sockets to be collected', () => dialled.filter(socket => socket.deref()).length <= 1)
     clearInterval(collecting)
   } finally {

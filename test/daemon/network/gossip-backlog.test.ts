@@ -7,7 +7,7 @@ const [NOISY, QUIET] = [NODES[0]!, NODES[1]!]
 test.each([
   [10, 4_096],
   [256 * 1024, 16],
-])('a neighbour that floods with messages of %i bytes has %i waiting, and loses only its own', async (bytes, kept) => {
+])('caps a flood of %i-byte messages at %i queued without affecting other peers', async (bytes, kept) => {
   const admit = createGossipBacklog()
   const useUpTurn = () => {
     for (const until = performance.now() + 9; performance.now() < until; );

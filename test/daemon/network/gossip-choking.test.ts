@@ -49,14 +49,14 @@ async function receive(byte: number, senders: number[], topic = 'deltas') {
 const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbeat'))
 const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
 
-describe('a node that receives duplicates', () => {
-  test('chokes their senders until two neighbours are left', async () => {
+describe('choking senders of duplicates', () => {
+  test('chokes senders of duplicates until two neighbours remain unchoked', async () => {
     await receive(7, [0, 1, 2, 3])
     heartbeat()
     expect(taken('choke')).toEqual(['choke 1', 'choke 2'])
   })
 
-  test('chokes nobody for another topic, and nobody outside the mesh', async () => {
+  test('does not choke for other topics or peers outside the mesh', async () => {
     pubsub.mesh.get('deltas').delete(names[1])
     await receive(7, [0, 1])
     await receive(8, [0, 2], 'other')
@@ -85,10 +85,10 @@ describe('a node that receives duplicates', () => {
   })
 })
 
-describe('a node that a neighbour has choked', () => {
+describe('sending to a choking neighbour', () => {
   beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
 
-  test('sends it only the ids, at the second heartbeat', async () => {
+  test('sends only message ids to the neighbour, on the second heartbeat', async () => {
     await receive(7, [0])
     await receive(255, [0])
     heartbeat()
@@ -98,7 +98,7 @@ describe('a node that a neighbour has choked', () => {
     expect(taken('to')).toEqual(['ids 7,255 to 3'])
   })
 
-  test('leaves out the messages that the neighbour has sent or announced', async () => {
+  test('omits the ids of messages that the neighbour has sent or announced', async () => {
     await receive(6, [3])
     await receive(7, [0, 3])
     await receive(8, [0])
@@ -109,12 +109,12 @@ describe('a node that a neighbour has choked', () => {
     expect(taken('to 3')).toEqual(['ids 9 to 3'])
   })
 
-  test('still sends it the messages of other topics', async () => {
+  test('still sends full messages on other topics', async () => {
     await receive(7, [0], 'other')
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
 
-  test('sends it messages again once it is unchoked', async () => {
+  test('resumes sending full messages after an unchoke', async () => {
     pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, false)
     await receive(7, [0])
     expect(taken('to 3')).toEqual(['message 7 to 3'])

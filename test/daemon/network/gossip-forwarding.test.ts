@@ -41,7 +41,7 @@ afterEach(() => pubsub.stop())
 const receive = (from: number, topic: string, byte: number) =>
   internals.handleReceivedMessage(peers[from]!, { topic, data: Uint8Array.of(byte) })
 
-test('does not forward a message to a neighbour whose copy arrives while it is held', async () => {
+test('skips a neighbour that sends the same message during the forwarding delay', async () => {
   await receive(0, 'held', 7)
   await receive(0, 'held', 8)
   await receive(1, 'held', 7)
@@ -53,7 +53,7 @@ test('does not forward a message to a neighbour whose copy arrives while it is h
   ])
 })
 
-test('forwards a later message too', async () => {
+test('forwards a message that arrives after the previous batch was flushed', async () => {
   for (const byte of [7, 8]) {
     await receive(0, 'held', byte)
     await eventually(`message ${byte} to be forwarded`, () => sent.some(([, each]) => each === byte))

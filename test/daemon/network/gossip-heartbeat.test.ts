@@ -36,26 +36,26 @@ async function beatsIn(seconds: number): Promise<number> {
   return beats
 }
 
-test('runs one heartbeat a minute while nothing happens, and none after it has stopped', async () => {
+test('runs one heartbeat a minute while idle, and none after stop', async () => {
   expect(await beatsIn(300)).toBe(5)
   await pubsub.stop()
   expect(await beatsIn(300)).toBe(0)
 })
 
-test('resumes within a second of a message, until that has left the cache', async () => {
+test('resumes heartbeats within a second of a message, until it leaves the cache', async () => {
   await pubsub.publish('topic', Uint8Array.of(1))
   expect(await beatsIn(1)).toBe(1)
   expect(await beatsIn(30)).toBe(pubsub.opts.mcacheLength - 1)
 })
 
-test('forgets a seen message on time while it rests', async () => {
+test('expires the seen cache on time while idle', async () => {
   await pubsub.publish('topic', Uint8Array.of(1))
   await expect(pubsub.publish('topic', Uint8Array.of(1))).rejects.toThrow('Duplicate')
   await beatsIn(21)
   await expect(pubsub.publish('topic', Uint8Array.of(1))).resolves.toBeDefined()
 })
 
-test('keeps running until a penalty has decayed', async () => {
+test("keeps heartbeats running until a peer's penalty has decayed", async () => {
   const peer = peerIdFromPrivateKey(await generateKeyPair('Ed25519'))
   const internals = pubsub as unknown as { addPeer(...args: unknown[]): void }
   internals.addPeer(peer, 'inbound', multiaddr('/ip4/127.0.0.1/tcp/1'))

@@ -62,7 +62,7 @@ test.each(Object.entries(DECODE_LIMITS))('a frame is dropped once it exceeds %s 
   expect(await accepted(frameOf(limit), frameOf(limit))).toBe(2)
 })
 
-test('repeating the control field does not renew the limits', async () => {
+test('repeating the control field does not bypass the decode limits', async () => {
   const full = FRAMES.maxControlMessages(DECODE_LIMITS.maxControlMessages)
   expect(await accepted(Buffer.concat([full, full]))).toBe(0)
 })

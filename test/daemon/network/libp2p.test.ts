@@ -41,20 +41,20 @@ const failureOf = (attempt: Promise<unknown>) =>
 
 const portOf = (address: Address | undefined) => Number(address?.split('/').at(-1))
 
-describe('a peer whose process dies', () => {
-  test('is told as a reset at once, and dialling it is refused', async () => {
+describe('peer process death', () => {
+  test("reports a killed peer's link as reset, and later dials as refused", async () => {
     const a = await member()
     const b = await child(...a.addresses)
     await eventually('the link', () => a.network.links().includes(b.id))
     b.process.kill('SIGKILL')
     await eventually('the reset', () => a.events.links.length === 2, { everyMs: 5 })
     expect(a.events.links).toEqual([`up ${b.id}`, `reset ${b.id}`])
-    // The kernel closes what a process had open one after the other: it may still listen when its link is gone.
+    // The kernel closes a process's sockets one by one, so the listener may outlive the link.
     const dial = () => failureOf(a.network.connect(b.id, b.addresses, soon()))
     await eventually('dialling it to be refused', async () => (await dial()) === 'refused')
   })
 
-  test('ends requests and channels with it that are under way', async () => {
+  test('fails in-flight requests and channels when the peer is killed', async () => {
     const b = await child()
     const a = await member()
     const channel = await a.network.openChannel(b.id, 'sink', { signal: soon(), addresses: b.addresses })
@@ -68,7 +68,7 @@ describe('a peer whose process dies', () => {
     expect(await sending).toBe('unavailable')
   })
 
-  test('that comes back under the same key gets a new link', async () => {
+  test('creates a new link when a peer restarts with the same key', async () => {
     const key = generateKeyPair()
     const a = await member()
     const first = await member('fleet-one', { key })
@@ -82,8 +82,8 @@ describe('a peer whose process dies', () => {
   })
 })
 
-describe('a connection whose far end went without a word', () => {
-  test('is replaced by the link that the peer opens when it comes again', async () => {
+describe('half-open connections', () => {
+  test('replaces a half-open link when the peer reconnects', async () => {
     const [a, b] = [await member(), await member()]
     const proxy = await createProxy(a.addresses)
     ends.push(proxy.close)
@@ -99,8 +99,8 @@ describe('a connection whose far end went without a word', () => {
   })
 })
 
-describe('a connection that ends while a link is opened over it', () => {
-  test('is replaced by a new one before the dial counts as failed', async () => {
+describe('connection loss during link setup', () => {
+  test('retries on a new connection before failing the dial', async () => {
     const a = await member('fleet-one', { prepare: network => network.serve('any', async () => bytes('')) })
     const b = await member()
     const proxy = await createProxy(a.addresses)
@@ -114,8 +114,8 @@ describe('a connection that ends while a link is opened over it', () => {
   })
 })
 
-describe('a link that is no longer wanted', () => {
-  test('stays until a running request is answered, whichever end releases it', async () => {
+describe('released links', () => {
+  test('keeps a released link up until its in-flight request completes', async () => {
     const [a, b] = [await member(), await member()]
     const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()]
     b.network.serve('slow', () => {
@@ -137,8 +137,8 @@ describe('a link that is no longer wanted', () => {
   })
 })
 
-describe('two that dial each other at the same moment', () => {
-  test('have one link that carries frames both ways, every time', async () => {
+describe('simultaneous dials', () => {
+  test('simultaneous dials always produce one working bidirectional link', async () => {
     const [a, b] = [await member(), await member()]
     for (let round = 1; round <= 15; round++) {
       await Promise.all([a.network.connect(b.id, b.addresses, soon()), b.network.connect(a.id, a.addresses, soon())])
@@ -155,7 +155,7 @@ describe('two that dial each other at the same moment', () => {
 })
 
 describe('listening', () => {
-  test('on a taken port says which and what to do', async () => {
+  test('names the port and suggests --listen when the port is in use', async () => {
     const a = await member()
     const port = portOf(a.addresses[0])
     const key = generateKeyPair()
@@ -167,7 +167,7 @@ describe('listening', () => {
     await network.stop()
   })
 
-  test('on an address that this host does not have says so', async () => {
+  test('fails with an error that names a listen address the host does not have', async () => {
     const key = generateKeyPair()
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), { listen: ['192.0.2.1:0'] })
     await expect(network.start(recorder())).rejects.toMatchObject({
@@ -176,7 +176,7 @@ describe('listening', () => {
     })
   })
 
-  test('goes on without an IPv6 address that this host does not have', async () => {
+  test('skips an IPv6 listen address that the host does not have', async () => {
     const key = generateKeyPair()
     const options = { listen: ['127.0.0.1:0', '[2001:db8::1]:0'] }
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), options)
@@ -185,7 +185,7 @@ describe('listening', () => {
     expect(network.addresses()).toHaveLength(1)
   })
 
-  test('on every address names those that others can dial', async () => {
+  test('advertises concrete addresses when listening on 0.0.0.0', async () => {
     const key = generateKeyPair()
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), { listen: ['0.0.0.0:0'] })
     await network.start(recorder())
@@ -194,7 +194,7 @@ describe('listening', () => {
     for (const address of network.addresses()) expect(address).toMatch(/^\/ip4\/(?!0\.0\.0\.0).+\/tcp\/[1-9]\d*$/)
   })
 
-  test('names what is advertised instead, where that is given', async () => {
+  test('advertises the configured address instead of the listen address', async () => {
     const key = generateKeyPair()
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), { advertise: ['seed.example:7946'] })
     await network.start(recorder())
@@ -203,8 +203,8 @@ describe('listening', () => {
   })
 })
 
-describe('a daemon that stays on the LAN', () => {
-  test('neither dials nor advertises anything public', async () => {
+describe('LAN-only mode', () => {
+  test('neither dials nor advertises public addresses', async () => {
     const key = generateKeyPair()
     const options = { lanOnly: true, advertise: ['192.0.2.7:1', '10.0.0.1:1'] }
     const network = libp2pNetwork(key, admissionOf(key, 'fleet-one'), options)
@@ -222,7 +222,7 @@ describe('a daemon that stays on the LAN', () => {
 })
 
 describe('dialling', () => {
-  test('a port where something else answers finds a stranger', async () => {
+  test('fails with "stranger" when the port speaks another protocol', async () => {
     const server = createServer(socket => {
       socket.on('error', () => {}).resume()
       socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')
@@ -235,7 +235,7 @@ describe('dialling', () => {
     expect(await failureOf(a.network.connect(undefined, [address], soon()))).toBe('stranger')
   })
 
-  test('a node that has moved is found at once, though it is still looked for where nobody says a word', async () => {
+  test("connects to a peer's new address while a dial to its old address still hangs", async () => {
     const mute = createServer(socket => void socket.on('error', () => undefined).resume())
     await new Promise<void>(done => mute.listen(0, '127.0.0.1', done))
     ends.push(() => mute.close())
@@ -246,7 +246,7 @@ describe('dialling', () => {
     await a.network.connect(b.id, b.addresses, AbortSignal.timeout(LIMITS.admission / 2))
   })
 
-  test('a port where nothing ever answers times out, or ends with the signal', async () => {
+  test('a dial to a silent port times out or can be aborted', async () => {
     const silent = createServer(socket => socket.on('error', () => {}).resume())
     await new Promise<void>(done => silent.listen(0, '127.0.0.1', done))
     const sockets = new Set<Socket>()
@@ -265,7 +265,7 @@ describe('dialling', () => {
 })
 
 describe('gossip', () => {
-  test('silences a neighbour that keeps sending what is rejected', async () => {
+  test('ignores gossip from a neighbour that keeps sending rejected messages', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.id, b.addresses, soon())
     await eventually('gossip to flow', () => {
@@ -277,7 +277,7 @@ describe('gossip', () => {
     await eventually('b to stop listening', () => {
       const before = b.events.gossiped.length
       a.network.publish('events', bytes(`lie ${lies++}`))
-      return lies - before > 10 // ten in a row were not even looked at
+      return lies - before > 10 // Ten messages were dropped before validation.
     })
     expect(b.network.links()).toEqual([a.id])
   })

@@ -1,5 +1,5 @@
-// Four networks with mDNS in one process, for a network namespace of their own: two of one fleet, one of another, and
-// one that joins the first fleet later. Prints who found whom as one line of JSON.
+// Runs four mDNS networks in one process, inside a private network namespace: two of one fleet, one of another, and one
+// that joins the first fleet later. Prints the peers that each discovered as one line of JSON.
 import { createLibp2pNetwork } from '../../../daemon/network/index.ts'
 import { generateKeyPair } from '../../../protocol/index.ts'
 import { eventually } from '../../support/wait.ts'

@@ -9,27 +9,24 @@ import { ability, lacks } from '../../support/needs.ts'
 const ON_LOOPBACK = 'ip link set lo up && ip link set lo multicast on && ip route add 224.0.0.0/4 dev lo'
 const UNSHARE = ability('user and network namespaces', `unshare -rn sh -c '${ON_LOOPBACK}'`)
 
-test.skipIf(lacks(UNSHARE))(
-  'nodes of a fleet find each other by mDNS, and those of another or of none find nobody',
-  async () => {
-    const script = fileURLToPath(new URL('./mdns-child.ts', import.meta.url))
-    const command = `${ON_LOOPBACK} && exec "${process.execPath}" --import tsx "${script}"`
-    const output = await new Promise<string>((resolve, reject) => {
-      execFile('unshare', ['-rn', 'sh', '-c', command], { timeout: 25_000 }, (error, stdout, stderr) =>
-        error === null ? resolve(stdout) : reject(new Error(`${error.message}\n${stderr}`)),
-      )
-    })
-    const { names, found, early } = JSON.parse(output) as { names: string[]; found: string[][]; early: string[] }
-    const [a, b, , late] = names as [string, string, string, string]
-    expect(early).toEqual([])
-    expect(found[0]?.filter(name => name !== late)).toEqual([b])
-    expect(found[1]?.filter(name => name !== late)).toEqual([a])
-    expect(found[2]).toEqual([])
-    expect(new Set(found[3])).toEqual(new Set([a, b]))
-  },
-)
+test.skipIf(lacks(UNSHARE))('mDNS discovers only nodes of the same fleet', async () => {
+  const script = fileURLToPath(new URL('./mdns-child.ts', import.meta.url))
+  const command = `${ON_LOOPBACK} && exec "${process.execPath}" --import tsx "${script}"`
+  const output = await new Promise<string>((resolve, reject) => {
+    execFile('unshare', ['-rn', 'sh', '-c', command], { timeout: 25_000 }, (error, stdout, stderr) =>
+      error === null ? resolve(stdout) : reject(new Error(`${error.message}\n${stderr}`)),
+    )
+  })
+  const { names, found, early } = JSON.parse(output) as { names: string[]; found: string[][]; early: string[] }
+  const [a, b, , late] = names as [string, string, string, string]
+  expect(early).toEqual([])
+  expect(found[0]?.filter(name => name !== late)).toEqual([b])
+  expect(found[1]?.filter(name => name !== late)).toEqual([a])
+  expect(found[2]).toEqual([])
+  expect(new Set(found[3])).toEqual(new Set([a, b]))
+})
 
-test('on a LAN of many hosts little is said, and a newcomer is answered all the same', () => {
+test('limits mDNS traffic on a large LAN but still answers a new host', () => {
   const random = seededRandom(1)
   const heard = (hosts: number): { questions: number; answers: number } => {
     let linked = false

@@ -27,7 +27,7 @@ describe('the memory hub', () => {
     await expect(a.network.connect(b.id, b.addresses, soon())).rejects.toMatchObject({ failure: 'refused' })
   })
 
-  test('holds back what is sent across a cut until it heals, in order', async () => {
+  test('buffers frames during a partition and delivers them in order after it heals', async () => {
     const hub = createMemoryHub()
     const [a, b, c] = [await started(hub), await started(hub), await started(hub)]
     await a.network.connect(b.id, b.addresses, soon())
@@ -44,7 +44,7 @@ describe('the memory hub', () => {
     expect(b.events.frames.map(({ text }) => text)).toEqual(['one', 'two'])
   })
 
-  test('gives no answer to a knock across a cut', async () => {
+  test('a TCP probe across a partition gets no reply', async () => {
     const hub = createMemoryHub()
     const [a, b] = [await started(hub), await started(hub)]
     hub.partition(a.id, b.id)
@@ -53,7 +53,7 @@ describe('the memory hub', () => {
     expect(await a.network.tcpProbe(b.addresses, 1)).toBe('open')
   })
 
-  test('does nothing by itself under manual delivery', async () => {
+  test('delivers only on step() in manual mode', async () => {
     const hub = createMemoryHub('manual')
     const [a, b] = [await started(hub), await started(hub)]
     const connecting = a.network.connect(b.id, b.addresses, soon())

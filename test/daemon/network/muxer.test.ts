@@ -19,7 +19,7 @@ const grantOf = (bytes: Uint8Array) => {
   return { type: view.getUint8(1), flags: view.getUint16(2), stream: view.getUint32(4), length: view.getUint32(8) }
 }
 
-test('small window updates become few, never less than half a first window behind, and nothing else is touched', async () => {
+test('coalesces window updates to at least 128 KiB and passes other frames through', async () => {
   const grants = fc.array(
     fc.record({ stream: fc.integer({ min: 1, max: 3 }), length: fc.integer({ min: 1, max: 90_000 }) }),
   )
@@ -50,7 +50,7 @@ test('small window updates become few, never less than half a first window behin
   )
 })
 
-test('a beat is heard at the other end, and is answered by nothing', async () => {
+test('a heartbeat reaches the peer and triggers no reply', async () => {
   const create = guardedYamux()({ logger: silentLogger })
   let opened: Stream | undefined
   const ours = create.createStreamMuxer({ direction: 'outbound' })

@@ -1,14 +1,14 @@
 import { describe, expect, test } from 'vitest'
 import { resolveEndpoint, resolveOnLan } from '../../../daemon/network/names.ts'
 
-describe('with --lan-only a name', () => {
+describe('name resolution with --lan-only', () => {
   const askedOf = (server: string) => resolveOnLan('seed.example', { hosts: '', resolvConf: `nameserver ${server}\n` })
 
-  test.each(['192.0.2.53', '2001:db8::53'])('is not sent to %s, which is not on the LAN', async server => {
+  test.each(['192.0.2.53', '2001:db8::53'])('does not query name server %s outside the LAN', async server => {
     await expect(askedOf(server)).rejects.toThrow('not on the LAN')
   })
 
-  test('is found in the hosts file without any name server', async () => {
+  test('resolves a name from the hosts file without a name server', async () => {
     const hosts = '# 10.0.0.9 seed\n10.0.0.1\tSeed.lan SEED # first\r\n10.0.0.2 seed\n10.0.0.3 seedling\n'
     expect(await resolveOnLan('seed', { hosts, resolvConf: '' })).toEqual(['10.0.0.1', '10.0.0.2'])
   })

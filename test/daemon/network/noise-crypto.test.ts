@@ -5,12 +5,12 @@ import { noiseCrypto } from '../../../daemon/network/noise-crypto.ts'
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 
-test.each([0, 32])('keys derived from %i bytes equal those of the library', length => {
+test.each([0, 32])('HKDF of a %i-byte input matches the pure-JS implementation', length => {
   const [chainingKey, input] = [randomBytes(32), randomBytes(length)]
   expect(noiseCrypto.getHKDF(chainingKey, input).map(hex)).toEqual(pureJsCrypto.getHKDF(chainingKey, input).map(hex))
 })
 
-test('a shared key equals that of a peer that uses the library', () => {
+test('X25519 derives the same shared key as the pure-JS implementation', () => {
   const [ours, theirs] = [noiseCrypto.generateX25519KeyPair(), pureJsCrypto.generateX25519KeyPair()]
   expect(hex(noiseCrypto.generateX25519SharedKey(ours.privateKey, theirs.publicKey))).toBe(
     hex(pureJsCrypto.generateX25519SharedKey(theirs.privateKey, ours.publicKey)),

@@ -7,7 +7,7 @@ const at = (...texts: string[]) => texts.map(parseAddress)
 describe("a peer's endpoints", () => {
   const find = (...texts: string[]) => findEndpoints(at(...texts), [{ host: '0.0.0.0', port: 7946 }], false)
 
-  test("never include this daemon's listener", async () => {
+  test("excludes this daemon's own listen address", async () => {
     expect(await find('127.0.0.1:7946')).toMatchObject({
       certain: [],
       local: [],
@@ -15,7 +15,7 @@ describe("a peer's endpoints", () => {
     })
   })
 
-  test('are on this host only if it has no address elsewhere', async () => {
+  test('relies on a same-host address only if the peer has no remote address', async () => {
     const here = { host: '127.0.0.1', port: 7947 }
     expect(await find('127.0.0.1:7947')).toMatchObject({ certain: [here], local: [] })
     expect(await find('127.0.0.1:7947', '192.0.2.1:7947')).toMatchObject({
@@ -25,7 +25,7 @@ describe("a peer's endpoints", () => {
   })
 })
 
-test("the usual bridges and this host's own addresses go behind a peer's other addresses", () => {
+test("sorts common bridge addresses and this host's own addresses last", () => {
   const listed = at('172.17.0.1:1', '10.200.0.1:1', '192.168.122.1:1', '10.0.0.2:1', '[fd00::2]:1')
   expect(bridgesLast(listed, new Set(['10.200.0.1'])).slice(0, 2)).toEqual(at('10.0.0.2:1', '[fd00::2]:1'))
 })

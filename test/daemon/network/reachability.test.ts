@@ -9,11 +9,11 @@ import { type Address, generateKeyPair, LIMITS, type NodeId, nodeIdOf } from '..
 
 const peer = () => nodeIdOf(generateKeyPair().publicKey)
 
-describe('whether others can dial this node', () => {
+describe('reachability checks', () => {
   beforeEach(() => void vi.useFakeTimers())
   afterEach(() => void vi.useRealTimers())
 
-  /** Peers that were dialled, and what each says when it is asked. */
+  /** The dialled peers, each with its dial-back result. */
   function world(answers: Map<NodeId, () => boolean>) {
     const told: boolean[] = []
     const asked: NodeId[] = []
@@ -28,14 +28,14 @@ describe('whether others can dial this node', () => {
     return { told, asked, reachability }
   }
 
-  test('is not asked of anybody before somebody was dialled', async () => {
+  test('runs no check before any peer has been dialled', async () => {
     const { asked, reachability } = world(new Map())
     reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(3_600_000)
     expect(asked).toEqual([])
   })
 
-  test('is asked only of a new peer between routine checks, which still take place', async () => {
+  test('checks only with a new peer between periodic checks', async () => {
     const answers = new Map([peer(), peer()].map(id => [id, () => true] as const))
     const { asked, reachability } = world(answers)
     reachability.scheduleCheck()
@@ -60,7 +60,7 @@ describe('whether others can dial this node', () => {
     expect([asked.length, told]).toEqual([2, [false]])
   })
 
-  test('is denied by one of many whom all others contradict: they may be behind the same router', async () => {
+  test('reports unreachable if one peer cannot dial back, even when the others can', async () => {
     const yes = () => true
     const { told, reachability } = world(
       new Map([...[peer(), peer()].map(id => [id, yes] as const), [peer(), () => false]]),
@@ -70,7 +70,7 @@ describe('whether others can dial this node', () => {
     expect(told).toEqual([false])
   })
 
-  test('is not denied because an answer was lost, and found out again later', async () => {
+  test('retries after a lost reply without reporting unreachable', async () => {
     let lost = true
     const { told, asked, reachability } = world(
       new Map([
@@ -97,7 +97,7 @@ describe('whether others can dial this node', () => {
     throw new Error('no answer')
   }
 
-  test.each([0, 1])('is settled within seconds when check %i goes unanswered', async lost => {
+  test.each([0, 1])('reaches a verdict within seconds when check %i gets no reply', async lost => {
     let count = 0
     const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
     reachability.scheduleCheck()
@@ -123,7 +123,7 @@ describe('whether others can dial this node', () => {
   test.each([
     ['silent', [false]],
     ['gone', [false, true]],
-  ])('is not restored at once by a peer behind the same NAT when the one outside is %s', async (how, later) => {
+  ])('a peer behind the same NAT cannot restore reachability early if the outside peer is %s', async (how, later) => {
     const [inside, outside] = [peer(), peer()]
     const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
     const { told, reachability } = world(answers)
@@ -138,7 +138,7 @@ describe('whether others can dial this node', () => {
     expect(told).toEqual(later)
   })
 
-  test('is believed again as soon as all who are asked can', async () => {
+  test('reports reachable again once all checked peers can dial back', async () => {
     let open = false
     const { told, reachability } = world(new Map([[peer(), () => open]]))
     reachability.scheduleCheck()
@@ -149,7 +149,7 @@ describe('whether others can dial this node', () => {
     expect(told).toEqual([false, true])
   })
 
-  test('asks no more once it is stopped', async () => {
+  test('runs no checks after stop', async () => {
     const { asked, reachability } = world(new Map([[peer(), () => true]]))
     reachability.scheduleCheck()
     reachability.stop()
@@ -158,11 +158,11 @@ describe('whether others can dial this node', () => {
   })
 })
 
-describe('the question whether its asker can be dialled', () => {
+describe('dial-back service', () => {
   const body = encodeAddresses(['/ip4/192.0.2.1/tcp/1' as Address])
   const forever = new AbortController().signal
 
-  test('is answered once a second for each, and for few at once', async () => {
+  test('rate-limits dial-backs per peer and caps their concurrency', async () => {
     const dialled: NodeId[] = []
     const handler = serveReach(async node => {
       dialled.push(node)
@@ -177,7 +177,7 @@ describe('the question whether its asker can be dialled', () => {
     expect(dialled).toEqual([first, ...others.slice(0, 7)])
   })
 
-  test('is refused when it names more than a record may', async () => {
+  test('rejects a request with too many addresses', async () => {
     const many = encodeAddresses(Array.from({ length: LIMITS.addresses + 1 }, () => '/ip4/192.0.2.1/tcp/1' as Address))
     expect(() => decodeAddresses(many)).toThrow('not a list')
     await expect(serveReach(async () => true)(peer(), many, forever)).rejects.toThrow('not a list')

@@ -14,7 +14,7 @@ async function connected(): Promise<[dialled: Socket, accepted: Socket]> {
   return [dialled, accepted]
 }
 
-test('delivers every byte and the end of an accepted socket, across pauses', async () => {
+test('delivers all data and EOF from an accepted socket across pauses', async () => {
   const [dialled, accepted] = await connected()
   const sent = randomBytes(1_000_000)
   const received: Buffer[] = []
@@ -30,7 +30,7 @@ test('delivers every byte and the end of an accepted socket, across pauses', asy
   expect(Buffer.concat(received).equals(sent)).toBe(true)
 })
 
-test('leaves a socket alone that has unread data', async () => {
+test('does not switch a socket with unread data to the shared buffer', async () => {
   const [dialled, accepted] = await connected()
   dialled.write('early')
   await once(accepted, 'readable')

@@ -3,7 +3,7 @@ import { peerIdFromPrivateKey, peerIdFromString } from '@libp2p/peer-id'
 import { expect, test } from 'vitest'
 
 // In a file of its own, so that no other import has restricted the key decoder.
-test('the relay library, which is bundled with its own key decoder, refuses keys that are not Ed25519', async () => {
+test("the relay library's bundled key decoder rejects non-Ed25519 keys", async () => {
   const other = peerIdFromPrivateKey(await generateKeyPair('secp256k1')).toString()
   expect(peerIdFromString(other).type).toBe('secp256k1')
   await import('../../../daemon/network/relay/library.ts')

@@ -15,8 +15,8 @@ const through = (relay: NodeId, port = 1): Address =>
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-describe('the slots of a relay', () => {
-  test('last as long as they are renewed, without gaining listeners', () => {
+describe('relay slots', () => {
+  test('keeps a slot while it is renewed, without leaking listeners', () => {
     const [slots, peer] = [createRelaySlots(), node()]
     slots.reserve(peer)
     const { signal } = slots.get(peer)!
@@ -29,7 +29,7 @@ describe('the slots of a relay', () => {
     expect([signal.aborted, slots.get(peer)]).toEqual([true, undefined])
   })
 
-  test('are limited to 64, which can still be renewed', () => {
+  test('refuses a 65th reservation but still renews existing reservations', () => {
     const [slots, peers] = [createRelaySlots(), Array.from({ length: 64 }, node)]
     for (const peer of [...peers, ...peers]) expect(slots.reserve(peer).status).toBe('OK')
     expect(slots.reserve(node()).status).toBe('RESERVATION_REFUSED')
@@ -57,7 +57,7 @@ describe('the reservations of a node behind NAT', () => {
     return { sessions, reserve, changed, reservations, tendIn }
   }
 
-  test('are all renewed in time, without a change of addresses', async () => {
+  test('renews all reservations before expiry without changing addresses', async () => {
     const { reserve, changed, tendIn } = world(5)
     await tendIn(0)
     changed.mockClear()
@@ -66,7 +66,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(changed).not.toHaveBeenCalled()
   })
 
-  test('stay in use during a renewal, and take its addresses', async () => {
+  test('keeps using a reservation during renewal, then adopts the new addresses', async () => {
     const { sessions, reserve, reservations, tendIn } = world(1)
     const { peer } = sessions[0]!
     reserve.mockImplementation(() => new Promise(resolve => setTimeout(resolve, 1_000, [through(peer, 2)])))
@@ -76,7 +76,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(reservations.addresses()).toEqual([through(peer, 2)])
   })
 
-  test('are withdrawn when a renewal fails, and made again within seconds', async () => {
+  test('withdraws a reservation when renewal fails and reserves again within seconds', async () => {
     const { reserve, reservations, tendIn } = world(1)
     reserve.mockRejectedValueOnce(new Error('timed out'))
     await tendIn(0.6 * RESERVATION_TTL_MS)
@@ -85,7 +85,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(reservations.addresses()).toHaveLength(1)
   })
 
-  test('move away from a peer that is no longer a candidate', async () => {
+  test('moves a reservation off a peer that is no longer a candidate', async () => {
     const { sessions, reservations, tendIn } = world(4)
     await tendIn(0)
     sessions.splice(
@@ -97,7 +97,7 @@ describe('the reservations of a node behind NAT', () => {
   })
 })
 
-describe('the search for a relay', () => {
+describe('relay discovery', () => {
   const [self, relay] = [node(), node()]
   const state = { advertised: [through(self), through(relay)], linked: [], isUrgent: false }
 
@@ -107,7 +107,7 @@ describe('the search for a relay', () => {
     expect(times.filter(now => search(now, state)?.relay === relay)).toEqual([0, 5_000, 15_000])
   })
 
-  test('returns soon to a relay that it has reached only if this node needs one', () => {
+  test('redials a previously reached relay early only if a relay is urgently needed', () => {
     const search = createRelaySearch(self)
     search(0, state)
     expect(search(6_000, { ...state, linked: [relay] })).toBeUndefined()

@@ -11,11 +11,11 @@ import { type Libp2pMember, libp2pMember } from './fixtures.ts'
 import { bytes, soon, text } from './support.ts'
 
 const FLEET = 'fleet-one'
-/** Nothing listens there, so that nobody can dial who says that he is there. */
+/** Nothing listens on this address, so a member that advertises it cannot be dialled. */
 const NOWHERE = { advertise: ['127.0.0.1:9'], relay: true }
 const MEBIBYTE = 1024 * 1024
 
-describe('a member that nobody can dial', () => {
+describe('relaying for an undialable member', () => {
   const members: Libp2pMember[] = []
   const member = async (options: Parameters<typeof libp2pMember>[1]): Promise<Libp2pMember> => {
     const made = await libp2pMember(FLEET, {
@@ -43,13 +43,13 @@ describe('a member that nobody can dial', () => {
   })
   afterAll(() => Promise.all(members.map(({ network }) => network.stop())))
 
-  test('is found through one that it has dialled', () => {
+  test('advertises a relayed address through a peer that it dialled', () => {
     const [own, through] = hidden.network.addresses() as [Address, Address]
     expect(own).toBe('/ip4/127.0.0.1/tcp/9')
     expect(parseRelayed(through)).toEqual({ relay: relay.id, at: relay.addresses[0] })
   })
 
-  test('is asked, linked, sent bulk and gossiped with by another like it, which is never connected to it', async () => {
+  test('relays frames, requests, channels and gossip between two undialable members', async () => {
     expect(await caller.network.connect(hidden.id, hidden.network.addresses(), soon())).toBe(hidden.id)
     await eventually('the link at the other end', () => hidden.network.links().includes(caller.id))
 
@@ -77,14 +77,14 @@ describe('a member that nobody can dial', () => {
     expect(relay.events.frames).toEqual([])
   })
 
-  test('cannot be had through a member that it has not asked to relay', async () => {
+  test('a dial fails through a relay where the target has no reservation', async () => {
     const [other, apart] = [await member({ relay: true }), await member({ relay: true })]
     const through = [`${other.addresses[0]}/p2p/${other.id}/p2p-circuit` as Address]
     await other.network.connect(relay.id, relay.addresses, soon())
     await expect(apart.network.connect(hidden.id, through, soon())).rejects.toMatchObject({ failure: 'unreachable' })
   })
 
-  test('is found however often the relay was asked in vain before: what was answered does not count as carried', async () => {
+  test("failed circuit requests do not use up the relay's circuit limit", async () => {
     const stranger = (await member({ relay: true })).id
     const asking = await member(NOWHERE)
     for (let count = 0; count < 40; count++)
@@ -97,7 +97,7 @@ describe('a member that nobody can dial', () => {
     })
   })
 
-  test('is told so by whoever is asked, as one that others can dial is told that', async () => {
+  test('a dial-back check distinguishes dialable from undialable members', async () => {
     const ask = async ({ network }: Libp2pMember, addresses: readonly Address[]): Promise<boolean> => {
       const options = { signal: soon(), addresses: relay.addresses }
       return decodeReached(await network.request(relay.id, REACH, encodeAddresses(addresses), options))
@@ -115,7 +115,7 @@ describe('a member that nobody can dial', () => {
     expect([network.routeTo(hidden.id), network.routeTo(relay.id)]).toEqual(['relayed', 'direct'])
   })
 
-  test('is dialled directly where that works, even if the relay is quicker', async () => {
+  test('prefers a direct connection even if the relay connects faster', async () => {
     const port = await freePort()
     const mate = await member({ ...NOWHERE, listen: [`127.0.0.1:${port}`] })
     await mate.network.connect(relay.id, relay.addresses, soon())
@@ -143,7 +143,7 @@ describe('a member that nobody can dial', () => {
     )
   })
 
-  test('is found through nobody once the relay is gone, and told so', async () => {
+  test('withdraws the relayed address and drops relayed links when the relay stops', async () => {
     await relay.network.stop()
     await eventually('its own address alone', () => hidden.events.addresses.length === 1)
     await eventually('the link to go with the relay', () => !hidden.network.links().includes(caller.id))

@@ -10,7 +10,7 @@ const thrownBy = (frame: Uint8Array): unknown => {
   }
 }
 
-test('an error comes with what of its detail can travel', () => {
+test("preserves an error's code, message and serializable detail", () => {
   const sent = new FleetError('conflict', 'no', { detail: { generation: 8, name: 'x', cause: new Error('hidden') } })
   expect(thrownBy(encodeFailure(sent))).toMatchObject({
     code: 'conflict',
@@ -22,8 +22,8 @@ test('an error comes with what of its detail can travel', () => {
 test.each([
   ['bytes', new Uint8Array(100)],
   ['a list', ['x']],
-  ['nothing', null],
-])('a detail that is %s is no detail', (_, detail) => {
+  ['null', null],
+])('discards an error detail that is %s', (_, detail) => {
   const { code, detail: found } = thrownBy(encode([false, ['internal', 'x', detail]])) as FleetError
   expect([code, found]).toEqual(['internal', {}])
 })

@@ -34,26 +34,26 @@ function connectionTo(response: Uint8Array | undefined) {
   return { session, streams, call: (signal = soon()) => ask(session, 'echo', EMPTY, signal) }
 }
 
-test('requests that follow each other share a stream, which does not keep the connection in use', async () => {
+test('sequential requests reuse one stream, which counts as idle afterwards', async () => {
   const { session, streams, call } = connectionTo(encodeResponse(EMPTY))
   for (let count = 0; count < 5; count++) await call()
   expect(streams).toHaveLength(1)
   expect(hasRequests(session)).toBe(false)
 })
 
-test("a handler's error does not cost the stream", async () => {
+test('reuses a stream after a handler error', async () => {
   const { streams, call } = connectionTo(encodeFailure(new FleetError('refused', 'no')))
   for (let count = 0; count < 2; count++) await expect(call()).rejects.toMatchObject({ code: 'refused' })
   expect(streams).toHaveLength(1)
 })
 
-test('a server of 0.2 gets a stream for each request', async () => {
+test('opens one stream per request to a 0.2 server', async () => {
   const { streams, call } = connectionTo(encode([true, EMPTY]))
   for (let count = 0; count < 3; count++) await call()
   await eventually('all three streams to be ended', () => streams.filter(({ isEnded }) => isEnded).length === 3)
 })
 
-test('only a few of the streams of a burst are kept', async () => {
+test('keeps only four idle streams after a burst', async () => {
   const { streams, call } = connectionTo(encodeResponse(EMPTY))
   await Promise.all(Array.from({ length: 20 }, () => call()))
   await eventually('all but four streams to be ended', () => streams.filter(({ isEnded }) => !isEnded).length === 4)
@@ -67,7 +67,7 @@ test('a stream that the server has ended is not used again', async () => {
   expect(await call()).toHaveLength(0)
 })
 
-test('a cancelled request resets its stream, so that no later one gets its response', async () => {
+test('resets the stream of a cancelled request', async () => {
   const { session, streams, call } = connectionTo(undefined)
   const cancel = new AbortController()
   const pending = call(cancel.signal)

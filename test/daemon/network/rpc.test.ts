@@ -6,7 +6,7 @@ import { encodeRequest } from '../../../daemon/network/rpc-messages.ts'
 import type { Session, SessionHandler } from '../../../daemon/network/sessions.ts'
 import { eventually } from '../../support/wait.ts'
 
-test('a response that the asker does not read is given up', async () => {
+test('resets the stream when the client does not read the response in time', async () => {
   let handler: SessionHandler | undefined
   await serveRequests(
     {

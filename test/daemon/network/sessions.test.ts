@@ -10,7 +10,7 @@ afterEach(() => {
   for (const end of ends.splice(0)) end()
 })
 
-/** Sessions over a libp2p that makes the connections that it is told to. */
+/** Sessions over a stub libp2p. Returns a function that opens a connection. */
 async function host() {
   const key = generateKeyPair()
   const events = new EventTarget()
@@ -41,7 +41,7 @@ async function host() {
   }
 }
 
-test('strangers that hold connections open keep nobody out: the oldest of them makes way', async () => {
+test('evicts the oldest unauthenticated inbound connection at the limit', async () => {
   const connect = await host()
   const silent = Array.from({ length: LIMITS.arriving }, () => connect('inbound'))
   expect(silent.some(({ aborted }) => aborted)).toBe(false)
@@ -50,7 +50,7 @@ test('strangers that hold connections open keep nobody out: the oldest of them m
   expect(late.some(({ aborted }) => aborted)).toBe(false)
 })
 
-test('strangers that hold connections open do not keep us from dialling', async () => {
+test('unauthenticated inbound connections do not block outbound dials', async () => {
   const connect = await host()
   for (let i = 0; i < 200; i++) connect('inbound')
   const dialled = Array.from({ length: 3 }, () => connect('outbound'))

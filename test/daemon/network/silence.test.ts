@@ -15,10 +15,10 @@ test('a fast connection is presumed dead after one silent request', () => {
   expect(verdicts(50).indexOf(true)).toBe(0)
 })
 
-test('a connection with a slow handshake may be silent for twice that time, over several requests', () => {
+test('presumes a slow connection dead only after silence for twice its handshake time', () => {
   expect(verdicts(2_500).indexOf(true)).toBe(2)
 })
 
-test('any byte from the peer ends the silence', () => {
+test('any byte from the peer resets the silence timer', () => {
   expect(verdicts(2_500, 4_000).indexOf(true)).toBe(4)
 })

@@ -10,7 +10,7 @@ type Message =
   | { type: 'open'; id: string; after: readonly string[] }
   | { type: 'answer'; id: string; accepted: boolean }
 
-/** One side of a pair, doing with links what links.ts does, without streams. */
+/** A model of one side's logic in links.ts, without streams. */
 interface Side {
   readonly self: NodeId
   readonly peer: NodeId
@@ -23,8 +23,8 @@ interface Side {
 type Rule = typeof answerOpen
 
 /**
- * Two sides that open links, lose what is under way and carry on, in any order. Every connection is its own channel, so
- * messages may overtake each other; what a link's death loses is lost at both ends or noticed at one alone.
+ * Two sides open and lose links in any order. Messages on separate connections may be reordered, and a lost link may be
+ * noticed at both ends or only one.
  */
 function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
   const sides: readonly [Side, Side] = [
@@ -72,11 +72,11 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
         if (message.accepted && !side.cancelled) up(side, message.id)
     }
   }
-  /** The link dies and one side notices; the other still believes in it. */
+  /** The link dies, and only one side notices. */
   const loseAt = (at: 0 | 1) => {
     sides[at].current = undefined
   }
-  /** An opening fails under way: its messages are gone and its opener gives up, which resets a link that came of it. */
+  /** An open fails in flight: its messages are lost, and any link that it created is reset. */
   const loseOpening = (at: 0 | 1) => {
     const id = sides[at].opening
     if (id === undefined) return
@@ -113,8 +113,8 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
 
 const schedules = fc.array(fc.nat({ max: 255 }), { maxLength: 60 })
 
-describe('the tie of two openings', () => {
-  test('whatever happened before, both sides end with the same link', () => {
+describe('simultaneous-open tie-breaking', () => {
+  test('both sides converge on the same link under any schedule', () => {
     fc.assert(
       fc.property(schedules, choices => {
         const [a, b] = run(answerOpen, choices)
@@ -126,14 +126,14 @@ describe('the tie of two openings', () => {
   })
 
   test.each<[string, Rule]>([
-    ['takes every opening', () => 'accept'],
-    ['never gives up the link it has', (_open, current) => (current === undefined ? 'accept' : 'refuse')],
+    ['accepts every open', () => 'accept'],
+    ['never replaces an existing link', (_open, current) => (current === undefined ? 'accept' : 'refuse')],
     [
       'breaks ties by id alone',
       (open, current, opening) =>
         (current !== undefined || opening !== undefined) && open.self < open.peer ? 'refuse' : 'accept',
     ],
-  ])('a rule that %s is found out', (_name, rule) => {
+  ])('the model check catches a faulty rule that %s', (_name, rule) => {
     const result = fc.check(
       fc.property(schedules, choices => {
         const [a, b] = run(rule, choices)
@@ -144,7 +144,7 @@ describe('the tie of two openings', () => {
     expect(result.failed).toBe(true)
   })
 
-  test('the new process of a peer gets its link, whatever we believe of the old one', () => {
+  test('accepts a link from a restarted peer despite a stale link or pending open', () => {
     const open = { self: A, peer: B, boot: 'second', after: [] }
     expect(answerOpen(open, { id: 'old', boot: 'first' }, undefined)).toBe('accept')
     expect(answerOpen(open, undefined, { boot: 'first' })).toBe('accept')

@@ -39,7 +39,7 @@ afterEach(async () => {
   await Promise.all(ends.splice(0).map(end => end()))
 })
 
-/** A plain libp2p node that is no daemon, and every byte that it is sent after noise. */
+/** A plain libp2p node that records every byte it receives after the Noise handshake. */
 interface Stranger {
   readonly key: KeyPair
   readonly libp2p: Libp2p
@@ -78,7 +78,7 @@ async function stranger(): Promise<Stranger> {
       },
     ],
   })
-  // Whatever it is offered, it takes.
+  // Accepts every protocol.
   for (const protocol of PROTOCOLS) await libp2p.handle(protocol, ({ stream }) => void drain(stream))
   ends.push(() => libp2p.stop())
   return { key, libp2p, received: () => Buffer.concat(received) }
@@ -88,7 +88,7 @@ async function drain(stream: Stream): Promise<void> {
   try {
     for await (const _bytes of stream.source);
   } catch {
-    // Reset, as it should be.
+    // A reset is expected.
   }
 }
 
@@ -122,7 +122,7 @@ async function talkingPair(): Promise<readonly [Libp2pMember, Libp2pMember]> {
   return [a, b]
 }
 
-/** Everything that would tell a stranger something of the fleet. */
+/** Byte strings that must not leak to a non-member. */
 function telling(...members: readonly Libp2pMember[]): readonly Buffer[] {
   return [
     Buffer.from(SECRET),
@@ -147,7 +147,7 @@ const learned = (stranger: Stranger, secrets: readonly Buffer[]) =>
 const closed = (connection: Connection) =>
   eventually('the stranger to be cut off', () => connection.status !== 'open', { everyMs: 20 })
 
-/** Passes admission on a raw connection, as a member that means harm would. */
+/** Runs the admission handshake on a raw connection, as a malicious member would. */
 async function admit(from: Stranger, to: Libp2pMember, fleet: string): Promise<Connection> {
   const connection = await from.libp2p.dial(multiaddr(to.addresses[0]!))
   const self = nodeIdOf(from.key.publicKey)
@@ -157,8 +157,8 @@ async function admit(from: Stranger, to: Libp2pMember, fleet: string): Promise<C
   return connection
 }
 
-describe('a stranger', () => {
-  test('that dials and asks for everything learns nothing and is cut off', async () => {
+describe('non-member peers', () => {
+  test('disconnects a non-member that tries every protocol and leaks no fleet data', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await raw.libp2p.dial(multiaddr(a.addresses[0]!))
@@ -181,7 +181,7 @@ describe('a stranger', () => {
     expect(a.events.heardFrom).toEqual(new Set([b.id]))
   })
 
-  test('that is dialled is shown a proof that it cannot use, and nothing else', async () => {
+  test('sends only a nonce and a proof when dialling a non-member', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     let shown = 0
@@ -202,7 +202,7 @@ describe('a stranger', () => {
     expect(learned(raw, telling(b))).toEqual([])
   })
 
-  test('of another fleet that speaks our protocol learns nothing', async () => {
+  test('leaks no fleet data to a member of another fleet', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     await expect(admit(raw, a, 'another-fleet')).rejects.toThrow()
@@ -210,16 +210,16 @@ describe('a stranger', () => {
     expect(learned(raw, telling(b))).toEqual([])
   })
 
-  test('that knows the fleet id and has no certificate is shown no certificate', async () => {
+  test('does not reveal a certificate to a rejected peer that knows the fleet id', async () => {
     const [a, b] = await talkingPair()
-    a.admission.revoked.add(b.id) // so that b's certificate counts for nothing
+    a.admission.revoked.add(b.id) // Invalidates b's certificate.
     const raw = await stranger()
     a.admission.revoked.add(nodeIdOf(raw.key.publicKey))
     await expect(admit(raw, a, FLEET)).rejects.toThrow()
     expect(learned(raw, telling())).toEqual([])
   })
 
-  test('would be found out by this test if it learned anything', async () => {
+  test('the leak check detects fleet data sent to an admitted peer (positive control)', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await admit(raw, a, FLEET)
@@ -232,8 +232,8 @@ describe('a stranger', () => {
   })
 })
 
-describe('a member that sends garbage', () => {
-  test('on its link loses its connection, and nobody else is disturbed', async () => {
+describe('malformed input from peers', () => {
+  test('disconnects a member that sends an oversized link frame and keeps other links', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await admit(raw, a, FLEET)
@@ -255,7 +255,7 @@ describe('a member that sends garbage', () => {
     expect(a.network.links()).toEqual([b.id])
   })
 
-  test.each(PROTOCOLS.slice(0, 4))('on %s disturbs nobody', async protocol => {
+  test.each(PROTOCOLS.slice(0, 4))('random bytes on %s do not disrupt other members', async protocol => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await admit(raw, a, FLEET)
@@ -273,7 +273,7 @@ describe('a member that sends garbage', () => {
     expect(a.network.links()).toContain(b.id)
   })
 
-  test('before it is admitted, or on the bare socket, disturbs nobody', async () => {
+  test('random bytes before admission or on the raw socket do not disrupt members', async () => {
     const [a, b] = await talkingPair()
     const raw = await stranger()
     const connection = await raw.libp2p.dial(multiaddr(a.addresses[0]!))

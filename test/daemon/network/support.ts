@@ -4,10 +4,10 @@ import { type Address, generateKeyPair, type KeyPair, type NodeId, nodeIdOf } fr
 
 export const quiet = pino({ level: process.env.TEST_LOG ?? 'silent' })
 
-/** Bytes that no stranger may ever see, in every certificate of these tests. */
+/** A marker in every test certificate, which must never reach a non-member. */
 export const SECRET = 'CERTIFICATE-OF'
 
-/** The admission of a test fleet: a certificate names fleet and node, and is taken unless the node is put out. */
+/** Test admission: a certificate names the fleet and the node, and is accepted unless the node is revoked. */
 export interface TestAdmission extends Admission {
   fleet: string | undefined
   readonly revoked: Set<NodeId>
@@ -31,14 +31,14 @@ export function admissionOf(key: KeyPair, fleet: string | undefined): TestAdmiss
   return admission
 }
 
-/** Events as they came. */
+/** Records network events in order. */
 export interface Recorder extends NetworkEvents {
   readonly links: string[]
   readonly frames: { peer: NodeId; text: string }[]
   readonly gossiped: { topic: Topic; text: string; from: NodeId }[]
   readonly heardFrom: Set<NodeId>
   readonly found: { peer: NodeId; addresses: readonly Address[] }[]
-  /** The latest of what `moved` told. */
+  /** The addresses from the latest `moved` event. */
   addresses: readonly Address[]
   verdict: GossipVerdict
 }
@@ -70,6 +70,6 @@ export function recorder(): Recorder {
 
 export const bytes = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text))
 export const text = (data: Uint8Array): string => Buffer.from(data).toString()
-/** Ends a broken run; no good one comes near it. */
+/** A timeout that only a failing test reaches. */
 export const soon = (): AbortSignal => AbortSignal.timeout(20_000)
 export { generateKeyPair }

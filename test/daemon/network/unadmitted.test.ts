@@ -20,7 +20,7 @@ async function sizesOf(source: AsyncIterable<{ byteLength: number }>): Promise<n
   return sizes
 }
 
-test('input within the limit arrives whole, in small steps', async () => {
+test('delivers input within the pre-admission limit in pieces of up to 256 bytes', async () => {
   expect(await sizesOf(metered(piecesOf(600, 12), 612, () => {}).source)).toEqual([256, 256, 88, 12])
 })
 
@@ -33,7 +33,7 @@ test.each([
   expect(abort).toHaveBeenCalledOnce()
 })
 
-test('lifting the limit in the middle of a piece loses nothing', async () => {
+test('loses no data when the byte limit is lifted mid-buffer', async () => {
   const { source, lift } = metered(piecesOf(600, 100_000), 612, () => {})
   await source.next()
   lift()
