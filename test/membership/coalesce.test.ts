@@ -13,7 +13,7 @@ const arrivals = fc.array(
   { maxLength: 60 },
 )
 
-/** Runs a schedule of arrivals, looking whenever something is due. Gives each handing on with its time. */
+/** Runs a schedule of arrivals, flushing whenever a batch is due. Returns each batch with its time. */
 function play(coalescer: Coalescer<Item>, schedule: readonly { gap: number; key: string }[]) {
   const handed: { at: number; items: Item[] }[] = []
   const given: { at: number; item: Item }[] = []
@@ -34,7 +34,7 @@ function play(coalescer: Coalescer<Item>, schedule: readonly { gap: number; key:
   return { handed, given }
 }
 
-test('each handing on has exactly the last of each key since the one before, in the order they came', () => {
+test('each batch holds the latest item per key, in arrival order', () => {
   fc.assert(
     fc.property(arrivals, schedule => {
       const { handed, given } = play(
@@ -54,7 +54,7 @@ test('each handing on has exactly the last of each key since the one before, in 
   )
 })
 
-test('nothing waits longer than the period, or than the quiet behind it', () => {
+test('flushes after the coalesce period or the quiescent period, whichever ends first', () => {
   fc.assert(
     fc.property(arrivals, schedule => {
       const { handed, given } = play(
@@ -71,7 +71,7 @@ test('nothing waits longer than the period, or than the quiet behind it', () => 
   )
 })
 
-test('a member that failed and came back within the period is told of as joined, and never again', () => {
+test('coalesces a failure and a rejoin into a single join event', () => {
   const coalescer = createCoalescer<{ event: string; id: string }>(({ id }) => id, { ...COALESCE, merge: lastOfMember })
   coalescer.add(millis(0), { event: 'failed', id: 'x' })
   coalescer.add(millis(500), { event: 'join', id: 'x' })
@@ -80,7 +80,7 @@ test('a member that failed and came back within the period is told of as joined,
   expect(coalescer.due(millis(10_000))).toEqual([{ event: 'update', id: 'y' }])
 })
 
-test('an update does not hide the join before it, and brings the newer view', () => {
+test('coalesces a join and an update into a join with the newer data', () => {
   const coalescer = createCoalescer<{ event: string; id: string; view: number }>(({ id }) => id, {
     ...COALESCE,
     merge: lastOfMember,
@@ -90,7 +90,7 @@ test('an update does not hide the join before it, and brings the newer view', ()
   expect(coalescer.flush()).toEqual([{ event: 'join', id: 'x', view: 2 }])
 })
 
-test('more keys than are gathered at most make all of them be handed on', () => {
+test('flushes early when the key limit is exceeded', () => {
   const coalescer = createCoalescer<string>(key => key, COALESCE)
   for (let index = 0; index < 4_096; index++) expect(coalescer.add(millis(0), `k${index}`)).toEqual([])
   expect(coalescer.add(millis(0), 'one more')).toHaveLength(4_096)

@@ -3,7 +3,7 @@ import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0 } from '.
 
 const [a, b] = [nodeNumber(1), nodeNumber(2)]
 
-/** A machine at which `a` is failed: both others suspect it. */
+/** A machine that lists `a` as failed. */
 function failed() {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a) })
@@ -14,7 +14,7 @@ function failed() {
   return at
 }
 
-test('a member that is failed is left once it is dismissed, and listed no more once it is pruned', () => {
+test('force-leave marks a failed member as left, and prune removes it', () => {
   const at = failed()
   expect(eventsOf(at.hear({ kind: 'dismissal', statement: dismissal(a) }), a)).toEqual(['leave'])
   expect(at.status(a)).toBe('left')
@@ -24,7 +24,7 @@ test('a member that is failed is left once it is dismissed, and listed no more o
   expect(at.machine.invariants()).toEqual([])
 })
 
-test('late words about one that was pruned do not bring it back, and a newer one of its own does', () => {
+test('a pruned member rejoins on a newer record but not on stale gossip', () => {
   const at = failed()
   at.hear({ kind: 'dismissal', statement: dismissal(a, { prune: true }) })
   at.hear({ kind: 'record', statement: record(a) })
@@ -37,7 +37,7 @@ test('late words about one that was pruned do not bring it back, and a newer one
   expect(at.machine.invariants()).toEqual([])
 })
 
-test('one that lives is not dismissed, whoever says it', () => {
+test('ignores a force-leave of a live member', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a) })
   at.hear({ kind: 'record', statement: record(b) })
@@ -46,7 +46,7 @@ test('one that lives is not dismissed, whoever says it', () => {
   expect(at.give({ type: 'dismiss', node: a, prune: true }).filter(({ type }) => type === 'publish')).toEqual([])
 })
 
-test('a dismissal of ourselves is answered with a newer record', () => {
+test('refutes a force-leave of the local node with a newer record', () => {
   const at = bench()
   const before = at.machine.member(at.self)!
   at.now += 1_000
@@ -56,13 +56,13 @@ test('a dismissal of ourselves is answered with a newer record', () => {
   ]
   expect(effects.some(({ type }) => type === 'publish')).toBe(true)
   expect(at.status(at.self)).toBe('alive')
-  // One of a goodbye that was never said needs a new epoch to be above it.
+  // Refuting a dismissal that claims the node has left takes a new epoch.
   at.hear({ kind: 'dismissal', statement: dismissal(at.self, { epoch: before.epoch, seq: 2, presence: 'left' }) })
   at.pass(1_000)
   expect(at.machine.member(at.self)!.epoch).toBe(before.epoch + 1)
 })
 
-test('one that said goodbye is pruned too, and its next life is a member again', () => {
+test('a member that left can be pruned and rejoins with a new epoch', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { seq: 2, presence: 'left' }) })
   expect(at.status(a)).toBe('left')
@@ -74,7 +74,7 @@ test('one that said goodbye is pruned too, and its next life is a member again',
   expect(at.status(a)).toBe('alive')
 })
 
-test('an intermittent member that is overdue can be dismissed, and is alive again when it is heard', () => {
+test('an overdue intermittent member can be force-left and rejoins with a newer record', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { class: 'intermittent', contactDeadline: 600_000 }) })
   at.pass(1_200_000)

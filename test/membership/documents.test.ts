@@ -6,7 +6,7 @@ import { bench, nodeNumber, record } from './support.ts'
 
 const [A, B] = [nodeNumber(1), nodeNumber(2)]
 const signed = encode(['an order', 1])
-/** The same word under one signature or another. */
+/** The same statement with different signatures. */
 const under = (signature: number): Uint8Array =>
   encodeDocument('plan', encode([signed, [[new Uint8Array(32).fill(signature), new Uint8Array(64)]]]))
 const [good, varied, forged] = [under(1), under(2), under(3)]
@@ -26,7 +26,7 @@ function linked() {
   return { one, frame }
 }
 
-test("an operator's word under other signatures is no second document", () => {
+test('deduplicates documents that differ only in their signatures', () => {
   const { one } = linked()
   expect(one.hear({ kind: 'document', bytes: good })).toContainEqual({ type: 'document', bytes: good })
   expect(one.hear({ kind: 'document', bytes: varied })).not.toContainEqual({ type: 'document', bytes: varied })
@@ -34,7 +34,7 @@ test("an operator's word under other signatures is no second document", () => {
   expect(one.machine.stats()).toMatchObject({ documents: 1, documentBytes: good.byteLength })
 })
 
-test('who sends a forgery in its place is not asked again for a while, and everybody else is', () => {
+test('requests a document from other peers after one peer sends a forgery', () => {
   const { frame } = linked()
   const offer: Frame = { type: 'offer', members: [], documents: [documentId(good)] }
   const want = { type: 'want', members: [], documents: [documentId(good)] }
@@ -50,7 +50,7 @@ test('who sends a forgery in its place is not asked again for a while, and every
   })
 })
 
-test('another policy lets it ask again at once for what was not to be believed, and compare with somebody soon', () => {
+test('a policy change allows refetching rejected documents and triggers a sync', () => {
   const { one, frame } = linked()
   const offer: Frame = { type: 'offer', members: [], documents: [documentId(good)] }
   const want = { type: 'want', members: [], documents: [documentId(good)] }

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
-// What one member that was taken over can say of others.
+// False claims by a compromised member about other members.
 
 test.each(['suspicion', 'dismissal'] as const)(
-  'a %s of a version that never was drives nobody on, and the next true one is refuted',
+  'ignores a %s of a nonexistent incarnation and still refutes a real suspicion',
   kind => {
     const one = bench()
     const liar = nodeNumber(1)

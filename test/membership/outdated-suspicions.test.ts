@@ -5,7 +5,7 @@ import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
 const [self, peer] = [nodeNumber(0), nodeNumber(1)]
 
-/** The records of ourselves that a frame of claims of this epoch and seq about us is answered with. */
+/** The records that the node sends back to a peer that syncs a claim about this incarnation of it. */
 function answers(kind: 'suspicion' | 'dismissal', version: { epoch: number; seq: number }): Uint8Array[] {
   const statement = kind === 'suspicion' ? suspicion(self, version) : dismissal(self, version)
   const heard = (kind === 'suspicion' ? { kind, statement, observer: peer } : { kind, statement }) as VerifiedStatement
@@ -22,12 +22,12 @@ const recordsIn = (effect: MembershipEffect): Uint8Array[] => {
 }
 
 test.each(['suspicion', 'dismissal'] as const)(
-  'who shows us a %s of a version that we have replaced is given our record, which it has missed',
+  'sends the current record to a peer that has a %s of an old incarnation',
   kind => {
     expect(answers(kind, { epoch: 1, seq: 9 })).toHaveLength(1)
   },
 )
 
-test('a suspicion of what we said last is refuted to everybody, and not to who brought it alone', () => {
+test('sends no direct reply to a suspicion of the current incarnation', () => {
   expect(answers('suspicion', { epoch: 2, seq: 1 })).toEqual([])
 })

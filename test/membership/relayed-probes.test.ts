@@ -5,10 +5,10 @@ import { decodeGossip, type Frame } from '../../membership/state/frames.ts'
 import { type Coordinate, decode, LIMITS, packCoordinate, unpackCoordinate, type Vitals } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
 
-// What one machine says on its links when probes are asked of it, and what it learns from the answers.
+// How one node handles direct and indirect probes, and the coordinates that it learns from acks.
 
 const [PEER, SUBJECT] = [nodeNumber(1), nodeNumber(2)]
-/** Numbers that a single holds exactly. */
+/** Values that are exact in single precision. */
 const place: Coordinate = { vector: [0.0078125, 0, 0, 0, 0, 0, 0, 0], error: 0.25, adjustment: 0, height: 0.0078125 }
 
 const known = (...links: (typeof PEER)[]): Bench => {
@@ -22,13 +22,13 @@ const frames = (effects: readonly MembershipEffect[], peer: typeof PEER): Frame[
 const hear = (one: Bench, peer: typeof PEER, frame: Frame): MembershipEffect[] =>
   one.give({ type: 'frame', peer, frame })
 
-test('a probe is answered at once, with where this node stands', () => {
+test('acks a probe immediately with the local coordinate', () => {
   const one = known(PEER)
   const [answer] = frames(hear(one, PEER, { type: 'probe', serial: 9 }), PEER)
   expect(answer).toMatchObject({ type: 'ack', serial: 9, coordinate: { error: 1.5 } })
 })
 
-test('a relayed probe reaches its subject, and its answer goes back under the serial of whoever asked', () => {
+test("forwards an indirect probe and returns the ack with the requester's serial", () => {
   const one = known(PEER, SUBJECT)
   const [probe] = frames(hear(one, PEER, { type: 'relay', serial: 5, subject: SUBJECT }), SUBJECT)
   expect(probe).toMatchObject({ type: 'probe' })
@@ -37,7 +37,7 @@ test('a relayed probe reaches its subject, and its answer goes back under the se
   expect(frames(effects, PEER)).toContainEqual({ type: 'relayed', serial: 5, alive: true })
 })
 
-test('a subject that this node has no link to, or that does not answer, is told as not reached', () => {
+test('nacks an indirect probe if the subject is not linked or does not reply', () => {
   const unlinked = known(PEER)
   expect(frames(hear(unlinked, PEER, { type: 'relay', serial: 5, subject: SUBJECT }), PEER)).toContainEqual({
     type: 'relayed',
@@ -49,7 +49,7 @@ test('a subject that this node has no link to, or that does not answer, is told 
   expect(frames(silent.pass(450), PEER)).toContainEqual({ type: 'relayed', serial: 6, alive: false })
 })
 
-test('an answer gives a round trip and a place, at both ends', () => {
+test("an ack records the peer's RTT and coordinate and updates the local coordinate", () => {
   const one = known(PEER)
   expect(one.machine.member(PEER)).toMatchObject({ rttMs: null, coordinate: null })
   let serial: number | undefined
@@ -64,7 +64,7 @@ test('an answer gives a round trip and a place, at both ends', () => {
   expect(one.machine.member(one.self)!.coordinate!.error).toBeLessThan(1.5)
 })
 
-test('a place that a member says in its vitals is known to those who never measured it, and one that it left out is kept', () => {
+test('learns a coordinate from a health report and keeps it if a later report omits it', () => {
   const one = known()
   one.hear({ kind: 'vitals', statement: vitals(SUBJECT, { coordinate: packCoordinate(place) }) })
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
@@ -72,7 +72,7 @@ test('a place that a member says in its vitals is known to those who never measu
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
 })
 
-test('some seconds after the first measurement the whole fleet is told where this node stands, and then there is quiet', () => {
+test('gossips the local coordinate only a few times, after an initial delay', () => {
   const one = known(PEER)
   const said: number[] = []
   for (let tick = 0; tick < 60_000; tick += 10) {
@@ -82,7 +82,7 @@ test('some seconds after the first measurement the whole fleet is told where thi
         one.now += 4
         effects.push(...hear(one, PEER, { type: 'ack', serial: frame.serial, coordinate: place }))
       }
-    // A beat, so that the peer is never doubted.
+    // A heartbeat, so the peer is never suspected.
     if (tick % 500 === 0) effects.push(...one.give({ type: 'heard', peer: PEER }))
     for (const effect of effects) {
       if (effect.type !== 'publish') continue

@@ -3,7 +3,7 @@ import { bench, eventsOf, nodeNumber, record, suspicion } from './support.ts'
 
 const [subject, observer] = [nodeNumber(1), nodeNumber(2)]
 
-test('what was failed by the word of one that is revoked since is alive again, as it is to those who never took that word', () => {
+test('revives a failed member when the only observer that suspected it is revoked', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(subject) })
   at.hear({ kind: 'record', statement: record(observer) })

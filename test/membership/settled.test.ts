@@ -8,7 +8,7 @@ test.each([
   [0, 1],
   [1, 1],
   [2, 0],
-])('where %i others were refused by a host, a third says so %i times', (others, times) => {
+])('after %i other observers report a refused dial, publishes %i further suspicions', (others, times) => {
   const at = bench()
   for (const node of [subject, ...observers]) at.hear({ kind: 'record', statement: record(node) })
   at.give({ type: 'linkUp', peer: subject })

@@ -28,7 +28,7 @@ import {
   type Vitals,
 } from '../../protocol/index.ts'
 
-/** Statements that nobody signed: the machine is only ever given what was verified, so it does not look. */
+/** Test statements are unsigned: the machine receives only verified input and checks no signatures. */
 export const T0 = 1_750_000_000_000
 
 export const nodeNumber = (index: number): NodeId =>
@@ -87,7 +87,7 @@ export const suspicion = (subject: NodeId, change: Partial<Suspicion> = {}, cloc
 export const dismissal = (subject: NodeId, change: Partial<Dismissal> = {}): Statement<Dismissal> =>
   unsigned(DISMISSAL, { subject, epoch: 1, seq: 1, presence: 'here', prune: false, ...change })
 
-/** One machine whose inputs are given by hand, and what it did about them. */
+/** A membership state machine that the test drives step by step. */
 export interface Bench {
   readonly machine: Membership
   readonly self: NodeId

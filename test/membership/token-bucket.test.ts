@@ -7,7 +7,7 @@ import { bench, nodeNumber, record, T0 } from './support.ts'
 
 const A = nodeNumber(1)
 
-test('in no stretch of time is more taken than the burst and what has come since, and what is not taken costs nothing', () => {
+test('never grants more than burst plus refill, and take agrees with readyAt', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ wait: fc.nat(400), amount: fc.integer({ min: 1, max: 4 }) }), {
@@ -35,7 +35,7 @@ test('in no stretch of time is more taken than the burst and what has come since
       },
     ),
     {
-      // Of fractions that had been added up, 1 less a rounding error was left: ready, and not to be had.
+      // Summed fractions can fall just short of 1, which must not make readyAt and take disagree.
       examples: [
         [[0, 375, 266, 172, 104, 348, 303, 137, 45, 0].map((wait, nth) => ({ wait, amount: nth === 0 ? 2 : 1 }))],
       ],
@@ -43,7 +43,7 @@ test('in no stretch of time is more taken than the burst and what has come since
   )
 })
 
-test('who waits until it is ready gets all it asks for', () => {
+test('take always succeeds at the time that readyAt returns', () => {
   const bucket = createTokenBucket(4, 4)
   let now = T0
   for (let times = 0; times < 50; times++) {
@@ -53,7 +53,7 @@ test('who waits until it is ready gets all it asks for', () => {
   expect(now - T0).toBeGreaterThan(30_000)
 })
 
-test('a neighbour that floods its link with digests is answered now and then', () => {
+test('rate-limits replies to a neighbour that floods digests', () => {
   const one = bench()
   one.hear({ kind: 'record', statement: record(A) })
   one.give({ type: 'linkUp', peer: A })

@@ -16,7 +16,7 @@ function storm(it: Bench): void {
   for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: vitals(NOISY, { seq: ++seq }) })
 }
 
-test('a new link is compared over at once, and in turmoil when that is over', () => {
+test('syncs over a new link immediately, or after a gossip storm ends', () => {
   expect(sentTo(PEER, bench().give({ type: 'linkUp', peer: PEER }))).toEqual(['digest'])
   const it = bench()
   storm(it)
@@ -24,7 +24,7 @@ test('a new link is compared over at once, and in turmoil when that is over', ()
   expect(sentTo(PEER, it.pass(1_500))).toEqual(['digest'])
 })
 
-test('who keeps up turmoil does not keep a link from being compared over before it is given up', () => {
+test('syncs over a new link within its grace period despite a continuous gossip storm', () => {
   const it = bench()
   storm(it)
   const effects = it.give({ type: 'linkUp', peer: PEER })
@@ -35,7 +35,7 @@ test('who keeps up turmoil does not keep a link from being compared over before 
   expect(sentTo(PEER, effects)).toContain('digest')
 })
 
-test('a node that catches up leaves the first digests of a link unanswered, and no others', () => {
+test('a node that is catching up ignores only the first digest on a link', () => {
   const it = bench()
   for (const peer of [PEER, NOISY]) it.give({ type: 'linkUp', peer })
   const invented = (index: number): Key => ({

@@ -6,7 +6,7 @@ import { bench, record, T0, vitals } from './support.ts'
 const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'duplicateIdentity')
 const ELSEWHERE = ['/ip4/10.0.0.77/tcp/7946' as Address]
 
-test('who goes on from the epoch that we went to, again and again, is a twin; we outdo it all the same', () => {
+test('reports a duplicate identity after repeated epoch conflicts and keeps refuting', () => {
   const at = bench()
   const hear = (epoch: number, seq = 1) => {
     at.pass(2_000)
@@ -15,13 +15,13 @@ test('who goes on from the epoch that we went to, again and again, is a twin; we
   expect(hear(3)).toEqual([])
   expect(hear(5)).toEqual([])
   expect(hear(7)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
-  // In step with us, it goes to the same epoch as we do.
+  // The duplicate moves to the same epoch as this node.
   expect(hear(8, 9)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
   at.pass(2_000)
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
 
-test('vitals tell of one too, though not of where it is, and late ones of its last epoch change nothing', () => {
+test('detects a duplicate identity from health reports, counting each epoch once', () => {
   const at = bench()
   const hear = (epoch: number) => {
     at.pass(2_000)
@@ -33,10 +33,10 @@ test('vitals tell of one too, though not of where it is, and late ones of its la
   ])
 })
 
-test('what an earlier life said, which the directory does not know because it is an old copy, is of no twin', () => {
+test('does not mistake its own earlier records for a duplicate after a backup restore', () => {
   const at = bench()
   at.pass(5_000)
-  // However its clock went: a board without a battery boots in the past, and one that was ahead was set.
+  // Timestamps prove nothing: a board without a battery boots in the past, and a fast clock may have been corrected.
   for (const [epoch, clock] of [
     [3, T0 - 60_000],
     [7, T0 + 200_000],
@@ -47,7 +47,7 @@ test('what an earlier life said, which the directory does not know because it is
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
 
-test('the record reports a duplicate until it has been silent for three minutes', () => {
+test('clears the duplicate flag after the duplicate is silent for three minutes', () => {
   const at = bench()
   for (const epoch of [3, 5, 7]) {
     expect(at.machine.member(at.self)!.duplicated).toBe(false)
@@ -60,7 +60,7 @@ test('the record reports a duplicate until it has been silent for three minutes'
   expect(at.machine.member(at.self)!.duplicated).toBe(false)
 })
 
-test('neither is an echo of what this life said itself', () => {
+test('does not mistake an echo of its own record for a duplicate', () => {
   const at = bench()
   const { epoch } = at.machine.member(at.self)!
   at.pass(5_000)

@@ -7,14 +7,14 @@ import { T0 } from '../support.ts'
 const at = (seconds: number): Coordinate => ({ ...ORIGIN, error: 0.2, vector: [seconds, 0, 0, 0, 0, 0, 0, 0] })
 const time = (seconds: number) => millis(T0 + 1_000 * seconds)
 
-test('nothing is said before something is known', () => {
+test('publishes no coordinate before the first measurement', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), ORIGIN)
   expect(where.due(time(3_600))).toBe(false)
   expect(where.publish(time(3_600))).toBeUndefined()
 })
 
-test('the first place is said ten seconds after it is known', () => {
+test('publishes the first coordinate after ten seconds', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), at(0.001))
   expect(where.due(time(9))).toBe(false)
@@ -23,7 +23,7 @@ test('the first place is said ten seconds after it is known', () => {
   expect(where.due(time(10))).toBe(false)
 })
 
-test('a node that stays where it said it is says nothing more', () => {
+test('does not republish a stable coordinate', () => {
   const where = createCoordinatePublisher()
   where.moved(time(0), at(0.001))
   where.publish(time(5))
@@ -33,7 +33,7 @@ test('a node that stays where it said it is says nothing more', () => {
   }
 })
 
-test('one that never comes to rest speaks more and more seldom, down to once an hour', () => {
+test('backs off to hourly publishing for a coordinate that keeps jittering', () => {
   const where = createCoordinatePublisher()
   const said: number[] = []
   for (let second = 0; second < 24 * 3_600; second += 10) {
@@ -49,7 +49,7 @@ test('one that never comes to rest speaks more and more seldom, down to once an 
   expect(gaps.at(-1)).toBeGreaterThanOrEqual(3_600)
 })
 
-test('a jump is told after a minute, however long nothing was', () => {
+test('publishes a large coordinate change after a minute, regardless of backoff', () => {
   const where = createCoordinatePublisher()
   for (let second = 0; second < 40_000; second += 10) {
     where.moved(time(second), at(second % 20 === 0 ? 0.001 : 0.003))
@@ -61,7 +61,7 @@ test('a jump is told after a minute, however long nothing was', () => {
   expect(where.due(time(40_060))).toBe(true)
 })
 
-test('a fleet whose coordinates all keep jumping publishes at most one in ten seconds', () => {
+test('limits coordinate updates to one per ten seconds across the fleet', () => {
   const members = 100
   const publisher = createCoordinatePublisher(() => members)
   publisher.moved(time(0), at(0.001))

@@ -44,7 +44,7 @@ function learn(truth: Truth, seed: number): { average: number; largest: number }
   return { average: errors.reduce((sum, each) => sum + each, 0) / errors.length, largest: Math.max(...errors) }
 }
 
-// The worlds and the bounds of Serf's own performance tests, which use one seed; over several the worst may be a few times that.
+// Topologies and bounds from Serf's performance tests. Serf uses one seed; other seeds can be a few times worse.
 describe.each([
   ['a line of 10, 10 ms apart', () => world(10, (i, j) => 10 * (j - i)), 0.0031, 0.013],
   [
@@ -61,7 +61,7 @@ describe.each([
     0.33,
   ],
 ])('%s', (_name, make, average, largest) => {
-  test('is learned within the bounds that Serf holds, in the median of five seeds', () => {
+  test("converges to within 25% of Serf's error bounds in the median of five seeds", () => {
     const runs = [1, 2, 3, 4, 5].map(seed => learn(make(seededRandom(seed)), seed))
     const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[2]!
     expect(median(runs.map(run => run.average))).toBeLessThanOrEqual(1.25 * average)
@@ -71,7 +71,7 @@ describe.each([
 })
 
 const anyNumber = fc.oneof(fc.double(), fc.double({ min: -20, max: 20 }))
-/** What a peer may claim: anything at all. */
+/** Arbitrary coordinates from a malicious peer. */
 const hostile: fc.Arbitrary<Coordinate> = fc.record({
   vector: fc.array(anyNumber, { minLength: 7, maxLength: 9 }),
   error: fc.oneof(anyNumber, fc.constant(0)),
@@ -93,7 +93,7 @@ const claim = fc.tuple(
 const movedBy = (a: Coordinate, b: Coordinate): number =>
   Math.hypot(...a.vector.map((value, index) => value - b.vector[index]!)) + Math.abs(a.height - b.height)
 
-test('whatever peers claim, the coordinate stays in its range and the estimates are numbers', () => {
+test('keeps the coordinate in range and estimates finite for any peer input', () => {
   fc.assert(
     fc.property(fc.array(claim, { maxLength: 60 }), fc.integer(), (claims, seed) => {
       const node = createCoordinates(seededRandom(seed))
@@ -110,21 +110,21 @@ test('whatever peers claim, the coordinate stays in its range and the estimates 
   )
 })
 
-test('one measurement moves the node by no more than a quarter of the round trip, or of 50 ms, whatever the peer claims', () => {
+test('bounds how far a single measurement can move the coordinate', () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(inRange, fc.double({ min: 0, max: 5, noNaN: true })), { maxLength: 30 }), claims => {
       const node = createCoordinates(seededRandom(1))
       for (const [index, [theirs, rtt]] of claims.entries()) {
         const before = node.own
         node.observe(nodeNumber(index), theirs, rtt)
-        // Gravity adds (10 / 150)^2 at most, and only so far out.
+        // Gravity adds at most (10 / 150)^2, and only at the edge of the range.
         expect(movedBy(before, node.own)).toBeLessThanOrEqual(0.05 / 4 + 0.001)
       }
     }),
   )
 })
 
-test('one liar among five leaves a fleet on a LAN with estimates that are off by milliseconds, not seconds', () => {
+test('keeps LAN estimates under 150 ms when a fifth of samples come from a lying peer', () => {
   const random = seededRandom(3)
   const honest = Array.from({ length: 8 }, (_, i) => createCoordinates(seededRandom(i)))
   const lie: Coordinate = { vector: Array.from({ length: 8 }, () => 10), error: 0, adjustment: 10, height: 10 }
@@ -140,23 +140,23 @@ test('one liar among five leaves a fleet on a LAN with estimates that are off by
 
 test.each([
   ['a negative round trip', -1],
-  ['one over ten seconds', 10_001],
-  ['one that is no number', Number.NaN],
-  ['an endless one', Number.POSITIVE_INFINITY],
-])('%s is not believed', (_what, rtt) => {
+  ['a round trip over ten seconds', 10_001],
+  ['a round trip of NaN', Number.NaN],
+  ['an infinite round trip', Number.POSITIVE_INFINITY],
+])('ignores %s', (_what, rtt) => {
   const node = createCoordinates(seededRandom(1))
   expect(node.observe(nodeNumber(1), ORIGIN, rtt)).toBe(false)
   expect(node).toMatchObject({ own: ORIGIN, observations: 0 })
 })
 
-test('a node has no place before it has measured one, and one afterwards', () => {
+test('a node has a usable coordinate only after its first measurement', () => {
   const node = createCoordinates(seededRandom(1))
   expect(isPlaced(node.own)).toBe(false)
   node.observe(nodeNumber(1), ORIGIN, 10)
   expect(isPlaced(node.own)).toBe(true)
 })
 
-test('one late answer of a peer moves nobody: the median of the last three counts', () => {
+test('filters out an RTT outlier with the median of the last three samples', () => {
   const settled = (last: number): Coordinate => {
     const node = createCoordinates(seededRandom(1))
     const there: Coordinate = { ...ORIGIN, vector: [0.01, 0, 0, 0, 0, 0, 0, 0], error: 0.1 }
@@ -166,7 +166,7 @@ test('one late answer of a peer moves nobody: the median of the last three count
   expect(settled(3_000)).toEqual(settled(10))
 })
 
-test('a node that drifted out of range begins anew', () => {
+test('resets a coordinate that drifts out of range', () => {
   const node = createCoordinates(seededRandom(1))
   const edge: Coordinate = { vector: [5, 0, 0, 0, 0, 0, 0, 0], error: 0, adjustment: -10, height: 0 }
   for (let n = 0; node.resets === 0 && n < 10_000; n += 1) node.observe(nodeNumber(n % 3), edge, 10_000)
@@ -174,7 +174,7 @@ test('a node that drifted out of range begins anew', () => {
   expect(isSane(node.own)).toBe(true)
 })
 
-test('a packed coordinate comes out as it went in, to a single', () => {
+test('round-trips a packed coordinate at single precision', () => {
   fc.assert(
     fc.property(inRange, coordinate => {
       const bytes = packCoordinate(coordinate)
@@ -187,7 +187,7 @@ test('a packed coordinate comes out as it went in, to a single', () => {
   )
 })
 
-test('bytes from outside are a coordinate in range or nothing', () => {
+test('unpacks arbitrary bytes to a valid coordinate or undefined', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), bytes => {
       const coordinate = unpackCoordinate(bytes)

@@ -3,7 +3,7 @@ import type { MembershipEffect, MembershipInit, VerifiedStatement } from '../../
 import { DISMISSAL, type NodeId } from '../../../protocol/index.ts'
 import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0, unsigned, vitals } from '../support.ts'
 
-// Who is gone, over hours and days.
+// Members that are absent for hours or days.
 
 const HOUR = 3_600_000
 const DAY = 24 * HOUR
@@ -12,7 +12,7 @@ const ship: Partial<MembershipInit> = { record: record(nodeNumber(0), { class: '
 const tellsAnything = (effects: readonly MembershipEffect[]): boolean =>
   effects.some(each => each.type === 'send' && each.frame.type === 'items' && each.frame.items.length > 0)
 
-test('one that has left is listed for a day, and an old record does not bring it back for a week', () => {
+test('reaps a left member after a day and ignores its stale records for a week', () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { seq: 2, presence: 'left' }) })
   expect(eventsOf(at.pass(DAY - HOUR), a)).toEqual([])
@@ -25,7 +25,7 @@ test('one that has left is listed for a day, and an old record does not bring it
   expect(at.machine.record(a)).toBeUndefined()
 }, 60_000)
 
-test('a newcomer lists one that was dismissed just now, however long ago that one last said something', () => {
+test('a new node lists a recently force-left member even if its last record is old', () => {
   const heard: VerifiedStatement[] = [
     { kind: 'record', statement: record(a, {}, T0 - 10 * DAY) },
     { kind: 'suspicion', statement: suspicion(a, { evidence: 'refused' }, T0 - 2 * HOUR), observer: b },
@@ -38,7 +38,7 @@ test('a newcomer lists one that was dismissed just now, however long ago that on
   expect(at.machine.member(a)).toMatchObject({ status: 'left', since: T0 - HOUR })
 })
 
-test('the last beat of an intermittent member that was pruned does not bring it back, and a new record does', () => {
+test('a pruned intermittent member rejoins on a new record, not on a stale health report', () => {
   const at = bench()
   const intermittent = { class: 'intermittent', contactDeadline: 600_000 } as const
   at.hear({ kind: 'record', statement: record(a, intermittent) })
@@ -53,7 +53,7 @@ test.each([
   [HOUR, true],
   [DAY + HOUR, false],
 ])(
-  'an intermittent node that has reached nobody for %i ms still tells of whom it knew: %s',
+  'an intermittent node isolated for %i ms still shares its member records: %s',
   (away, tells) => {
     const at = bench(ship)
     for (const node of [a, b]) at.hear({ kind: 'record', statement: record(node) })
@@ -67,7 +67,7 @@ test.each([
   60_000,
 )
 
-test('among its own kind one that has been away for a day keeps its table, and tells only of those at hand', () => {
+test('after a day with only intermittent peers, shares only the records of linked members', () => {
   const at = bench(ship)
   const [self, c] = [nodeNumber(0), nodeNumber(3)]
   const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))
@@ -83,7 +83,7 @@ test('among its own kind one that has been away for a day keeps its table, and t
   expect(at.status(a)).toBe('alive')
 }, 60_000)
 
-test('one that has had a link all the time keeps its table', () => {
+test('an intermittent node that stays connected keeps its member table', () => {
   const at = bench(ship)
   for (const node of [a, b]) at.hear({ kind: 'record', statement: record(node) })
   at.give({ type: 'linkUp', peer: b })
@@ -92,7 +92,7 @@ test('one that has had a link all the time keeps its table', () => {
   expect([at.status(a), at.status(b)]).toEqual(['alive', 'alive'])
 }, 60_000)
 
-test('a new host with an old name is another member, and the old one stays failed', () => {
+test("treats a new host that reuses a failed member's name as a separate member", () => {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a, { name: 'web-1' }) })
   at.pass(120_000)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type Accrual, createAccrual } from '../../../membership/detector/accrual.ts'
 
-/** Goes through so many rounds, in each of which `late` of five subjects were missed and then heard. */
+/** Runs `rounds` rounds with five subjects and `late` false alarms in each. */
 function after(rounds: number, late: number, accrual = createAccrual()): Accrual {
   for (let round = 0; round < rounds; round++) {
     for (let count = 0; count < late; count++) accrual.falseAlarm()
@@ -16,20 +16,20 @@ function probesNeeded(accrual: Accrual, members: number): number {
   return probes
 }
 
-test('a larger fleet is told of a silence later, by the logarithm of its size', () => {
+test('missed probes needed for a suspicion grow logarithmically with fleet size', () => {
   expect([3, 100, 1_000, 10_000].map(members => probesNeeded(createAccrual(), members))).toEqual([1, 1, 2, 3])
 })
 
-test('a host that answers no knock is told of at once, in the largest fleet too', () => {
+test('one failed TCP probe is enough for a suspicion, even in the largest fleet', () => {
   expect(createAccrual().isSignificant({ intervals: 1.6, probes: 1, tcpProbes: 1 }, 20_000)).toBe(true)
 })
 
-test('an observer waits longer while it sees loss, and no longer once that is over', () => {
+test('requires more missed probes during packet loss and fewer once it ends', () => {
   const accrual = after(30, 1)
   expect(probesNeeded(accrual, 1_000)).toBe(4)
   expect(probesNeeded(after(30, 0, accrual), 1_000)).toBe(2)
 })
 
-test('subjects that are late all the time hold it up for a dozen probes at most', () => {
+test('requires at most twelve missed probes, however frequent the false alarms', () => {
   expect(probesNeeded(after(1_000, 50), 20_000)).toBe(12)
 })

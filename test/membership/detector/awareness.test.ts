@@ -3,13 +3,13 @@ import { expect, test } from 'vitest'
 import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
 
 test.each<[string, (awareness: Awareness) => void, number]>([
-  ['a probe that neither subject nor relays answered', each => each.missedNack(), 1],
-  ['having to refute', each => each.refuted(), 1],
-  ['an answer', each => each.probeAnswered(), -1],
-  ['an event loop that was held for less than a quarter of a second', each => each.loopDelay(249), 0],
-  ['one that was held for a quarter of a second', each => each.loopDelay(250), 1],
-  ['one that was held for a second', each => each.loopDelay(1_000), 4],
-])('%s moves the score', (_what, happen, by) => {
+  ['a missed nack raises the health score by 1', each => each.missedNack(), 1],
+  ['refuting a suspicion raises the health score by 1', each => each.refuted(), 1],
+  ['an acked probe lowers the health score by 1', each => each.probeAnswered(), -1],
+  ['an event loop stall under 250 ms leaves the health score unchanged', each => each.loopDelay(249), 0],
+  ['an event loop stall of 250 ms raises the health score by 1', each => each.loopDelay(250), 1],
+  ['an event loop stall of one second raises the health score by 4', each => each.loopDelay(1_000), 4],
+])('%s', (_what, happen, by) => {
   const awareness = createAwareness()
   awareness.refuted()
   awareness.refuted()
@@ -17,7 +17,7 @@ test.each<[string, (awareness: Awareness) => void, number]>([
   expect(awareness.score).toBe(2 + by)
 })
 
-test('the score is 0 to 8, whatever happens', () => {
+test('the health score is always an integer from 0 to 8', () => {
   const step = fc.oneof(
     fc.constantFrom('probeAnswered' as const, 'missedNack' as const, 'refuted' as const),
     fc.double({ min: 0, max: 1e9, noNaN: true }),

@@ -9,10 +9,10 @@ import { nodeNumber, T0 } from '../support.ts'
 
 const SUBJECT = nodeNumber(1)
 const RELAYS = [nodeNumber(2), nodeNumber(3)] as const
-// Half of the interval, so that the two steps of a probe are of one length.
+// Half the interval, so the direct and indirect phases of a probe take equally long.
 const profile = { ...lan(), probeTimeout: 500 }
 
-/** A detector, the world around it as plain values, and a list of what it did. */
+/** The detector's inputs as plain values. `said` logs its actions. */
 const world = {
   now: T0,
   said: [] as unknown[][],
@@ -83,7 +83,7 @@ beforeEach(() => {
 })
 
 const wake = (): void => detector.wake(millis(world.now))
-/** Wakes it whenever it wants, for so long. */
+/** Advances time, waking the detector whenever it is due. */
 const pass = (milliseconds: number): void => {
   const end = world.now + milliseconds
   while (detector.nextAt() <= end) {
@@ -93,7 +93,7 @@ const pass = (milliseconds: number): void => {
   world.now = end
 }
 const of = (what: string): unknown[][] => world.said.filter(([kind]) => kind === what)
-/** Until a first probe is out; gives its serial. */
+/** Runs until the first probe is sent, and returns its serial. */
 const probed = (): number => {
   while (of('probe').length === 0) {
     world.now = detector.nextAt()
@@ -102,7 +102,7 @@ const probed = (): number => {
   return of('probe')[0]![2] as number
 }
 
-test('an answer is measured, and makes this node trust itself more', () => {
+test('an ack records the RTT and improves the local health score', () => {
   awareness.refuted()
   const serial = probed()
   world.now += 7.25
@@ -115,7 +115,7 @@ test('an answer is measured, and makes this node trust itself more', () => {
   expect(of('relay')).toEqual([])
 })
 
-test('an answer from somebody else, or to another probe, is none', () => {
+test('ignores an ack from the wrong node or with the wrong serial', () => {
   const serial = probed()
   detector.ack(millis(world.now), serial, RELAYS[0], ORIGIN)
   detector.ack(millis(world.now), serial + 1, SUBJECT, ORIGIN)
@@ -124,7 +124,7 @@ test('an answer from somebody else, or to another probe, is none', () => {
   expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
 })
 
-test('in a large fleet it takes several probes in vain, and any sign of life begins the count anew', () => {
+test('a large fleet needs several missed probes, and any traffic resets the count', () => {
   world.members = 10_000
   world.relays = []
   probed()
@@ -136,7 +136,7 @@ test('in a large fleet it takes several probes in vain, and any sign of life beg
   expect(of('unheard')[0]).toEqual(['unheard', SUBJECT, 'silence'])
 })
 
-test('two others are asked when the time for an answer is over, and no earlier', () => {
+test('sends two indirect probes exactly at the probe timeout', () => {
   const serial = probed()
   pass(profile.probeTimeout - 1)
   expect(of('relay')).toEqual([])
@@ -149,34 +149,34 @@ test('two others are asked when the time for an answer is over, and no earlier',
   expect(of('relay').every(([, , id, subject]) => id === serial && subject === SUBJECT)).toBe(true)
 })
 
-describe('once others were asked', () => {
+describe('indirect probes', () => {
   let serial: number
   beforeEach(() => {
     serial = probed()
     pass(profile.probeTimeout)
   })
 
-  test('one that reaches the subject clears it', () => {
+  test('one indirect ack prevents a suspicion', () => {
     detector.relayed(serial, RELAYS[0], true)
     pass(600)
     expect(of('unheard')).toEqual([])
   })
 
-  test('when all say that they cannot reach it either, it is unheard and this node is well', () => {
+  test('suspects the subject with no local health penalty when all relays nack', () => {
     for (const relay of RELAYS) detector.relayed(serial, relay, false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
     expect(awareness.score).toBe(0)
   })
 
-  test('when one of them says nothing at all, the fault may be ours', () => {
+  test("worsens the local health score when a relay's nack is missing", () => {
     detector.relayed(serial, RELAYS[0], false)
     pass(600)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
     expect(awareness.score).toBe(1)
   })
 
-  test('nobody clears or condemns it that was not asked, or twice', () => {
+  test('ignores unsolicited and duplicate relay replies', () => {
     detector.relayed(serial, nodeNumber(9), true)
     detector.relayed(serial, RELAYS[0], false)
     detector.relayed(serial, RELAYS[0], false)
@@ -186,26 +186,26 @@ describe('once others were asked', () => {
     expect(awareness.score).toBe(1)
   })
 
-  test('a late answer of the subject itself still counts', () => {
+  test('a late direct ack prevents a suspicion', () => {
     detector.ack(millis(world.now), serial, SUBJECT, ORIGIN)
     pass(600)
     expect(of('unheard')).toEqual([])
   })
 
-  test('any sign of life from the subject ends the doubt', () => {
+  test('any traffic from the subject prevents a suspicion', () => {
     world.heardAt = world.now
     pass(600)
     expect(of('unheard')).toEqual([])
   })
 
-  test('a process that stood still condemns nobody', () => {
+  test('raises no suspicion for a probe interrupted by a local pause', () => {
     detector.forget(millis(world.now))
     pass(600)
     expect(of('unheard')).toEqual([])
   })
 })
 
-test.each([0, 1, 3, 8])('with a health score of %i everything takes so many times longer, and one time more', score => {
+test.each([0, 1, 3, 8])('multiplies probe timeouts by score + 1 at a health score of %i', score => {
   for (let n = 0; n < score; n += 1) awareness.refuted()
   probed()
   const began = world.now
@@ -220,14 +220,14 @@ test.each([0, 1, 3, 8])('with a health score of %i everything takes so many time
   expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
 })
 
-test('with no link to the subject, others are asked at once', () => {
+test('probes indirectly at once when there is no link to the subject', () => {
   world.linked = false
   pass(profile.probeInterval - 1)
   expect(of('probe')).toEqual([])
   expect(of('relay')).toHaveLength(2)
 })
 
-test('where nobody could be asked, a silent subject says nothing about ourselves', () => {
+test('a missed probe does not affect the local health score when there are no relays', () => {
   world.relays = []
   probed()
   pass(1_000)
@@ -235,7 +235,7 @@ test('where nobody could be asked, a silent subject says nothing about ourselves
   expect(awareness.score).toBe(0)
 })
 
-test('a subject that is heard anyway is measured every tenth round, and every second while little is known', () => {
+test("measures a live subject's RTT every tenth round, or every other round at first", () => {
   const rounds = (measurements: number, count: number): number => {
     world.measurements = measurements
     world.said.length = 0
@@ -250,8 +250,8 @@ test('a subject that is heard anyway is measured every tenth round, and every se
   expect(rounds(0, 40)).toBe(20)
 })
 
-describe('a subject that is heard in every round', () => {
-  /** The probes in so many rounds, each of which is answered after `rttMs`. */
+describe('RTT sampling of a live subject', () => {
+  /** Counts the probes in `rounds` rounds, acking each after `rttMs`. */
   const probesIn = (rounds: number, rttMs: number): number => {
     let count = 0
     for (const end = world.now + rounds * profile.probeInterval; detector.nextAt() <= end; ) {
@@ -271,22 +271,22 @@ describe('a subject that is heard in every round', () => {
     probesIn(100, 1)
   })
 
-  test('is measured once a minute while its round-trip time is as predicted', () => {
+  test('probes once a minute while the RTT matches the prediction', () => {
     expect(probesIn(600, 1)).toBe(10)
   })
 
-  test('is measured every tenth round again after two unexpected times', () => {
+  test('returns to probing every tenth round after two unexpected RTTs', () => {
     expect(probesIn(120, 50)).toBe(2)
     expect(probesIn(100, 50)).toBe(10)
   })
 
-  test('is measured within ten rounds of a network change', () => {
+  test('probes within ten rounds of a network change', () => {
     probesIn(25, 1)
     detector.networkChanged()
     expect(probesIn(10, 1)).toBe(1)
   })
 
-  test('is measured every tenth round while this node is unhealthy', () => {
+  test('probes every tenth round while the local node is unhealthy', () => {
     for (let point = 0; point < 4; point++) awareness.refuted()
     probesIn(41, 1)
     expect(awareness.score).toBe(0)
@@ -304,7 +304,7 @@ test('sends heartbeats at multiples of the interval, also after a pause', () => 
   expect(detector.nextAt() - world.now).toBe(profile.probeInterval - 40)
 })
 
-test('observers that were sent nothing get a beat in every round, and the others none', () => {
+test('sends an observer a heartbeat in a round without other traffic to it', () => {
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
   expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
@@ -314,7 +314,7 @@ test('observers that were sent nothing get a beat in every round, and the others
   expect(of('beat').length).toBeLessThanOrEqual(1)
 })
 
-test('one that is only attached measures its members once a minute, and doubts none that does not answer', () => {
+test('an intermittent node probes its peers once a minute and never suspects them', () => {
   world.subjects = []
   world.attachments = [nodeNumber(5)]
   pass(180 * profile.probeInterval)
@@ -333,7 +333,7 @@ describe('an intermittent node', () => {
     world.heardAt = world.now
   })
 
-  test('keeps a link that answers, and replaces it once a probe goes unanswered', () => {
+  test('reports a link as dead only after a probe goes unanswered', () => {
     passIntervals(70)
     expect(of('deadLink')).toEqual([])
     passIntervals(5)
@@ -343,7 +343,7 @@ describe('an intermittent node', () => {
   test.each([
     [true, []],
     [false, [['deadLink', PEER]]],
-  ])('checks its link within seconds when its network comes back (it answers: %s)', (answers, dropped) => {
+  ])('checks its link within seconds of a network change (peer replies: %s)', (answers, dropped) => {
     detector.networkChanged()
     passIntervals(2)
     if (answers) world.heardAt = world.now
@@ -352,8 +352,8 @@ describe('an intermittent node', () => {
   })
 })
 
-describe('the host of a subject', () => {
-  /** Its daemon is heard, and its host has been asked once. */
+describe('TCP probes', () => {
+  /** Sets the baseline: the subject is alive, and its first TCP probe returns `answer`. */
   const usually = (answer: TcpProbeResult): void => {
     world.measurements = 20
     world.heardAt = world.now + 2 * profile.probeInterval
@@ -362,7 +362,7 @@ describe('the host of a subject', () => {
     detector.tcpProbed(millis(world.now), SUBJECT, answer)
     world.said.length = 0
   }
-  /** Nothing comes from it any more, until its host has been asked again. */
+  /** Keeps the subject silent until the next TCP probe. */
   const silent = (): void => {
     while (of('knock').length === 0) {
       world.now = detector.nextAt()
@@ -370,7 +370,7 @@ describe('the host of a subject', () => {
     }
   }
 
-  test('is asked at once when its daemon is late, and no answer is worth more than silence', () => {
+  test('TCP-probes a late subject at once and reports unreachable if there is no reply', () => {
     usually('open')
     silent()
     expect(of('probe')).toHaveLength(1)
@@ -380,7 +380,7 @@ describe('the host of a subject', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'unreachable']])
   })
 
-  test('is not held for unreachable before those who were asked have had their time', () => {
+  test('waits for indirect probes before reporting a host as unreachable', () => {
     usually('open')
     silent()
     const serial = of('probe')[0]![2] as number
@@ -392,7 +392,7 @@ describe('the host of a subject', () => {
     expect(of('unheard')).toEqual([])
   })
 
-  test('is waited for when its answer takes longer than the others', () => {
+  test('waits for a TCP probe that outlasts the indirect probes', () => {
     usually('open')
     world.linked = false
     silent()
@@ -402,7 +402,7 @@ describe('the host of a subject', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'unreachable']])
   })
 
-  test('says that the process is gone when it refuses', () => {
+  test('suspects with "refused" evidence when the TCP probe is refused', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'refused')
@@ -410,9 +410,9 @@ describe('the host of a subject', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'refused']])
   })
 
-  test('that has answered since its daemon fell silent is unreachable only after two knocks in a row', () => {
+  test('needs two failed TCP probes in a row if the host replied after its daemon went silent', () => {
     usually('open')
-    // Nobody to ask, so that our own health stays out of it.
+    // No relays, so the local health score stays unchanged.
     world.relays = []
     const knockedAgain = (answer: TcpProbeResult): void => {
       silent()
@@ -424,7 +424,7 @@ describe('the host of a subject', () => {
     expect(of('unheard').map(([, , evidence]) => evidence)).toEqual(['silence', 'silence', 'unreachable'])
   })
 
-  test('is knocked at a single time for each probe that is not answered', () => {
+  test('sends one TCP probe per missed probe', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -432,7 +432,7 @@ describe('the host of a subject', () => {
     expect(of('knock')).toHaveLength(1)
   })
 
-  test('that answers leaves its daemon suspected of silence alone', () => {
+  test('suspects with only "silence" evidence when the TCP probe succeeds', () => {
     usually('open')
     silent()
     detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -440,14 +440,17 @@ describe('the host of a subject', () => {
     expect(of('unheard')[0]).toEqual(['unheard', SUBJECT, 'silence'])
   })
 
-  test.each<TcpProbeResult>(['none', 'refused'])('that never answered but with %s says nothing by it', usual => {
-    usually(usual)
-    silent()
-    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
-    expect(of('unheard')).toEqual([])
-  })
+  test.each<TcpProbeResult>(['none', 'refused'])(
+    'does not suspect on a failed TCP probe if the baseline result was %s',
+    usual => {
+      usually(usual)
+      silent()
+      detector.tcpProbed(millis(world.now), SUBJECT, 'none')
+      expect(of('unheard')).toEqual([])
+    },
+  )
 
-  test('is another one when its addresses have changed', () => {
+  test("discards the TCP probe baseline when the subject's addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
     silent()
@@ -456,7 +459,7 @@ describe('the host of a subject', () => {
   })
 })
 
-test('a subject that others reach and this node does not costs one round an interval', () => {
+test('probes an only indirectly reachable subject at most once per interval', () => {
   const answer = (): void => {
     for (const [, relay, id] of of('relay').splice(0)) detector.relayed(id as number, relay as NodeId, true)
   }
@@ -464,25 +467,25 @@ test('a subject that others reach and this node does not costs one round an inte
     pass(100)
     answer()
   }
-  // Ten seconds; each round asks two.
+  // Ten seconds, with two relays per round.
   expect(of('relay').length).toBeLessThanOrEqual(2 * 10)
   expect(of('unheard')).toEqual([])
 })
 
-test('whom this node suspects again and again in vain it leaves to others, ever longer', () => {
+test('backs off when it repeatedly suspects the same subject', () => {
   pass(60_000)
   const early = of('unheard').length
   pass(240_000)
   expect(early).toBeGreaterThan(3)
   expect(of('unheard').length - early).toBeLessThanOrEqual(6)
-  // Heard again, it is looked at like any other.
+  // Traffic from the subject resets the backoff.
   world.heardAt = world.now
   world.said.length = 0
   pass(20_000)
   expect(of('unheard').length).toBeGreaterThan(1)
 })
 
-test('a connection over which nothing comes, though its host takes another, is given up', () => {
+test('reports a long-silent link as dead when its host accepts TCP connections', () => {
   world.heardAt = T0
   pass(20_000)
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')
@@ -490,7 +493,7 @@ test('a connection over which nothing comes, though its host takes another, is g
   pass(20_000)
   detector.tcpProbed(millis(world.now), SUBJECT, 'open')
   expect(of('deadLink')).toEqual([['deadLink', SUBJECT]])
-  // One that had no reason to say anything for long answers its first probe.
+  // A link that was merely idle answers its first probe and is kept.
   world.heardAt = world.now
   pass(40_000)
   world.said.length = 0

@@ -7,14 +7,14 @@ import { nodeNumber, T0 } from '../support.ts'
 const [ASKER, SUBJECT] = [nodeNumber(1), nodeNumber(2)]
 const now = millis(T0)
 
-test('an answer goes to whoever asked, under the serial that it asked with, once', () => {
+test("routes an ack to the requester once, with the requester's serial", () => {
   const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, SUBJECT)).toMatchObject({ asker: ASKER, serial: 7 })
   expect(relays.answered(serial, SUBJECT)).toBeUndefined()
 })
 
-test('nobody answers for the subject, and a serial of our own probes is none of theirs', () => {
+test('ignores an ack from the wrong node or with an unknown serial', () => {
   const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, ASKER)).toBeUndefined()
@@ -22,7 +22,7 @@ test('nobody answers for the subject, and a serial of our own probes is none of 
   expect(relays.answered(serial, SUBJECT)).toBeDefined()
 })
 
-test('what is not answered is told early enough for the asker to hear it before it gives up', () => {
+test('expires an unanswered probe in time to nack before the requester times out', () => {
   const profile = lan()
   const relays = createIndirectProbes(profile)
   relays.begin(now, ASKER, 7, SUBJECT)
@@ -34,7 +34,7 @@ test('what is not answered is told early enough for the asker to hear it before 
   expect(relays.nextAt()).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('only so many are under way at once, and there is room again when they are through', () => {
+test('caps pending indirect probes at 256 and frees capacity when they expire', () => {
   const relays = createIndirectProbes(lan())
   const begun = Array.from({ length: 300 }, (_, n) => relays.begin(now, ASKER, n, SUBJECT))
   expect(begun.filter(serial => serial !== undefined)).toHaveLength(256)

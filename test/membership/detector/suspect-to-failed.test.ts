@@ -17,7 +17,7 @@ const SIZE = 50
 const SUBJECT = nodeNumber(1)
 const [A, B, C, STRANGER] = [nodeNumber(11), nodeNumber(12), nodeNumber(13), nodeNumber(14)]
 const profile = lan()
-/** How long it takes with so many observers, milliseconds; what falls due within 20 ms is settled at once. */
+/** The suspicion timeout in milliseconds for this many observers. Timers due within 20 ms fire at once. */
 const lasts = (observers: number): number => Math.round(suspicionTimeout(profile, SIZE, observers - 1))
 
 let assigned: Set<NodeId>
@@ -77,8 +77,8 @@ const doubt = (
 /** When it counts as failed, in milliseconds from the first suspicion. */
 const failsAfter = (): number => Math.round(timers.failsAt(millis(T0), member) - T0)
 
-describe('a suspicion of silence', () => {
-  test('by a lone observer lasts longest, and each confirmation takes it down to the least', () => {
+describe('suspicions with "silence" evidence', () => {
+  test('starts at the maximum timeout and shortens it with each confirmation', () => {
     const seen: number[] = []
     for (const [index, observer] of [A, B, C].entries()) {
       doubt(observer, index)
@@ -89,13 +89,13 @@ describe('a suspicion of silence', () => {
     expect(seen[1]).toBeLessThan(seen[0]!)
   })
 
-  test('repeated by the same observer confirms nothing', () => {
+  test('does not count a repeat from the same observer as a confirmation', () => {
     doubt(A, 0)
     doubt(A, 500)
     expect(failsAfter()).toBe(lasts(1))
   })
 
-  test('is settled when its time is over, and no earlier', () => {
+  test('marks the subject as failed once, when the timeout expires', () => {
     doubt(A, 0)
     doubt(B, 0)
     doubt(C, 0)
@@ -105,7 +105,7 @@ describe('a suspicion of silence', () => {
     expect(timers.expire(millis(T0 + 2 * lasts(3)))).toEqual([])
   })
 
-  test('is void when a newer record of its subject is there', () => {
+  test('a newer record from the subject cancels the suspicion', () => {
     doubt(A, 0)
     ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
     timers.update(millis(T0 + 100), member, false)
@@ -118,31 +118,31 @@ describe('a suspicion of silence', () => {
     [0, 1],
     [4, 2],
     [8, 3],
-  ])('lasts longer where this node is unwell: with a score of %i, %i times', (score, times) => {
+  ])('a local health score of %i multiplies the timeout by %i', (score, times) => {
     for (let n = 0; n < score; n += 1) awareness.refuted()
     doubt(A, 0)
     expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
   })
 
-  test('that is older than our knowledge of the subject is as old as its author says', () => {
+  test("times a suspicion of a newly learned member from the observer's timestamp", () => {
     doubt(A, 5_000, {}, true)
     expect(failsAfter()).toBe(lasts(1))
   })
 })
 
-describe('refused evidence', () => {
-  test('needs no more than the time for one refutation, however large the fleet', () => {
+describe('suspicions with "refused" evidence', () => {
+  test('marks the subject as failed after the fixed refutation grace period', () => {
     doubt(A, 0, { evidence: 'refused' })
     expect(failsAfter()).toBe(profile.refusedGrace)
   })
 
-  test('that follows on silence counts from when it came', () => {
+  test('starts the grace period at the refusal, not at the earlier silence', () => {
     doubt(A, 0)
     doubt(A, 1_000, { evidence: 'refused' })
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
   })
 
-  test('by one who does not observe the subject is worth no more than any word of a stranger', () => {
+  test('uses the long timeout for a refusal from an unassigned observer', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))
@@ -150,8 +150,8 @@ describe('refused evidence', () => {
   })
 })
 
-describe('one more word changes nothing', () => {
-  test('once two observers were refused: one may be revoked, and all that it said with it', () => {
+describe('confirmation thresholds', () => {
+  test('confirms "refused" evidence once two observers report it', () => {
     doubt(A, 0, { evidence: 'unreachable' })
     doubt(B, 0, { evidence: 'refused' })
     expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
@@ -160,7 +160,7 @@ describe('one more word changes nothing', () => {
     expect(timers.isConfirmed(millis(T0), member, 'unreachable')).toBe(false)
   })
 
-  test.each(['silence', 'unreachable'] as const)('of %s once three say it', evidence => {
+  test.each(['silence', 'unreachable'] as const)('confirms "%s" evidence once three observers report it', evidence => {
     for (const observer of [A, B, C]) {
       expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(false)
       doubt(observer, 0, { evidence })
@@ -168,7 +168,7 @@ describe('one more word changes nothing', () => {
     expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(true)
   })
 
-  test('but not for what a stranger says, nor when its subject has answered', () => {
+  test('does not count unassigned observers or refuted suspicions', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     doubt(A, 0, { evidence: 'refused' })
     expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
@@ -180,14 +180,14 @@ describe('one more word changes nothing', () => {
   })
 })
 
-test('a newer word of a member refutes what came before, also together with a new suspicion by the same observer', () => {
+test('a newer record restarts the timer even if the same observer suspects it again', () => {
   doubt(A, 0, { evidence: 'refused' })
   ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
   doubt(A, 500, { seq: 2 })
   expect(failsAfter()).toBe(500 + lasts(1))
 })
 
-test('a node that is well again does not go on waiting as long as one that is not', () => {
+test('shortens a running timeout when the local health score recovers', () => {
   for (let n = 0; n < 8; n += 1) awareness.refuted()
   for (const observer of [A, B, C]) doubt(observer, 0)
   for (let n = 0; n < 8; n += 1) awareness.probeAnswered()
@@ -196,7 +196,7 @@ test('a node that is well again does not go on waiting as long as one that is no
   expect(failsAfter()).toBe(lasts(3))
 })
 
-test('strangers confirm nothing, and count from the moment that the rings assign them', () => {
+test("counts an observer's confirmation only once the rings assign it to the subject", () => {
   doubt(A, 0)
   doubt(STRANGER, 0)
   expect(failsAfter()).toBe(lasts(1))
@@ -205,16 +205,16 @@ test('strangers confirm nothing, and count from the moment that the rings assign
   expect(failsAfter()).toBe(lasts(2))
 })
 
-test('a node that stood still gives every suspect the time back', () => {
+test('extends suspicion timeouts by the length of a local pause', () => {
   doubt(A, 0)
   timers.postpone(millis(T0 + 9_000), 8_000)
   expect(failsAfter()).toBe(8_000 + lasts(1))
 })
 
-describe('a suspicion that the host is unreachable', () => {
+describe('suspicions with "unreachable" evidence', () => {
   const UNREACHABLE = { evidence: 'unreachable' } as const
 
-  test('counts once three observers agree, and lasts the grace from the first of them at least', () => {
+  test('fails the subject one grace period after the first report once three observers agree', () => {
     doubt(A, 0, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))
     doubt(B, 100, UNREACHABLE)
@@ -223,14 +223,14 @@ describe('a suspicion that the host is unreachable', () => {
     expect(failsAfter()).toBe(profile.unreachableGrace)
   })
 
-  test('counts with the third, when that comes late', () => {
+  test('fails the subject at the third report if the grace period has already passed', () => {
     doubt(A, 0, UNREACHABLE)
     doubt(B, 0, UNREACHABLE)
     doubt(C, 2 * profile.unreachableGrace, UNREACHABLE)
     expect(failsAfter()).toBe(2 * profile.unreachableGrace)
   })
 
-  test('needs no more witnesses than there are observers that nobody doubts', () => {
+  test('needs fewer confirmations when an observer is itself suspected', () => {
     doubt(A, 0, {}, false, observer)
     doubt(A, 0, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))
@@ -238,7 +238,7 @@ describe('a suspicion that the host is unreachable', () => {
     expect(failsAfter()).toBe(profile.unreachableGrace)
   })
 
-  test('is what a suspicion of silence by the same observer becomes, and its time of silence goes on', () => {
+  test('keeps the silence timer running when an observer upgrades its evidence', () => {
     doubt(A, 0)
     doubt(A, 300, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))

@@ -12,13 +12,13 @@ test.each([
   expect(Math.abs(suspicionTimeout(lan(), members, 0) / 1_000 - max)).toBeLessThan(1)
 })
 
-test('each confirmation makes it shorter, and none makes it shorter than the least', () => {
+test('confirmations shorten the timeout down to the minimum', () => {
   const lasts = [0, 1, 2, 3, 4].map(confirmations => suspicionTimeout(lan(), 50, confirmations))
   for (const [index, each] of lasts.entries()) expect(each).toBeLessThanOrEqual(lasts[index - 1] ?? each)
   expect(lasts[2]).toBeCloseTo(suspicionTimeout(lan(), 50, 100), 6)
   expect(lasts[4]).toBeCloseTo(lasts[2]!, 6)
 })
 
-test('where nobody could confirm, the least holds at once', () => {
+test('uses the minimum timeout when no other member could confirm', () => {
   expect(suspicionTimeout(lan(), 2, 0)).toBe(10_000)
 })

@@ -36,7 +36,7 @@ const frame: fc.Arbitrary<EventFrame> = fc.oneof(
   }),
 )
 
-test('a frame comes back as it was', () => {
+test('round-trips every event frame type', () => {
   fc.assert(
     fc.property(frame, each => {
       const bytes = encodeEventFrame(each)
@@ -46,7 +46,7 @@ test('a frame comes back as it was', () => {
   )
 })
 
-test('what is no frame is refused, whatever it is', () => {
+test('rejects malformed event frames with a FleetError', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), fc.boolean(), (bytes, marked) => {
       const given = marked ? Uint8Array.of(0xc1, ...bytes) : bytes
@@ -65,7 +65,7 @@ test('what is no frame is refused, whatever it is', () => {
     expect(() => decodeEventFrame(encodeEventFrame(bad as unknown as EventFrame))).toThrow(/malformed/)
 })
 
-test('frames of membership and of events are never taken for each other', () => {
+test("the membership and event decoders reject each other's frames", () => {
   const ours = encodeEventFrame({ type: 'want', ranges: [] })
   const theirs = encodeFrame({ type: 'probe', serial: 1 })
   expect(isEventFrame(theirs)).toBe(false)

@@ -26,7 +26,7 @@ const machineOf = (self: NodeId): EventsMachine =>
     },
   })
 
-/** A member, a newcomer and another one, and frames that wait until they are let through. */
+/** A founder and two new nodes. Frames are queued until `run` delivers them. */
 function pair() {
   const machines = new Map([member, newcomer, another].map(id => [id, machineOf(id)]))
   const onTheWay: { from: NodeId; to: NodeId; frame: Uint8Array }[] = []
@@ -48,7 +48,7 @@ function pair() {
     meet(self: NodeId, peer: NodeId): void {
       step(self, { type: 'linkUp', peer })
     },
-    /** Its directory is gone, and it is started again. */
+    /** Restarts a node without its stored state. */
     lose(self: NodeId): void {
       machines.set(self, machineOf(self))
       const other = self === member ? newcomer : member
@@ -59,7 +59,7 @@ function pair() {
     fire(name: string): void {
       step(member, { type: 'fire', name, payload: new Uint8Array(), coalesce: false })
     },
-    /** Everything that is on the way arrives, and time passes, for so many seconds. */
+    /** Advances time by `seconds`, delivering queued frames. */
     run(seconds: number): void {
       for (const end = now + seconds * 1_000; now < end; now += 100) {
         for (const { from, to, frame } of onTheWay.splice(0)) step(to, { type: 'frame', peer: from, frame })
@@ -72,7 +72,7 @@ function pair() {
 const seen = (kept: readonly Delivered[]): string[] =>
   kept.map(({ statement, told }) => `${statement.body.name} ${told}`)
 
-test('what was fired before the link to a newcomer is its history, and what was fired once the link stood is told to it', () => {
+test('a new node gets events from before its first link as history, and later events as live', () => {
   const { meet, fire, run, delivered } = pair()
   fire('before')
   meet(member, newcomer)
@@ -82,7 +82,7 @@ test('what was fired before the link to a newcomer is its history, and what was 
   expect(seen(delivered)).toEqual(['before false', 'after true'])
 })
 
-test('when the newcomer is slow to ask, events of that time are told to it too', () => {
+test("delivers events fired between link-up and a new node's first sync as live", () => {
   const { meet, fire, run, delivered } = pair()
   meet(member, newcomer)
   for (let n = 0; n < 20; n++) fire(`event ${n}`)
@@ -91,7 +91,7 @@ test('when the newcomer is slow to ask, events of that time are told to it too',
   expect(seen(delivered)).toEqual(Array.from({ length: 20 }, (_, n) => `event ${n} true`))
 })
 
-test('newcomers that meet each other first take nothing from each other, and what was before their time as such', () => {
+test('new nodes that link to each other first still treat earlier events as history', () => {
   const { meet, fire, run, delivered, deliveredTo } = pair()
   for (let n = 0; n < 3; n++) fire(`old ${n}`)
   meet(newcomer, another)
@@ -106,7 +106,7 @@ test('newcomers that meet each other first take nothing from each other, and wha
     expect(seen(each)).toEqual(['old 0 false', 'old 1 false', 'old 2 false', 'new true'])
 })
 
-test('a node that has lost its events goes on with their numbers', () => {
+test('a node that lost its event state resumes its sequence numbers', () => {
   const { meet, fire, run, delivered, lose } = pair()
   for (const [a, b] of [
     [member, newcomer],

@@ -13,7 +13,7 @@ const event = (seq: number): Statement<FleetEvent> =>
     T0,
   )
 
-/** An order, with what it has delivered and given up. */
+/** A causal order that records delivered events and lost ranges. */
 function ordered() {
   const delivered: number[] = []
   const lost: [number, number][] = []
@@ -27,18 +27,18 @@ function ordered() {
 const at = (seconds: number) => millis(T0 + seconds * 1_000)
 const nobody = (): boolean => false
 
-test('the event that all others wait for is taken however many wait', () => {
+test('accepts a missing predecessor when the buffer is full', () => {
   const { order, delivered } = ordered()
   let seq = 2
   while (order.take(at(0), event(seq), peer)) seq += 1
   expect(seq).toBeGreaterThan(1_000)
   expect(delivered).toEqual([])
   expect(order.take(at(1), event(1), peer)).toBe(true)
-  // The last one made way, and comes again.
+  // The last event was evicted to make room, and will be fetched again.
   expect(delivered).toEqual(Array.from({ length: seq - 2 }, (_, n) => n + 1))
 })
 
-test('what neighbours are bringing is not given up, however long that takes; what nobody brings is', () => {
+test('declares missing events lost only once no neighbour is supplying them', () => {
   const { order, delivered, lost } = ordered()
   order.take(at(0), event(9), peer)
   for (let seq = 1; seq <= 4; seq++) {
@@ -53,7 +53,7 @@ test('what neighbours are bringing is not given up, however long that takes; wha
   expect(order.expiresAt()).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('the time in which nothing could be asked for does not count as waiting', () => {
+test('does not count time on hold towards the timeout for missing events', () => {
   const { order, delivered, lost } = ordered()
   order.hold()
   order.take(at(0), event(2), peer)

@@ -16,7 +16,7 @@ const overlayOf = (self: NodeId, live: readonly NodeId[], lost: readonly NodeId[
   return overlay
 }
 
-test('rings answer as a sorted list does, through any change of roles', () => {
+test('ring lookups match a sorted-list model after any role changes', () => {
   const change = fc.tuple(fc.constantFrom<Role>('live', 'lost', 'none'), fc.nat({ max: 12 }))
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60, size: 'max' }), fc.nat({ max: 14 }), (changes, asked) => {
@@ -56,7 +56,7 @@ test('rings answer as a sorted list does, through any change of roles', () => {
   )
 })
 
-test('neighbours are mutual, at most two a ring, and everybody while they are few', () => {
+test('neighbours are symmetric, at most two per ring, and a full mesh in a small fleet', () => {
   for (const count of [2, 11, 12, 40]) {
     const all = nodes(count)
     const views = new Map(all.map(node => [node, overlayOf(node, all)]))
@@ -69,7 +69,7 @@ test('neighbours are mutual, at most two a ring, and everybody while they are fe
   }
 })
 
-test('everybody is observed by somebody, and whoever observes is taken for an observer by all', () => {
+test('every node has an observer that other nodes recognize', () => {
   const all = nodes(60)
   const views = all.map(node => overlayOf(node, all))
   const observed = new Set(views.flatMap(view => view.successors()))
@@ -78,7 +78,7 @@ test('everybody is observed by somebody, and whoever observes is taken for an ob
     for (const subject of view.successors()) expect(views[0]!.mayObserve(all[index]!, subject)).toBe(true)
 })
 
-test('an observer is still one in the view of who has not heard of a few newcomers, or of the subject being gone', () => {
+test('recognizes an observer despite small differences between member lists', () => {
   const all = nodes(60)
   const observer = all[5]!
   const subject = overlayOf(observer, all).successors()[0]!
@@ -90,7 +90,7 @@ test('an observer is still one in the view of who has not heard of a few newcome
   expect(more.mayObserve(observer, subject)).toBe(true)
 })
 
-test('in a large fleet most are nobody that may observe a given node', () => {
+test('only a bounded number of nodes may observe a given node in a large fleet', () => {
   const all = nodes(400)
   const view = overlayOf(all[0]!, all)
   const may = all.filter(node => view.mayObserve(node, all[1]!))
@@ -98,7 +98,7 @@ test('in a large fleet most are nobody that may observe a given node', () => {
   expect(may.length).toBeLessThanOrEqual(2 * RINGS * RINGS)
 })
 
-test('every lost node is called by at least one and at most ten of the living', () => {
+test('every failed node is redialled by one to ten live nodes', () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 40 }), (alive, gone) => {
       const live = nodes(alive)
@@ -115,7 +115,7 @@ test('every lost node is called by at least one and at most ten of the living', 
   )
 })
 
-test('the neighbourhood connects everybody, in few steps', () => {
+test('the overlay reaches all of 200 nodes within six hops', () => {
   const all = nodes(200)
   const links = new Map(all.map(node => [node, overlayOf(node, all).neighbours()]))
   let reached = new Set([all[0]!])
@@ -125,7 +125,7 @@ test('the neighbourhood connects everybody, in few steps', () => {
   expect(reached.size).toBe(200)
 })
 
-test('a node outside the rings attaches to three, and keeps two of them when one goes', () => {
+test('a node outside the rings attaches to three peers and keeps the rest when one fails', () => {
   const self = nodeNumber(999)
   const overlay = overlayOf(self, nodes(30))
   const before = overlay.attachments()
@@ -135,7 +135,7 @@ test('a node outside the rings attaches to three, and keeps two of them when one
   expect(after.slice(0, 2)).toEqual(before.slice(1))
 })
 
-test('the version grows whenever the neighbours or the lost nearby change, and seldom else', () => {
+test('bumps the version when neighbours or nearby failed nodes change, and rarely otherwise', () => {
   const all = nodes(60)
   const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()

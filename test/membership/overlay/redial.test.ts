@@ -3,7 +3,7 @@ import { lan, type MembershipEffect } from '../../../membership/index.ts'
 import type { Address, NodeId } from '../../../protocol/index.ts'
 import { bench, eventsOf, nodeNumber, record } from '../support.ts'
 
-test('a host that has a new address calls at once those that it could not reach for long', () => {
+test('resets the dial backoff when the local address changes', () => {
   const at = '/ip4/10.0.0.2/tcp/7946' as Address
   const peer = nodeNumber(1)
   const one = bench()
@@ -11,7 +11,7 @@ test('a host that has a new address calls at once those that it could not reach 
   const calls = (effects: ReturnType<typeof one.give>): number =>
     effects.filter(effect => effect.type === 'connect' && effect.peer === peer).length
   const fail = (): unknown => one.give({ type: 'dialFailed', peer, addresses: [at], refused: false })
-  // Ten failures in a row: from now on calls are half a minute and more apart.
+  // After ten failures in a row, dials are at least 30 seconds apart.
   for (let count = 0; count < 10; ) {
     if (calls(one.pass(1_000)) === 0) continue
     fail()
@@ -25,7 +25,7 @@ test('a host that has a new address calls at once those that it could not reach 
 const calls = (effects: readonly MembershipEffect[], address: Address): number =>
   effects.filter(effect => effect.type === 'connect' && effect.addresses.includes(address)).length
 
-test('who is seen on the LAN is not called where others are its neighbours, or all would be connected to all', () => {
+test('dials an unknown node discovered on the LAN, but not a known non-neighbour', () => {
   const one = bench()
   const at = (index: number): Address => `/ip4/10.0.1.${index}/tcp/7946` as Address
   const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
@@ -41,7 +41,7 @@ test('who is seen on the LAN is not called where others are its neighbours, or a
   expect(seen(nodeNumber(99), at(99)), 'a stranger').toBe(1)
 })
 
-test('a link to one who is no neighbour is released and not cut, again and again while it is there', () => {
+test('periodically releases a link to a non-neighbour instead of disconnecting it', () => {
   const one = bench()
   const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
   for (const node of others) one.hear({ kind: 'record', statement: record(node) })
@@ -58,7 +58,7 @@ test('a link to one who is no neighbour is released and not cut, again and again
   expect(told).toEqual(['release', 'release'])
 })
 
-test('an address that was to be joined and has answered is tried again while somebody is lost, whom it may lead to', () => {
+test('redials a join address only while a known peer is missing', () => {
   const seed = '/dns4/fleet.example/tcp/7946' as Address
   const joined = (lost: boolean): number => {
     const old = [nodeNumber(5), ['/ip4/10.0.0.5/tcp/7946' as Address]] as const
@@ -78,7 +78,7 @@ test('an address that was to be joined and has answered is tried again while som
   expect(joined(true)).toBeGreaterThan(0)
 })
 
-test('after a sleep of days a node learns anew who is there, and calls nobody missing after one of hours', () => {
+test('keeps the member list after a suspend of hours and clears it after ten days', () => {
   const one = bench()
   const [steady, device] = [nodeNumber(1), nodeNumber(2)]
   one.hear({ kind: 'record', statement: record(steady) })

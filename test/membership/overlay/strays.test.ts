@@ -8,7 +8,7 @@ const peers = Array.from(
   (_, at) => [nodeNumber(at + 1), ['/ip4/10.0.0.1/tcp/7946' as Address]] as const,
 )
 
-test('stored peers are put on the rings over several steps, except one that is revoked meanwhile', () => {
+test('adds stored peers to the rings incrementally, skipping a peer revoked meanwhile', () => {
   const nodeIndex = createNodeIndex()
   const one = bench({ peers, nodeIndex })
   const unplaced = () => peers.map(([node]) => node).filter(node => nodeIndex.lookup(node) === undefined)

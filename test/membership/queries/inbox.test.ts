@@ -29,7 +29,7 @@ const answer = (to: Statement<Query>, node: number, type: Answer['type'] = 'ack'
   unsigned(ANSWER, { node: nodeNumber(node), query: to.id, type, payload: new Uint8Array(size) })
 const now = millis(T0)
 
-test('a query is taken once, in whatever order and however often the queries of an author come', () => {
+test('accepts each query at most once despite duplicates and reordering', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ epoch: fc.integer({ min: 1, max: 3 }), seq: fc.integer({ min: 1, max: 40 }) }), {
@@ -42,7 +42,7 @@ test('a query is taken once, in whatever order and however often the queries of 
           .filter(each => inbox.hear(now, each) === 'take')
           .map(({ id }) => id)
         expect(new Set(taken).size).toBe(taken.length)
-        // Whatever is of the newest epoch that was heard so far, and within the window, is taken.
+        // Every query of the newest epoch seen so far is accepted, if it is within the window.
         const expected = new Set(
           asked
             .filter(({ epoch }, at) => asked.slice(0, at).every(before => before.epoch <= epoch))
@@ -54,7 +54,7 @@ test('a query is taken once, in whatever order and however often the queries of 
   )
 })
 
-test('what was asked before this life began, or is over for good, is not answered again', () => {
+test('rejects a query that predates daemon start or has expired', () => {
   const inbox = createInbox(millis(T0 + 1_000))
   expect(inbox.hear(millis(T0 + 2_000), query({}, T0 + 999))).toBe('late')
   expect(inbox.hear(millis(T0 + 2_000), query({}, T0 + 1_000))).toBe('take')
@@ -62,7 +62,7 @@ test('what was asked before this life began, or is over for good, is not answere
   expect(inbox.hear(millis(T0 + 1_001 + 5_000 + LIMITS.clockSkew), old)).toBe('late')
 })
 
-test('one ack and one response, until the deadline, and nothing of a query that is not known', () => {
+test('allows one ack and one response per known query, until its deadline', () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(7_000), fc.constantFrom<Answer['type']>('ack', 'response')), { maxLength: 20 }),
@@ -82,21 +82,21 @@ test('one ack and one response, until the deadline, and nothing of a query that 
   )
 })
 
-test('who asks too much is not heard for a while, and nobody else minds', () => {
+test('rate-limits queries per originator', () => {
   const inbox = createInbox(now)
   const verdicts = Array.from({ length: 300 }, (_, seq) => inbox.hear(now, query({ seq: seq + 1 })))
   expect(verdicts.filter(verdict => verdict === 'take')).toHaveLength(200)
   expect(verdicts.at(-1)).toBe('too-often')
   expect(inbox.hear(now, query({ node: nodeNumber(2) }))).toBe('take')
-  // It counts as not heard: in a second it may be asked again.
+  // A rate-limited query is not marked as seen, so it can be retried a second later.
   expect(inbox.hear(millis(T0 + 1_000), query({ seq: 300 }))).toBe('take')
-  // Large ones cost more.
+  // Large queries use more of the limit.
   const other = createInbox(now)
   const large = (seq: number) => other.hear(now, query({ seq, payload: new Uint8Array(64 * 1024) }))
   expect(Array.from({ length: 50 }, (_, seq) => large(seq + 1)).filter(verdict => verdict === 'take')).toHaveLength(22)
 })
 
-test('answers of others are passed on once each, in time, and only so many for one query', () => {
+test('relays each response once, before the deadline, up to 1 MiB per query', () => {
   const inbox = createInbox(now)
   const asked = query()
   expect(inbox.relay(now, answer(asked, 5))).toBe(false)
@@ -110,7 +110,7 @@ test('answers of others are passed on once each, in time, and only so many for o
   expect(passed.filter(Boolean).length).toBeGreaterThan(10)
 })
 
-test('Lamport time follows what is heard, and cannot be pushed to its end', () => {
+test('advances the Lamport clock from received queries but caps the jump', () => {
   const inbox = createInbox(now)
   inbox.hear(now, query({ ltime: 7 }))
   expect(inbox.ltime()).toBe(7)
@@ -120,7 +120,7 @@ test('Lamport time follows what is heard, and cannot be pushed to its end', () =
   expect(inbox.ltime()).toBeLessThan(2 ** 21)
 })
 
-test('queries are answered again once a clock that was ahead has been corrected, but not those from before the start', () => {
+test('accepts new queries after a fast clock is corrected, but not those from before startup', () => {
   const lead = 7_200_000
   const inbox = createInbox(millis(T0 + lead), () => lead)
   expect(inbox.hear(millis(T0 + lead + 2_000), query({}, T0 - 1))).toBe('late')

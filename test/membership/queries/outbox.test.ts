@@ -40,7 +40,7 @@ const QUERIES = [
   query(4), // never asked by us
 ] as const
 
-test('of all that comes, duplicates, late and foreign answers too, each node counts once for its ack and once for its response', () => {
+test('counts one ack and one response per node, ignoring late and unsolicited replies', () => {
   const incoming = fc.record({
     to: fc.integer({ min: 0, max: 3 }),
     node: fc.integer({ min: 1, max: 4 }),
@@ -71,7 +71,7 @@ test('of all that comes, duplicates, late and foreign answers too, each node cou
   )
 })
 
-test('it is known when all that were asked have acknowledged', () => {
+test('reports when all targeted nodes have acked', () => {
   const outbox = createOutbox()
   outbox.begin(millis(T0), QUERIES[0])
   outbox.take(millis(T0), answer(QUERIES[0], 1, 'ack'))
@@ -81,7 +81,7 @@ test('it is known when all that were asked have acknowledged', () => {
   expect(outbox.acknowledged(QUERIES[0].id, [nodeNumber(1), nodeNumber(2)])).toBe(true)
 })
 
-test('the default timeout grows with the fleet, and answers of many are spread within it', () => {
+test('scales the default timeout and the response jitter with fleet size', () => {
   expect(defaultTimeout(5)).toBe(3_010)
   expect(defaultTimeout(99)).toBe(6_198)
   expect(defaultTimeout(10_000)).toBe(35_000)
@@ -100,7 +100,7 @@ test('the default timeout grows with the fleet, and answers of many are spread w
   )
 })
 
-test('a node has to pass every filter, and a tag that it lacks is an empty value', () => {
+test('a node must match every filter, and a missing tag matches as an empty value', () => {
   const node = { id: nodeNumber(1), group: 'web', zone: 'z1', tags: { role: 'db' } }
   const all = { nodes: [], tags: {}, groups: [], zones: [] }
   const matches = (pattern: string, value: string): boolean => pattern === value

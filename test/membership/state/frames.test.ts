@@ -61,7 +61,7 @@ const frame: fc.Arbitrary<Frame> = fc.oneof(
   fc.record({ type: fc.constant('items' as const), items: fc.array(item), last: fc.boolean() }),
 )
 
-/** Decoded bytes are a Buffer, which toEqual tells from the same bytes in a Uint8Array. */
+/** Decoded bytes are a Buffer, which toEqual distinguishes from an equal Uint8Array. */
 const bytesAlike = (value: unknown): unknown =>
   value instanceof Uint8Array ? Uint8Array.from(value) : Array.isArray(value) ? value.map(bytesAlike) : fields(value)
 const fields = (value: unknown): unknown =>
@@ -69,7 +69,7 @@ const fields = (value: unknown): unknown =>
     ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, bytesAlike(each)]))
     : value
 
-test('every frame comes out as it went in', () => {
+test('round-trips every frame type', () => {
   fc.assert(
     fc.property(frame, each => {
       expect(bytesAlike(decodeFrame(encodeFrame(each)))).toEqual(bytesAlike(each))
@@ -77,7 +77,7 @@ test('every frame comes out as it went in', () => {
   )
 })
 
-test('every gossiped statement comes out as it went in', () => {
+test('round-trips every gossip message kind', () => {
   fc.assert(
     fc.property(item, each => {
       expect(bytesAlike(decodeGossip(encodeGossip(...each)))).toEqual(bytesAlike(each))
@@ -85,7 +85,7 @@ test('every gossiped statement comes out as it went in', () => {
   )
 })
 
-test('garbage is refused with an error of ours, whatever it is', () => {
+test('throws only FleetError on malformed input', () => {
   const refused = (bytes: Uint8Array): void => {
     try {
       decodeFrame(bytes)
@@ -111,27 +111,27 @@ test('garbage is refused with an error of ours, whatever it is', () => {
 })
 
 test.each([
-  ['another type', ['hello', 1]],
-  ['a type that objects have', ['constructor', 1]],
+  ['an unknown type', ['hello', 1]],
+  ['the type "constructor"', ['constructor', 1]],
   ['a serial past 32 bits', ['probe', 2 ** 33]],
-  ['a serial that is no number', ['probe', 'x']],
+  ['a non-numeric serial', ['probe', 'x']],
   ['no coordinate', ['ack', 1]],
   ['a coordinate that is too short', ['ack', 1, new Uint8Array(43)]],
   ['a coordinate of NaN', ['ack', 1, new Uint8Array(44).fill(0xff)]],
   ['too few digests', ['digest', [1, 2]]],
-  ['a bucket that there is not', ['keys', [ALL_BUCKETS], [], []]],
-  ['parts of a part', ['parts', [[BUCKETS, new Uint8Array(PARTS_BYTES)]]]],
-  ['too few parts', ['parts', [[0, new Uint8Array(PARTS_BYTES - 8)]]]],
+  ['an out-of-range bucket', ['keys', [ALL_BUCKETS], [], []]],
+  ['a nested sub-bucket', ['parts', [[BUCKETS, new Uint8Array(PARTS_BYTES)]]]],
+  ['too few sub-bucket digests', ['parts', [[0, new Uint8Array(PARTS_BYTES - 8)]]]],
   ['a key without a record', ['offer', [['x', null, null, []]], []]],
-  ['a claim that is no number', ['offer', [['x', [1, 0, 1, 1], null, ['y']]], []]],
-  ['a statement of no kind', ['items', [['no kind', new Uint8Array(1)]], true]],
-  ['a want of thousands', ['want', Array.from({ length: 5_000 }, () => 'x'), []]],
+  ['a non-numeric claim', ['offer', [['x', [1, 0, 1, 1], null, ['y']]], []]],
+  ['a malformed statement kind', ['items', [['no kind', new Uint8Array(1)]], true]],
+  ['a request for 5,000 members', ['want', Array.from({ length: 5_000 }, () => 'x'), []]],
   ['one element too many', ['probe', 1, 2]],
-])('a frame with %s is corrupt', (_what, value) => {
+])('rejects a frame with %s as corrupt', (_what, value) => {
   expect(() => decodeFrame(encode(value))).toThrow(expect.objectContaining({ code: 'corrupt' }))
 })
 
-test('a frame over the limit is too large, and is not looked at', () => {
+test('rejects an oversized frame before decoding it', () => {
   expect(() => decodeFrame(new Uint8Array(LIMITS.linkFrame + 1))).toThrow(
     expect.objectContaining({ code: 'too-large' }),
   )

@@ -58,7 +58,7 @@ const tableOf = (list: readonly Op[]): MembershipTable => {
   return table
 }
 
-test('whatever the order and however often statements come, the same ones make the same table', () => {
+test('merging statements is commutative and idempotent', () => {
   fc.assert(
     fc.property(
       ops.chain(list => fc.tuple(fc.constant(list), fc.shuffledSubarray(list, { minLength: list.length }), ops)),
@@ -69,7 +69,7 @@ test('whatever the order and however often statements come, the same ones make t
   )
 })
 
-test('the digests kept while merging are those of a table that was built from what is held', () => {
+test('incremental digests match the digests of a rebuilt table', () => {
   fc.assert(
     fc.property(ops, list => {
       const table = tableOf(list)
@@ -89,7 +89,7 @@ test('the digests kept while merging are those of a table that was built from wh
   )
 })
 
-test('of two records that claim one version all settle on the same', () => {
+test('resolves conflicting records of the same incarnation deterministically', () => {
   const [a, b] = [record(nodeNumber(1), { name: 'a' }), record(nodeNumber(1), { name: 'b' })]
   const one = createTable(createNodeIndex())
   one.mergeRecord(a)
@@ -101,7 +101,7 @@ test('of two records that claim one version all settle on the same', () => {
   expect(one.digests()).toEqual(other.digests())
 })
 
-test('who left in an epoch does not come back in it, and does in the next', () => {
+test('a member that left can rejoin only with a higher epoch', () => {
   const table = createTable(createNodeIndex())
   const id: NodeId = nodeNumber(1)
   table.mergeRecord(record(id, { seq: 2, presence: 'left' }))
@@ -109,7 +109,7 @@ test('who left in an epoch does not come back in it, and does in the next', () =
   expect(table.mergeRecord(record(id, { epoch: 2 }))).toBe(true)
 })
 
-test('a newer record refutes the suspicions of the older one and keeps those of itself', () => {
+test('a newer record clears only the suspicions of older incarnations', () => {
   const table = createTable(createNodeIndex())
   const id = nodeNumber(1)
   table.mergeRecord(record(id))

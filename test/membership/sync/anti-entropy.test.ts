@@ -78,7 +78,7 @@ function exchange(
   return cost
 }
 
-test('two tables are the same after one exchange, whatever either held', () => {
+test('any two tables converge after one exchange', () => {
   const pile = fc.array(fc.record({ node: fc.nat({ max: 300 }), seq: fc.integer({ min: 1, max: 3 }) }), {
     maxLength: 200,
   })
@@ -109,7 +109,7 @@ test('two tables are the same after one exchange, whatever either held', () => {
   )
 })
 
-test('what goes over the link is in proportion to the difference, not to the fleet', () => {
+test('sync traffic is proportional to the difference, not to fleet size', () => {
   const said = new Map<string, Statement<NodeRecord>>()
   const nodeIndex = createNodeIndex()
   const [a, b] = [createTable(nodeIndex), createTable(nodeIndex)]
@@ -129,10 +129,10 @@ test('what goes over the link is in proportion to the difference, not to the fle
 })
 
 test.each([
-  ['has little', 40, 1],
-  ['has much', 1, 40],
-  ['has other things', 2, 3],
-])('full buckets are made level, when who begins %s', (_what, mine, theirs) => {
+  ['has fewer entries', 40, 1],
+  ['has more entries', 1, 40],
+  ['has different entries', 2, 3],
+])('large tables converge when the initiator %s', (_what, mine, theirs) => {
   const said = new Map<string, Statement<NodeRecord>>()
   const nodeIndex = createNodeIndex()
   const [a, b] = [createTable(nodeIndex), createTable(nodeIndex)]
@@ -146,12 +146,12 @@ test.each([
     }
   }
   exchange(a, b, said)
-  // An offer names MAX_KEYS at most: who has much is asked in turn, as on every new link.
+  // An offer lists at most MAX_KEYS, so the other side starts an exchange too, as on every new link.
   if (mine === 1) exchange(b, a, said)
   expect(a.digests()).toEqual(b.digests())
 })
 
-test('what two offer is asked of one of them, and of the other once the first is gone', () => {
+test('requests an entry from one peer at a time and fails over when that peer drops', () => {
   const puller = createPuller()
   const names = { members: [nodeNumber(5)], documents: [] }
   expect(puller.ask(now, A, names)).toMatchObject({ type: 'want', members: [nodeNumber(5)] })
@@ -161,7 +161,7 @@ test('what two offer is asked of one of them, and of the other once the first is
   expect(puller.ask(now, B, names)).toMatchObject({ type: 'want', members: [nodeNumber(5)] })
 })
 
-test('who does not send what was wanted is given up on', () => {
+test('times out a peer that does not send the requested entries', () => {
   const puller = createPuller()
   const names = { members: [nodeNumber(5)], documents: [] }
   puller.ask(now, A, names)
@@ -171,7 +171,7 @@ test('who does not send what was wanted is given up on', () => {
   expect(puller.backlog()).toBe(0)
 })
 
-test('much is asked for in small wants, the next when the last has come', () => {
+test('requests a large backlog in batches, one batch at a time', () => {
   const puller = createPuller()
   const members: NodeId[] = Array.from({ length: MAX_WANTED + 10 }, (_, index) => nodeNumber(index))
   const first = puller.ask(now, A, { members, documents: [] as Digest[] })
@@ -182,7 +182,7 @@ test('much is asked for in small wants, the next when the last has come', () => 
   expect(puller.backlog()).toBe(0)
 })
 
-test('one want is answered with what a link has room for, each thing once, and not as if that were all', () => {
+test('deduplicates and caps a reply, and does not mark a truncated reply as last', () => {
   const table = createTable(createNodeIndex())
   const ids = Array.from({ length: 20 }, (_, at) => {
     const bytes = new Uint8Array(256 * 1024).fill(at)
@@ -197,7 +197,7 @@ test('one want is answered with what a link has room for, each thing once, and n
   expect(frames.some(frame => frame.type === 'items' && frame.last)).toBe(false)
 })
 
-test('a neighbour that offers without end is asked for no more than a table holds', () => {
+test('bounds the backlog when a neighbour floods offers', () => {
   const puller = createPuller()
   for (let offer = 0; offer < 50; offer++)
     puller.ask(now, A, {

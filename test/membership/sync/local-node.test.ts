@@ -5,13 +5,13 @@ import { bench } from '../support.ts'
 
 const well: SelfVitals = { health: 'passing', reason: '', layers: [], images: [], taint: [] }
 
-test('a node tells how it is when that changes, and not when somebody looked and found the same', () => {
+test('publishes a health report only when it changes', () => {
   const one = bench()
   const told = (vitals: SelfVitals): number =>
     [...one.give({ type: 'vitals', vitals }), ...one.pass(5_000)].filter(
       effect => effect.type === 'publish' && decodeGossip(effect.message)[0] === 'vitals',
     ).length
-  // The first is told whatever it says: nobody has heard of any.
+  // The first report is always published.
   expect(told({ ...well, health: 'unknown' })).toBe(1)
   expect(told({ ...well })).toBe(1)
   expect(told({ ...well, layers: [] })).toBe(0)

@@ -4,7 +4,7 @@ import { bench, nodeNumber, record, vitals } from '../support.ts'
 test.each([
   [16, 16],
   [20, 0],
-])('the pieces of a frame count together: of %i new records, %i are gossiped', (count, gossiped) => {
+])('applies the regossip limit to a split frame as a whole: of %i records, gossips %i', (count, gossiped) => {
   const peer = nodeNumber(1)
   const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
   const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
@@ -24,7 +24,7 @@ test.each([
   [{ seq: 2 }, true],
   [{ seq: 3 }, false],
   [{ epoch: 2, seq: 2 }, false],
-])('a synced report may have overtaken its delta only if it follows the known one: %o', (change, isNext) => {
+])('expects a delta for a synced health report only if it is next in sequence: %o', (change, isNext) => {
   const peer = nodeNumber(1)
   const statement = vitals(peer, change)
   const node = bench({ open: () => ({ kind: 'vitals', statement }) })
