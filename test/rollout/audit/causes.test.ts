@@ -10,7 +10,7 @@ const entry = (kind: string, subject: string, detail: Record<string, string> = {
 const step = (kind: string, token: string, plan: string) =>
   entry(kind, 'app', { layer: 'app', token, plan, generation: plan.slice(1) })
 
-test('what runs is walked back to its permit and its plan, and not to those of others', () => {
+test('traces the running image back to its own permit and plan', () => {
   const log = [
     entry('plan-accepted', 'web', { plan: 'p1', generation: '1' }),
     step('permit-taken', '4', 'p1'),
@@ -36,7 +36,7 @@ test('what runs is walked back to its permit and its plan, and not to those of o
   ])
 })
 
-test('marks are told while they last', () => {
+test('reports active taints and omits drift that has ended', () => {
   const log = [
     entry('taint', '', { state: 'on' }),
     entry('drift', 'app', { layer: 'app', state: 'on' }),

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { LIMITS, type Millis, sha256 } from '../../../protocol/index.ts'
 import { NO_HEADS, type StoredHead, takeHead } from '../../../rollout/index.ts'
 
-/** Entry `seq` of one of two logs that are the same up to, and without, `from`. */
+/** Entry `seq` of one of two logs that diverge at entry `from`. */
 const head = (seq: number, log = 'a', from = 0, epoch = 1): StoredHead => ({
   seq,
   epoch,
@@ -15,8 +15,8 @@ const kept = (heads: readonly StoredHead[]) => heads.reduce((list, next) => take
 const growing = (max: number) =>
   fc.uniqueArray(fc.integer({ min: 1, max }), { minLength: 1, maxLength: 200 }).map(seqs => seqs.sort((a, b) => a - b))
 
-describe('the heads that are kept of a log', () => {
-  it('are bounded, in order, and the oldest and the newest are among them', () => {
+describe('stored audit log heads', () => {
+  it('keeps a bounded, sorted list that includes the oldest and newest head', () => {
     fc.assert(
       fc.property(growing(100_000), seqs => {
         const { heads, conflicts } = kept(seqs.map(seq => head(seq)))
@@ -29,7 +29,7 @@ describe('the heads that are kept of a log', () => {
     )
   })
 
-  it('lie the denser the nearer they are to the end', () => {
+  it('retains recent heads more densely than old ones', () => {
     const left = kept(Array.from({ length: 5_000 }, (_, index) => head(index + 1))).heads.map(({ seq }) => 5_000 - seq)
     const within = (age: number): number => left.filter(each => each <= age).length
     expect(within(10)).toBeGreaterThanOrEqual(3)
@@ -37,25 +37,25 @@ describe('the heads that are kept of a log', () => {
     expect(within(2_500)).toBeLessThan(LIMITS.auditHeads)
   })
 
-  it('come in any order, and once', () => {
+  it('treats an older head as known and a newer head as new', () => {
     const { list } = takeHead(kept([head(1), head(5)]), head(5))
     expect(takeHead(list, head(3)).taken).toBe('known')
     expect(takeHead(list, head(6)).taken).toBe('news')
   })
 
-  it('contradict an entry of the same number with another hash', () => {
+  it('detects a conflict between heads with the same sequence number and different hashes', () => {
     const { list, taken } = takeHead(kept([head(1), head(5)]), head(5, 'b'))
     expect(taken).toBe('conflict')
     expect(list).toMatchObject({ heads: [{ seq: 1 }, { seq: 5 }], conflicts: [{ seq: 5 }] })
     expect(takeHead(list, head(5, 'b')).taken).toBe('known')
   })
 
-  it('contradict a later start with a shorter log, whichever of the two comes first', () => {
+  it('detects a log that is shorter after a restart, in either arrival order', () => {
     expect(takeHead(kept([head(9, 'a', 0, 1)]), head(4, 'a', 0, 2)).taken).toBe('conflict')
     expect(takeHead(kept([head(4, 'a', 0, 2)]), head(9, 'a', 0, 1)).taken).toBe('conflict')
   })
 
-  it('keep few of many that contradict them', () => {
+  it('stores at most four conflicting heads', () => {
     const list = kept([head(9), ...Array.from({ length: 50 }, (_, index) => head(9, `b${index}`))])
     expect(list.conflicts).toHaveLength(4)
   })

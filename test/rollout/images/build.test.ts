@@ -5,7 +5,7 @@ import { storeContent } from '../../../rollout/images/build.ts'
 import type { ImageStore, VerifiedChunk } from '../../../rollout/index.ts'
 import { noise } from './support.ts'
 
-test('a chunk that cannot be written fails the image, also when that was long before its end', async () => {
+test('fails the build if writing an early chunk fails', async () => {
   const content = noise(8 * 1024 * 1024, 1)
   let puts = 0
   const store = {
@@ -28,7 +28,7 @@ test('a chunk that cannot be written fails the image, also when that was long be
   expect(puts).toBeGreaterThanOrEqual(2)
 })
 
-test('the memory of a chunk is used again only when a slow store has done with it, and what repeats itself is stored once', async () => {
+test('reuses a chunk buffer only after the store has written it, and deduplicates chunks', async () => {
   const half = noise(6 * 1024 * 1024, 2)
   const stored: string[] = []
   const store = {

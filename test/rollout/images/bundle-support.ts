@@ -3,11 +3,11 @@ import type { BundleSource } from '../../../rollout/index.ts'
 export interface MemorySource extends BundleSource {
   /** Bytes that were read. */
   readonly given: number
-  /** The most that was asked for at once. */
+  /** The size of the largest read. */
   readonly largest: number
 }
 
-/** A bundle in memory. `sizeKnown`: as of a file; false: as of what comes in piece by piece. */
+/** An in-memory bundle. Its size is known like a file's, or unknown like a stream's. */
 export function memorySource(bytes: Uint8Array, sizeKnown = true): MemorySource {
   let at = 0
   let given = 0

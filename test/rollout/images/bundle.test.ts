@@ -31,7 +31,7 @@ function written(parts: BundleParts = PARTS): Buffer {
   ])
 }
 
-/** Reads a bundle to its end, and every chunk that `wanted` says. */
+/** Reads a whole bundle, including the chunks that `wanted` selects. */
 async function read(bytes: Uint8Array, wanted: (at: number) => boolean = () => true) {
   const source = memorySource(bytes)
   const seen: string[] = []
@@ -43,13 +43,13 @@ async function read(bytes: Uint8Array, wanted: (at: number) => boolean = () => t
   return { seen, chunks, source }
 }
 
-test('a bundle is read as it was written: policies before plans, each different chunk once', async () => {
+test('round-trips a bundle, with policies before plans and no duplicate chunks', async () => {
   const { seen, chunks } = await read(written())
   expect(seen.slice(0, 6)).toEqual(['head', 'policy policy 2', 'policy policy 3', 'plan a plan', 'image', 'index'])
   expect([...chunks]).toEqual([0, 1, 2, 4].map(at => [at, index[at]!.digest]))
 })
 
-test('what another image has is left out, and chunks that nobody takes are passed over unread', async () => {
+test('omits the chunks of a base image, and skips unwanted chunks without reading them', async () => {
   const without = new Set([index[1]!.digest])
   const whole = written()
   const less = written({ ...PARTS, without })
@@ -60,7 +60,7 @@ test('what another image has is left out, and chunks that nobody takes are passe
   expect(source.given).toBeLessThan(index[2]!.length + 1000)
 })
 
-test('cut anywhere it is refused before its first chunk is read where its size is known, and at the cut where it is not', async () => {
+test('rejects a truncated bundle, before the first chunk if its size is known', async () => {
   const bytes = written()
   const { before } = bundleOf(PARTS)
   await fc.assert(
@@ -78,7 +78,7 @@ test('cut anywhere it is refused before its first chunk is read where its size i
   )
 })
 
-test('whatever byte is changed, no chunk comes of it that is not what the head names, and nothing large is asked for', async () => {
+test('a corrupted byte never yields an invalid chunk or an oversized read', async () => {
   const bytes = written()
   await fc.assert(
     fc.asyncProperty(fc.nat(bytes.byteLength - 1), fc.integer({ min: 1, max: 255 }), async (at, by) => {
@@ -105,10 +105,10 @@ test('whatever byte is changed, no chunk comes of it that is not what the head n
 })
 
 test.each([
-  ['an endless head', 'h', 2 ** 32 - 1, 'too-large'],
-  ['a head of a kind that there is not', 'x', 4, 'corrupt'],
-  ['chunks before anything else', 'c', 4, 'corrupt'],
-])('%s is refused unread', async (_, letter, length, code) => {
+  ['an oversized header', 'h', 2 ** 32 - 1, 'too-large'],
+  ['an unknown section type', 'x', 4, 'corrupt'],
+  ['chunks that precede the header', 'c', 4, 'corrupt'],
+])('rejects %s without reading the payload', async (_, letter, length, code) => {
   const head = Buffer.alloc(5)
   head.write(letter)
   head.writeUInt32BE(length, 1)
@@ -117,7 +117,7 @@ test.each([
   expect(source.given).toBe(BUNDLE_MAGIC.byteLength + 5)
 })
 
-test('statements without end are refused, and so is what goes on behind the end', async () => {
+test('rejects too many statements, trailing data and a file that is not a bundle', async () => {
   const statements = Array.from({ length: 600 }, () => ({ kind: 'policy', bytes: Buffer.from('p') }) as const)
   await expect(read(written({ ...PARTS, statements }))).rejects.toMatchObject({ code: 'too-large' })
   await expect(read(Buffer.concat([written(), Buffer.from('x')]))).rejects.toThrow('has trailing data')

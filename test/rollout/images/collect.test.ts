@@ -7,7 +7,7 @@ const digestOf = (name: string): Digest => sha256(Buffer.from(name))
 const NOW = millis(1_000_000_000)
 const HOUR = 3_600_000
 
-/** Few chunks and images, so that they share much. */
+/** Few distinct chunks, so that images often share them. */
 const states = fc
   .record({
     sizes: fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1, maxLength: 24 }),
@@ -43,7 +43,7 @@ const states = fc
   })
 const options = fc.record({ room: fc.nat(300), all: fc.boolean() })
 
-test('a collection takes neither a root, nor a chunk of an image that stays, nor a chunk of what is being made', () => {
+test('never collects a root, a chunk of a retained image or a chunk held by a build', () => {
   fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
@@ -64,7 +64,7 @@ test('a collection takes neither a root, nor a chunk of an image that stays, nor
   )
 })
 
-test('what a collection leaves is enough, or there is nothing left that may go; and a second one right after it takes nothing', () => {
+test('garbage collection frees enough space or all that it can, and is idempotent', () => {
   fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
@@ -80,7 +80,7 @@ test('what a collection leaves is enough, or there is nothing left that may go; 
       const every = decideCollection(after, { all: true, room: wanted.room })
       const recent = new Set(after.images.filter(({ usedAt }) => usedAt + 60_000 > NOW).map(({ digest }) => digest))
       if (!fits && !wanted.all) {
-        // All that is left to take hangs on images that were used just now.
+        // Every remaining collectable chunk belongs to a recently used image.
         const old = decideCollection(
           { ...after, roots: { has: image => state.roots.has(image) || recent.has(image) } },
           { all: true },
@@ -112,7 +112,7 @@ const imageOf = (name: string, hoursAgo: number, ...chunks: string[]) => ({
 })
 const of100 = (...chunks: string[]) => new Map(chunks.map(chunk => [digestOf(chunk), { length: 100 }]))
 
-test('those used longest ago go first, and no more of them than there is need for', () => {
+test('evicts the least recently used images first, and only as many as needed', () => {
   const images = [imageOf('new', 1, 'a'), imageOf('old', 9, 'b'), imageOf('older', 10, 'c')]
   const chunks = of100('a', 'b', 'c')
   expect(decideCollection(state({ images, chunks, quota: 300 })).images).toEqual([])
@@ -124,7 +124,7 @@ test('those used longest ago go first, and no more of them than there is need fo
   expect(decideCollection(state({ images, chunks, free: 50, minFree: 100 })).images).toEqual([digestOf('older')])
 })
 
-test('an image whose chunks others need is not removed to no effect, and of two that share, the chunks go with the second', () => {
+test('keeps an image whose removal frees nothing, and frees shared chunks with their last image', () => {
   const images = [imageOf('twin', 10, 'a', 'b'), imageOf('root', 9, 'a', 'b'), imageOf('alone', 8, 'c')]
   const wanted = state({ images, chunks: of100('a', 'b', 'c'), roots: new Set([digestOf('root')]), quota: 250 })
   expect(decideCollection(wanted)).toEqual({ images: [digestOf('alone')], chunks: [digestOf('c')], bytes: 100 })
@@ -132,13 +132,13 @@ test('an image whose chunks others need is not removed to no effect, and of two 
   expect(decideCollection(pair).bytes).toBe(200)
 })
 
-test('what was used within the last minute waits, unless everything is asked for', () => {
+test('keeps images used in the last minute, unless `all` is set', () => {
   const wanted = state({ images: [imageOf('fresh', 0, 'a')], chunks: of100('a'), quota: 0 })
   expect(decideCollection(wanted).images).toEqual([])
   expect(decideCollection(wanted, { all: true }).images).toEqual([digestOf('fresh')])
 })
 
-test('chunks that no image names go without need, but those of what is being made stay', () => {
+test('always collects unreferenced chunks, unless a build holds them', () => {
   const wanted = state({ chunks: of100('left', 'making'), held: new Set([digestOf('making')]) })
   expect(decideCollection(wanted)).toEqual({ images: [], chunks: [digestOf('left')], bytes: 100 })
 })

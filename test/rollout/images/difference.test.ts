@@ -24,7 +24,7 @@ afterEach(() => disk.close())
 const build = async (version: string, kind: 'tree' | 'file' = 'tree', path = source): Promise<Digest> =>
   (await buildImage(store, { path, name: 'shop', version, kind, labels: {}, provenance: {} }, { signal })).digest
 
-it('tells what was added, removed and changed in which way, and what is to be fetched for it', async () => {
+it('lists added, removed and changed paths, and the download size', async () => {
   const v1 = await build('v1')
   writeFileSync(join(source, 'lib/new'), 'new')
   rmSync(join(source, 'lib/old'))
@@ -44,12 +44,12 @@ it('tells what was added, removed and changed in which way, and what is to be fe
     'link start',
   ])
   expect(total).toBe(5)
-  // One byte of 600 kB, and the small files around it: not all over again.
+  // Only the chunks with the changed byte and the small files are needed.
   expect(lacking.bytes).toBeGreaterThan(0)
   expect(lacking.bytes).toBeLessThan(600_000)
 })
 
-it('finds nothing between an image and itself, or one of the same content', async () => {
+it('reports no changes between images with the same content', async () => {
   const [v1, v2] = [await build('v1'), await build('v2')]
   expect(v1).not.toBe(v2)
   for (const other of [v1, v2])
@@ -60,7 +60,7 @@ it('finds nothing between an image and itself, or one of the same content', asyn
     })
 })
 
-it('says which image is not whole here', async () => {
+it('names the incomplete image in the error when a chunk is missing', async () => {
   const [v1, v2] = [await build('v1'), await build('disk', 'file', join(source, 'lib/data'))]
   await store.remove({
     images: [],

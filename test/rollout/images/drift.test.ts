@@ -38,12 +38,12 @@ const open = (path: string): void => chmodSync(join(slot, path), 0o755)
 const found = async (ignore: string[] = []): Promise<string[]> =>
   (await drift(ignore)).differences.map(({ path, what }) => `${what} ${path}`)
 
-describe('a slot beside its image', () => {
-  it('is the same as it was unpacked', async () => {
+describe('drift detection', () => {
+  it('reports no drift in a freshly unpacked slot', async () => {
     expect(await drift()).toMatchObject({ files: 8, bytes: 300_010, differences: [], total: 0 })
   })
 
-  it('shows a changed byte of a file whose size, time and mode are as they were', async () => {
+  it('detects a changed byte in a file with the same size and mode', async () => {
     open('lib/deep/data')
     const content = readFileSync(join(slot, 'lib/deep/data'))
     content[200_000]! ^= 1
@@ -52,7 +52,7 @@ describe('a slot beside its image', () => {
     expect(await found()).toEqual(['content lib/deep/data'])
   })
 
-  it('shows what is missing, what is there besides, and what is something else', async () => {
+  it('detects missing, extra and replaced entries', async () => {
     for (const path of ['.', 'lib']) open(path)
     rmSync(join(slot, 'lib/empty'))
     writeFileSync(join(slot, 'lib/added'), 'x')
@@ -73,7 +73,7 @@ describe('a slot beside its image', () => {
     ])
   })
 
-  it('shows who may write, or run, or be somebody else by it', async () => {
+  it('detects changed write, execute and setuid bits', async () => {
     chmodSync(join(slot, 'lib/empty'), 0o644)
     chmodSync(join(slot, 'run.sh'), 0o444)
     chmodSync(join(slot, 'lib/deep/data'), 0o4444)
@@ -81,7 +81,7 @@ describe('a slot beside its image', () => {
     expect(await found()).toEqual(['mode lib/deep', 'mode lib/deep/data', 'mode lib/empty', 'mode run.sh'])
   })
 
-  it('does not look at what the program may write to', async () => {
+  it('ignores the paths that are declared writable', async () => {
     open('var/cache')
     writeFileSync(join(slot, 'var/cache/page'), 'x')
     expect(await found()).toEqual(['mode var/cache', 'extra var/cache/page'])
@@ -90,13 +90,13 @@ describe('a slot beside its image', () => {
     expect(await found(['var/cach'])).not.toEqual([])
   })
 
-  it('is compared with what the store can prove, and with nothing where a chunk is gone', async () => {
+  it('fails if a chunk of the image is missing from the store', async () => {
     const [first] = store.image(image)!.index
     await store.remove({ images: [], chunks: [first!.digest] })
     await expect(drift()).rejects.toThrow(/is not on this host/)
   })
 
-  it('is a file for an image that is one', async () => {
+  it('detects changed content in a single-file image', async () => {
     const { digest } = await imageOf(store, disk.dir, 'blob', noise(100_000, 2))
     const other = join(disk.dir, 'other')
     mkdirSync(other)

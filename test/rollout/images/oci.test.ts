@@ -45,7 +45,7 @@ const CONFIG = Buffer.from('{"os":"linux"}')
 const LAYERS = [layer(3, 400_000), layer(5, 10), new Uint8Array()]
 const ROOT = Buffer.from(JSON.stringify({ schemaVersion: 2, config: named(CONFIG), layers: LAYERS.map(named) }))
 
-test('a blob has the same chunks in every image, and is found where it lies', async () => {
+test('maps a blob to the same chunks in every image that contains it', async () => {
   const blobs = await Promise.all([ROOT, CONFIG, ...LAYERS].map(bytes => blob(bytes)))
   const one = await addOciImage(store, 'team/shop', 'v1', blobs)
   const two = await addOciImage(store, 'other', '_2.', [blobs[1]!, blobs[2]!])
@@ -59,7 +59,7 @@ test('a blob has the same chunks in every image, and is found where it lies', as
   expect(openManifest(encodeManifest(one.manifest), one.digest)).toEqual(one.manifest)
 })
 
-test('unpacked it is an OCI image layout', async () => {
+test('unpacks to an OCI image layout', async () => {
   const image = await addOciImage(
     store,
     'shop',
@@ -82,7 +82,7 @@ test('unpacked it is an OCI image layout', async () => {
   ])
 })
 
-test('a blob that is not what its name says is not unpacked', async () => {
+test('refuses to unpack a blob that does not match its digest', async () => {
   const wrong = await blob(layer(9, 1_000), sha256(Buffer.from('another')))
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), wrong])
   await mkdir(join(directory, 'slot'))
@@ -91,14 +91,14 @@ test('a blob that is not what its name says is not unpacked', async () => {
   )
 })
 
-test('blobs that end within a chunk are refused', async () => {
+test('rejects a blob boundary inside a chunk', async () => {
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), await blob(LAYERS[0]!)])
   const [[a, one], [b, two]] = image.manifest.blobs as [[never, number], [never, number]]
   const manifest = { ...image.manifest, blobs: [[a, one + 1] as never, [b, two - 1] as never] }
   expect(thrown(() => spansOf({ manifest, index: image.index }))).toEqual(refusal('corrupt'))
 })
 
-test('a manifest has blobs exactly when it is of kind oci, each once, and they add up', async () => {
+test('allows blobs only in an oci manifest, and requires unique digests and matching sizes', async () => {
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), await blob(CONFIG)])
   const good = decode(encodeManifest(image.manifest), 1_000_000) as Record<string, unknown>
   const blobs = image.manifest.blobs!
@@ -124,7 +124,7 @@ test('a manifest has blobs exactly when it is of kind oci, each once, and they a
   expect(openManifest(file, sha256(file)).kind).toBe('file')
 })
 
-test('what a manifest is about, and its type where it does not say it', () => {
+test("parses a manifest's subject, infers its media type and enforces size limits", () => {
   expect(parseDocument(ROOT)).toMatchObject({ mediaType: MANIFEST, artifactType: 'x/y', manifests: [] })
   const index = { schemaVersion: 2, manifests: [named(ROOT)], subject: named(CONFIG) }
   expect(parseDocument(Buffer.from(JSON.stringify(index)))).toMatchObject({
@@ -133,7 +133,7 @@ test('what a manifest is about, and its type where it does not say it', () => {
     subject: { digest: `sha256:${sha256(CONFIG)}` },
   })
   expect(thrown(() => parseDocument(new Uint8Array(MAX_DOCUMENT_BYTES + 1)))).toEqual(refusal('too-large'))
-  // Brackets and commas in a text are none.
+  // Brackets and commas inside strings do not count towards the limits.
   const texts = { a: '[[[{{{,,,'.repeat(10_000), b: '\\"[{' }
   const annotated = { schemaVersion: 2, manifests: [], annotations: texts }
   expect(parseDocument(Buffer.from(JSON.stringify(annotated))).annotations).toEqual(texts)

@@ -66,7 +66,7 @@ const edit = (path: string, content: string): void => {
   fs.chmodSync(path, 0o444)
 }
 
-test('only unchanged files that no program may write to are linked', async () => {
+test('hard-links only unchanged files outside writable paths', async () => {
   const big = noise(5_000_000, 1)
   const same = { 'lib/same': 'same', big, 'tls.key': 'key', 'var/db': 'db', 'run.sh': 'exit' }
   const old = await slotOf(await imageWith({ ...same, late: big, text: 'one' }))
@@ -91,7 +91,7 @@ test('a file that was edited in the old slot is written again', async () => {
     )
 })
 
-test('a hotfix does not reach the slot that shared its files', async () => {
+test('a hotfix does not modify another slot through hard links', async () => {
   const image = await imageWith({ 'etc/config': 'right' })
   const old = await slotOf(image)
   const slot = await slotOf(image, { directory: old, how: 'link', except: [] })
@@ -102,7 +102,7 @@ test('a hotfix does not reach the slot that shared its files', async () => {
   expect(fs.statSync(join(old, 'etc/config')).mode & 0o777).toBe(0o444)
 })
 
-test('files are moved out of a discarded slot, but not through a link or if they have a second name', async () => {
+test('moves files out of a discarded slot, except hard-linked files and those behind a symlink', async () => {
   const image = await imageWith({ 'lib/same': 'same', 'var/file': 'outside', twice: 'twice' })
   const old = await slotOf(image)
   await unseal(old)
@@ -141,7 +141,7 @@ test('names with line feeds and long link targets are unpacked as they are', asy
   expect(fs.readlinkSync(join(slot, 'link'))).toBe(target)
 })
 
-test('whatever the old slot holds, the new one equals its source', async () => {
+test('the new slot matches its source for any content of the old slot', async () => {
   const content = fc.constantFrom('', 'a', 'b', noise(70_000, 1), noise(70_000, 2), Buffer.alloc(70_000))
   const tree = fc
     .dictionary(fc.constantFrom('a', 'b', 'c'), fc.tuple(fc.constantFrom('', '/x', '/x/y'), content))

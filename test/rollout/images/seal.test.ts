@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { FEW_ENTRIES } from '../../../rollout/images/slot/small-work.ts'
 import { erase, seal, unseal } from '../../../rollout/index.ts'
 
-test('a directory that has its group from the one above it is sealed like any other, or each comparison would find drift', async () => {
+test('clears an inherited setgid bit so that it is not reported as drift', async () => {
   const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
   try {
     await mkdir(join(root, 'sub'))
@@ -19,7 +19,7 @@ test('a directory that has its group from the one above it is sealed like any ot
   }
 })
 
-test('a sealed tree is erased although a program has left a name that is not UTF-8', async () => {
+test('erases a sealed tree that contains a non-UTF-8 file name', async () => {
   const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
   await writeFile(Buffer.from(`${root}/caf\u00e9`, 'latin1'), 'x')
   await seal(root, new AbortController().signal)

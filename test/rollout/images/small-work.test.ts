@@ -60,7 +60,7 @@ test('a slot with many entries is walked in threads', async () => {
   expect(await jobsFor(FEW_ENTRIES, 1)).toEqual({ unpack: 0, seal: 2, drift: 1 })
 })
 
-test('counts the entries of subdirectories, and none behind a link', () => {
+test('counts entries in subdirectories without following symlinks', () => {
   const many = writeFiles(join(disk.dir, 'many/below'), FEW_ENTRIES)
   symlinkSync(many, join(writeFiles(join(disk.dir, 'few'), 1), 'link'))
   expect(['many', 'few', 'missing'].map(name => hasFewEntries(join(disk.dir, name)))).toEqual([false, true, false])

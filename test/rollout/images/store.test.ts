@@ -36,7 +36,7 @@ function spaceOf(store: ImageStore, change: Partial<SpaceInit> = {}) {
   return { space, collected }
 }
 
-test('two images that share chunks keep them on the disk once, and the removal of one leaves the other whole', async () => {
+test('stores shared chunks once, and keeps them when one of their images is removed', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store)
   const common = noise(600 * KIB, 1)
@@ -50,7 +50,7 @@ test('two images that share chunks keep them on the disk once, and the removal o
   expect(store.bytes()).toBe(600 * KIB)
 })
 
-test('a store that is opened again has what it had, and knows how much that is', async () => {
+test('keeps its content and byte count after reopening', async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, metadata)
   const { digest } = await imageOf(store, box.dir, 'a', noise(300 * KIB, 1))
@@ -60,7 +60,7 @@ test('a store that is opened again has what it had, and knows how much that is',
   expect(await isWhole(again, digest)).toBe(true)
 })
 
-test('what is being made is not collected, also when it was on the disk before and no image names it any more', async () => {
+test('does not collect unreferenced chunks while a build holds them', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store)
   const [old, fresh] = [chunkOf(noise(20 * KIB, 1)), chunkOf(noise(20 * KIB, 2))]
@@ -78,7 +78,7 @@ test('what is being made is not collected, also when it was on the disk before a
   expect(store.bytes()).toBe(0)
 })
 
-test('a chunk that is put again while it is being removed is on the disk in the end', async () => {
+test('keeps a chunk that is stored again during its removal', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const chunk = chunkOf(noise(64 * KIB, 1))
   for (let round = 0; round < 12; round++) {
@@ -90,7 +90,7 @@ test('a chunk that is put again while it is being removed is on the disk in the 
   }
 })
 
-test('an image that is made again while it is being removed is known in the end, now and after a restart', async () => {
+test('keeps an image that is rebuilt during its removal, also after a restart', async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, metadata)
   const content = noise(100 * KIB, 1)
@@ -102,7 +102,7 @@ test('an image that is made again while it is being removed is known in the end,
   expect(await isWhole(await openStore(box.dir, metadata), digest)).toBe(true)
 })
 
-test('the quota takes the least used image to make room, and refuses when all that is here is needed', async () => {
+test('evicts an unused image at the quota, and rejects writes if all images are in use', async () => {
   const store = await openStore(box.dir, memoryMetadata(), { now: () => millis(Date.now()) })
   const roots = new Set<Digest>()
   const { collected } = spaceOf(store, { roots: () => roots })
@@ -121,7 +121,7 @@ test('the quota takes the least used image to make room, and refuses when all th
   expect((await isWhole(store, b.digest)) && (await isWhole(store, c.digest))).toBe(true)
 })
 
-test('the floor of free space refuses what would go below it, and lets it in once there is space', async () => {
+test('rejects writes below --min-free, and accepts them once space is available', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   let free = 50 * KIB
   const limits = () => ({ quota: { share: 0.5 }, minFree: { share: 0.1 } })
@@ -138,7 +138,7 @@ test('the floor of free space refuses what would go below it, and lets it in onc
   expect(store.bytes()).toBe(60 * KIB)
 })
 
-test('nothing is collected before it is known what is needed', async () => {
+test('collects nothing until the GC roots are known', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store, { roots: () => undefined })
   const { digest } = await imageOf(store, box.dir, 'a', noise(100 * KIB, 1))
@@ -146,7 +146,7 @@ test('nothing is collected before it is known what is needed', async () => {
   expect(await isWhole(store, digest)).toBe(true)
 })
 
-test('a dry run tells what would go and takes nothing', async () => {
+test('a GC dry run reports the collectable images and removes nothing', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   const { space } = spaceOf(store)
   const { digest } = await imageOf(store, box.dir, 'a', noise(100 * KIB, 1))
@@ -154,7 +154,7 @@ test('a dry run tells what would go and takes nothing', async () => {
   expect(await isWhole(store, digest)).toBe(true)
 })
 
-test('a crash after any step of a collection leaves every image that stays whole, and the next collection takes the rest', async () => {
+test('a crash during GC leaves retained images intact, and the next GC finishes the work', async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, metadata)
   const common = noise(200 * KIB, 1)
@@ -164,7 +164,7 @@ test('a crash after any step of a collection leaves every image that stays whole
   const limits = { quota: 0, free: 0, minFree: 0, now: millis(Date.now() + 3_600_000) }
   const collection = decideCollection({ ...store.state(), roots: new Set([stays.digest]), ...limits }, { all: true })
   expect(collection.images).toHaveLength(3)
-  // What the disk is told to do, in order: the metadata first, then the packs, which test/rollout/images/packs.test.ts looks at more closely.
+  // Disk operations in order: metadata first, then packs (covered in detail in packs/crashes.test.ts).
   const before = new Map(metadata.values)
   await cp(join(box.dir, 'packs'), join(box.dir, 'saved/packs'), { recursive: true })
   await store.remove(collection)
@@ -195,7 +195,7 @@ test('a crash after any step of a collection leaves every image that stays whole
   }
 })
 
-test('a damaged chunk is told of, taken off the disk, and can be put again', async () => {
+test('reports and deletes a corrupt chunk, and accepts a new copy', async () => {
   const damaged: Digest[] = []
   const store = await openStore(box.dir, memoryMetadata(), { onDamaged: chunk => void damaged.push(chunk) })
   const chunk = chunkOf(noise(30 * KIB, 1))
@@ -211,7 +211,7 @@ test('a damaged chunk is told of, taken off the disk, and can be put again', asy
   expect((await again.get(chunk.digest))?.bytes).toEqual(chunk.bytes)
 })
 
-test('what a peer is to compare itself is read with a checksum alone, and what is rotten is not given away', async () => {
+test('verifies the checksum of chunks read for peers, and withholds corrupt chunks', async () => {
   const damaged: Digest[] = []
   const store = await openStore(box.dir, memoryMetadata(), { onDamaged: chunk => void damaged.push(chunk) })
   const [good, bad] = [chunkOf(noise(30 * KIB, 1)), chunkOf(noise(40 * KIB, 2))]
@@ -228,7 +228,7 @@ test('what a peer is to compare itself is read with a checksum alone, and what i
   expect(await store.read(bad.digest)).toBeUndefined()
 })
 
-test('the chunks of a version that kept a file for each are read, counted, mended and collected where they are', async () => {
+test('reads, counts, repairs and collects chunks in the legacy file-per-chunk layout', async () => {
   const [kept, rotten, gone] = [1, 2, 3].map(seed => chunkOf(noise(30 * KIB, seed))) as [
     VerifiedChunk,
     VerifiedChunk,
@@ -260,7 +260,7 @@ test('the chunks of a version that kept a file for each are read, counted, mende
   expect(await readdir(box.dir)).toEqual(['packs'])
 })
 
-test('chunks are removed from a disk that is so full that the removal of their image cannot be written down', async () => {
+test("frees chunks even if the disk is too full to record the image's removal", async () => {
   const metadata = memoryMetadata()
   const store = await openStore(box.dir, {
     ...metadata,

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { type Digest, seededRandom } from '../../../protocol/index.ts'
 import { type BuiltImage, buildImage, type ImageStore, type Metadata } from '../../../rollout/index.ts'
 
-/** Metadata in memory that remembers what was done to it, in order. */
+/** In-memory metadata that records its removals. */
 export interface MemoryMetadata extends Metadata {
   readonly values: Map<string, Uint8Array>
   /** Names of the values that were removed, in order. */
@@ -55,7 +55,7 @@ export async function imageOf(store: ImageStore, dir: string, name: string, cont
   return buildImage(store, request, { signal: new AbortController().signal })
 }
 
-/** True when every chunk of the image is here, and is what its name says. */
+/** Whether every chunk of the image is stored and matches its digest. */
 export async function isWhole(store: ImageStore, digest: Digest): Promise<boolean> {
   const image = store.image(digest)
   if (image === undefined) return false

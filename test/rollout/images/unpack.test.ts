@@ -33,7 +33,7 @@ async function archive(...entries: Entry[]): Promise<Buffer> {
   tar.finalize()
   return bytesOf(tar)
 }
-/** Unpacks bytes into a new slot, in pieces of a size that is no multiple of anything. */
+/** Unpacks bytes into a new slot, in unaligned pieces. */
 async function unpack(bytes: Uint8Array): Promise<string> {
   const slot = join(box.dir, `slot-${slots++}`)
   await mkdir(slot)
@@ -43,14 +43,14 @@ async function unpack(bytes: Uint8Array): Promise<string> {
   await unpackTree(pieces(), slot, signal)
   return slot
 }
-/** Everything beside the slots, as it must stay. Not one recursive readdir: that walks through a slot's links too, and one of them leads to `/`. */
+/** A snapshot of everything outside the slots. A recursive readdir would follow a slot's symlink to `/`. */
 async function outside(): Promise<unknown> {
   const beside = (await readdir(box.dir)).filter(name => !name.startsWith('slot-')).sort()
   const within = await readdir(join(box.dir, 'outside'))
   return [beside, within, await readFile(join(box.dir, 'outside', 'precious'), 'utf8')]
 }
 
-test('a directory comes out as it went in, with long names, links and empty files', async () => {
+test('round-trips a directory with long names, symlinks and empty files', async () => {
   const source = join(box.dir, 'source')
   const deep = `${'d'.repeat(200)}/${'ü'.repeat(100)}`
   await mkdir(join(source, deep), { recursive: true })
@@ -68,10 +68,10 @@ test('a directory comes out as it went in, with long names, links and empty file
 
 const OUT = 'leads out of its directory'
 test.each<[string, Entry[], string]>([
-  ['..', [{ name: '../outside/new', content: 'x' }], OUT],
-  ['.. on the way', [{ name: 'a/' }, { name: 'a/../../outside/precious', content: 'x' }], OUT],
+  ['a path that starts with ..', [{ name: '../outside/new', content: 'x' }], OUT],
+  ['.. inside a path', [{ name: 'a/' }, { name: 'a/../../outside/precious', content: 'x' }], OUT],
   ['an absolute path', [{ name: '/tmp/fleetd-escaped', content: 'x' }], OUT],
-  ['the directory itself', [{ name: './', type: 'directory' }], OUT],
+  ['an entry for the root directory', [{ name: './', type: 'directory' }], OUT],
   [
     'a path through a link to a directory',
     [
@@ -102,7 +102,7 @@ test.each<[string, Entry[], string]>([
   ['a character device', [{ name: 'a', type: 'character-device', devmajor: 1 }], 'of type character-device'],
   ['a pipe', [{ name: 'a', type: 'fifo' }], 'of type fifo'],
   [
-    'a file twice',
+    'a duplicate file',
     [
       { name: 'a', content: 'x' },
       { name: './a', content: 'y' },
@@ -117,16 +117,16 @@ test.each<[string, Entry[], string]>([
     ],
     'has no parent directory',
   ],
-  ['a file in a directory that is not there', [{ name: 'a/b', content: 'x' }], 'has no parent directory'],
-  ['a name of 300 letters', [{ name: 'n'.repeat(300), content: 'x' }], 'too long for a file system'],
-  ['a path of 6000 letters', [{ name: 'n/'.repeat(3000) + 'n', content: 'x' }], 'too long for a file system'],
-  ['a name that is no UTF-8', [{ name: '\ufffd', content: 'x' }], 'not valid UTF-8'],
+  ['a file without a parent directory', [{ name: 'a/b', content: 'x' }], 'has no parent directory'],
+  ['a name of 300 characters', [{ name: 'n'.repeat(300), content: 'x' }], 'too long for a file system'],
+  ['a path of 6000 characters', [{ name: 'n/'.repeat(3000) + 'n', content: 'x' }], 'too long for a file system'],
+  ['a non-UTF-8 name', [{ name: '\ufffd', content: 'x' }], 'not valid UTF-8'],
   [
-    'a link to nowhere',
+    'an overlong symlink target',
     [{ name: 'a', type: 'symlink', linkname: 'l'.repeat(5000) }],
     'whose target is empty, too long or invalid',
   ],
-])('%s is refused', async (_, entries, why) => {
+])('rejects an archive with %s', async (_, entries, why) => {
   const before = await outside()
   const unpacking = unpack(await archive(...entries))
   await expect(unpacking).rejects.toMatchObject({ code: 'refused', message: expect.stringContaining(why) })
@@ -138,25 +138,25 @@ const record = (text: string): Buffer => Buffer.concat([Buffer.from(text), Buffe
 test.each<[string, Buffer, RegExp]>([
   ['an extended header of 4 GiB', tarHeader('x', '40000000000\0'), /extended header of 4294967296 bytes/],
   ['a long name of 1 MiB', tarHeader('L', '00004000000\0'), /of 1048576 bytes/],
-  ['a size past all numbers', tarHeader('0', Buffer.alloc(12, 0xff).fill(0x80, 0, 1)), /invalid size/],
+  ['a size that overflows', tarHeader('0', Buffer.alloc(12, 0xff).fill(0x80, 0, 1)), /invalid size/],
   ['a negative size', tarHeader('0', Buffer.alloc(12, 0xff)), /invalid size/],
-  ['a size that is no number', tarHeader('0', 'nonsense'), /invalid size/],
-  ['a file of 8 GiB that is not there', tarHeader('0', '77777777777\0'), /ends in the middle|cannot be unpacked/],
+  ['a non-numeric size', tarHeader('0', 'nonsense'), /invalid size/],
+  ['a truncated 8 GiB file', tarHeader('0', '77777777777\0'), /ends in the middle|cannot be unpacked/],
   [
     'a directory with content',
     Buffer.concat([tarHeader('5', '00000001000\0'), tarHeader('0', '0')]),
     /not a file has content/,
   ],
-  ['an old directory with content', tarHeader('0', '00000001000\0', 'a/'), /directory has content/],
+  ['an old-style directory entry with content', tarHeader('0', '00000001000\0', 'a/'), /directory has content/],
   ['a global header', tarHeader('g', '00000000014\0'), /of unsupported type "g"/],
   ['a sparse file', tarHeader('S', '0'), /of unsupported type "S"/],
   [
-    'another size in an extended header',
+    'a size override in an extended header',
     Buffer.concat([tarHeader('x', '00000000014\0'), record('12 size=99\n\n'), tarHeader('0', '0')]),
     /changes the size/,
   ],
-  ['no tar at all', Buffer.alloc(2048, 'x'), /cannot be unpacked/],
-])('%s is refused', async (_, bytes, why) => {
+  ['non-tar content', Buffer.alloc(2048, 'x'), /cannot be unpacked/],
+])('rejects an archive with %s', async (_, bytes, why) => {
   const error: unknown = await unpack(bytes).then(
     () => undefined,
     thrown => thrown,
@@ -180,7 +180,7 @@ const entry: fc.Arbitrary<Entry> = fc
     rest.type === 'file' ? { ...rest, content } : rest.type.endsWith('link') ? { ...rest, linkname } : rest,
   ) as fc.Arbitrary<Entry>
 
-test('whatever an archive holds, nothing outside of the slot is made, changed or removed', async () => {
+test('no archive can create, change or remove a file outside the slot', async () => {
   const before = await outside()
   await fc.assert(
     fc.asyncProperty(fc.array(entry, { minLength: 1, maxLength: 6 }), async entries => {

@@ -33,17 +33,17 @@ const put = (id: string, batch: Uint8Array): Promise<void> => uploads.with(id, u
 const collectable = (): readonly string[] =>
   decideCollection({ ...store.state(), roots: new Set(), quota: 0, free: 0, minFree: 0, now: 0 as Millis }).chunks
 
-test('a chunk is asked for once, and not at all if the store has it', async () => {
+test('requests each missing chunk once, and skips stored chunks', async () => {
   await put(await started(), record(0))
   const index = encodeIndex([...REFS, ...REFS])
   expect(await uploads.with(uploads.open(4), async upload => upload.appendIndex(index))).toEqual([1])
 })
 
 test.each([
-  ['other bytes', record(1, CHUNKS[0]), /does not match its digest/],
-  ['a chunk that is cut short', record(1).subarray(0, 100), /does not match its digest/],
+  ['a digest mismatch', record(1, CHUNKS[0]), /does not match its digest/],
+  ['a truncated chunk', record(1).subarray(0, 100), /does not match its digest/],
   ['a position outside the index', record(2, CHUNKS[0]), /not in the upload's index/],
-  ['half a position', Buffer.alloc(2), /not in the upload's index/],
+  ['a truncated position field', Buffer.alloc(2), /not in the upload's index/],
 ])('a batch with %s stores nothing', async (_, bad, message) => {
   await expect(put(await started(), Buffer.concat([record(0), bad]))).rejects.toThrow(message)
   expect(store.bytes()).toBe(0)
@@ -60,7 +60,7 @@ test('a manifest is accepted only for the content that was sent', async () => {
   expect(await verify()).toEqual(encodeIndex(REFS))
 })
 
-test('an index cannot give a stored chunk another length', async () => {
+test('rejects an index with the wrong length for a stored chunk', async () => {
   await put(await started(), record(0))
   const refs = [{ ...REFS[0]!, length: 30_000 }]
   const verified = uploads.with(await started(refs), upload => upload.verify(manifestOf(refs), signal))

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { sha256 } from '../../../protocol/index.ts'
 import { verifyRun } from '../../../rollout/index.ts'
 
-test('a run is its chunks, and of one that is spoilt, cut or too long the first bad chunk is named', () => {
+test('splits a chunk batch, and names the first bad chunk if it is corrupt, short or too long', () => {
   const contents = fc.array(fc.uint8Array({ minLength: 2 }), { minLength: 1 })
   fc.assert(
     fc.property(contents, fc.nat(), fc.nat(), (chunks, a, b) => {
@@ -25,7 +25,7 @@ test('a run is its chunks, and of one that is spoilt, cut or too long the first 
   )
 })
 
-test('each chunk of a run has the checksum that was told of it, as far as they go', () => {
+test("attaches the sender's checksums to the chunks, and tolerates a short checksum list", () => {
   const chunks = [1, 2, 3].map(byte => Buffer.of(byte))
   const index = chunks.map(bytes => ({ digest: sha256(bytes), length: 1 }))
   const told = Buffer.from('99fffffffe000000000102', 'hex').subarray(1)

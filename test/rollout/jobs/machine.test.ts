@@ -44,7 +44,7 @@ function hostOf(ledger = group().roll('v1'), state: Partial<JobHost> = {}, seed 
   return self
 }
 
-test('a job starts at its time, up to five minutes late, and is missed after that', () => {
+test('starts a job up to five minutes late, and records it as missed after that', () => {
   const host = hostOf()
   for (const now of [FIRST - 1, FIRST, FIRST + HOUR + 4 * MINUTE, FIRST + 2 * HOUR + 6 * MINUTE]) {
     host.step(now)
@@ -56,7 +56,7 @@ test('a job starts at its time, up to five minutes late, and is missed after tha
   expect(host.missed(FIRST + 500 * HOUR)).toEqual([[2, null]])
 })
 
-test('a time during a run is missed, and not started when that ends', () => {
+test('skips a scheduled run while the previous run is still active', () => {
   const host = hostOf()
   host.step(FIRST)
   host.step(FIRST + HOUR)
@@ -67,7 +67,7 @@ test('a time during a run is missed, and not started when that ends', () => {
   expect(host.missed(FIRST + 2 * HOUR)).toEqual([[1, 1]])
 })
 
-test('a claim whose answer was lost starts once a quorum confirms it', () => {
+test('starts a run whose claim reply was lost, once a quorum confirms the claim', () => {
   const host = hostOf()
   host.hears = false
   host.step(FIRST)

@@ -52,7 +52,7 @@ const accept = (
 })
 const prepare = (at: Ballot, epoch = 1): VoterRequest => ({ type: 'prepare', group: 'web', epoch, ballot: at })
 
-/** A voter, asked one thing after another. */
+/** A voter that keeps its state between requests. */
 function voter(state: VoterState | null = null): {
   ask(request: VoterRequest): VoterReply
   state(): VoterState | null
@@ -74,7 +74,7 @@ function installed(): ReturnType<typeof voter> {
 }
 
 describe('ballots', () => {
-  test('only a higher ballot is promised, and the one promised is told to who comes too late', () => {
+  test('promises only a higher ballot, and returns the promised ballot on rejection', () => {
     const one = installed()
     expect(one.ask(prepare(ballot(2)))).toMatchObject({ type: 'promised', value: first })
     expect(one.ask(prepare(ballot(2)))).toEqual({ type: 'rejected', promised: ballot(2) })
@@ -82,7 +82,7 @@ describe('ballots', () => {
     expect(one.ask(prepare(ballot(3)))).toMatchObject({ type: 'promised' })
   })
 
-  test('of two proposals with one round the one of the greater node is the later', () => {
+  test('breaks a tie between equal rounds by node ID', () => {
     const one = installed()
     const [low, high] = [NODES[0]!, NODES[6]!]
     expect(one.ask(prepare(ballot(1, low)))).toMatchObject({ type: 'promised' })
@@ -90,7 +90,7 @@ describe('ballots', () => {
     expect(one.ask(accept(ballot(1, low), first, start))).toEqual({ type: 'rejected', promised: ballot(1, high) })
   })
 
-  test('what was accepted is told with the next promise and to every reader', () => {
+  test('returns the accepted value in later promises and reads', () => {
     const one = installed()
     one.ask(prepare(ballot(1)))
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
@@ -104,7 +104,7 @@ describe('ballots', () => {
     })
   })
 
-  test('the same accept twice gets the same answer', () => {
+  test('a repeated accept is idempotent', () => {
     const one = installed()
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
     const before = one.state()
@@ -113,10 +113,10 @@ describe('ballots', () => {
   })
 })
 
-describe('a voter has no illegal transition on its disk', () => {
+describe('transition validation', () => {
   test.each<[string, VoterRequest]>([
     [
-      'a value that the reducer does not make of the action',
+      'a value that does not follow from its action',
       accept(ballot(1), first, start, { value: { ...applied(first, start), nextToken: 9 } }),
     ],
     [
@@ -130,19 +130,16 @@ describe('a voter has no illegal transition on its disk', () => {
       }),
     ],
     ['a value of another group', accept(ballot(1), first, start, { value: { ...applied(first, start), group: 'db' } })],
-    [
-      'more than it could read again from its disk',
-      accept(ballot(1), first, start, { value: huge, change: null, plan: p }),
-    ],
+    ['a value over the size limit', accept(ballot(1), first, start, { value: huge, change: null, plan: p })],
     ['a value of another epoch', accept(ballot(1), first, start, { value: { ...applied(first, start), epoch: 2 } })],
-  ])('%s is refused', (_, request) => {
+  ])('rejects %s', (_, request) => {
     const one = installed()
     const before = one.state()
     expect(one.ask(request)).toMatchObject({ type: 'illegal' })
     expect(one.state()).toEqual(before)
   })
 
-  test('a plan that this node objects to does not begin, and one that has expired by its clock goes no further', () => {
+  test('rejects starting a plan that fails validation, and granting under an expired plan', () => {
     const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
     const strict = { ...context, planRejection: () => 'plan 1 would have too many down at once' }
     const late = { ...context, now: () => later(86_400_001) }
@@ -157,18 +154,18 @@ describe('a voter has no illegal transition on its disk', () => {
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
     })
-    // Others may have accepted it under the policy before: what is only written again is not judged again.
+    // Other voters may have accepted it under the previous policy, so a rewrite is not validated again.
     const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })
 
-  test('a plan that the voter does not know is asked for first', () => {
+  test('replies need-plan to an accept for an unknown plan', () => {
     const one = installed()
     const grant: LedgerAction = { type: 'grant', app: 'app', node: self, zone: 'z', unavailable: [], now: NOW }
     const request = accept(ballot(1), applied(first, start), grant)
     expect(one.ask(request)).toEqual({ type: 'need-plan' })
     expect(one.ask({ ...request, plan: p } as VoterRequest)).toEqual({ type: 'accepted' })
-    // From then on it has it.
+    // The voter has now stored the plan.
     expect(one.ask({ ...request, ballot: ballot(2) } as VoterRequest)).toEqual({ type: 'accepted' })
   })
 })
@@ -177,21 +174,21 @@ describe('epochs', () => {
   const closed = applied(applied(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
   const second = successor(closed)
 
-  test('a voter that was not installed answers nothing else', () => {
+  test('replies not-installed to prepares and reads before an install', () => {
     const one = voter()
     expect(one.ask(prepare(ballot(1)))).toEqual({ type: 'not-installed' })
     expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({ type: 'not-installed' })
     expect(one.state()).toBeNull()
   })
 
-  test('in a later epoch it says where the ledger went, and is not brought back', () => {
+  test('redirects requests for an old epoch to the current epoch', () => {
     const one = installed()
     expect(one.ask({ type: 'install', group: 'web', first: second })).toEqual({ type: 'installed' })
     expect(one.ask(prepare(ballot(9)))).toEqual({ type: 'moved', first: second })
     expect(one.ask({ type: 'install', group: 'web', first })).toEqual({ type: 'moved', first: second })
   })
 
-  test('an install that comes again does not undo what followed it', () => {
+  test('a repeated install does not overwrite later writes', () => {
     const one = installed()
     one.ask(accept(ballot(1), first, start))
     const before = one.state()
@@ -199,12 +196,12 @@ describe('epochs', () => {
     expect(one.state()).toBe(before)
   })
 
-  test('it is no voter of an epoch that does not name it', () => {
+  test('rejects an install for an epoch that does not list it as a voter', () => {
     const elsewhere = { ...second, voters: NODES.slice(1, 4) }
     expect(installed().ask({ type: 'install', group: 'web', first: elsewhere })).toMatchObject({ type: 'illegal' })
   })
 
-  test('it is not installed with more than it could read again from its disk', () => {
+  test('rejects an install whose value exceeds the size limit', () => {
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: { ...huge, plan: null } })).toMatchObject({
       type: 'illegal',
@@ -213,7 +210,7 @@ describe('epochs', () => {
     expect(one.state()).toBeNull()
   })
 
-  test('nobody but the policy names the voters of the first epoch', () => {
+  test('rejects a first epoch whose voters differ from the policy', () => {
     const mine = genesis('web', [self, NODES[5]!, NODES[6]!])
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: mine })).toMatchObject({ type: 'illegal' })

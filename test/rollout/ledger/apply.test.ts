@@ -32,7 +32,7 @@ const order = (type: 'pause' | 'resume' | 'promote' | 'abort' | 'undo' | 'stall'
 })
 const writeOff = (node: NodeId): LedgerAction => ({ type: 'write-off', node, reason: 'it burnt down', now: NOW })
 
-describe('a restart of a host', () => {
+describe('reboot permits', () => {
   const reboot = (node: NodeId, holder = 'zincati', down: readonly NodeId[] = []): LedgerAction =>
     ({
       ...grant(node, down),
@@ -41,7 +41,7 @@ describe('a restart of a host', () => {
   const over = plan({ roster: [a], maxUnavailable: 2 })
   const done = (of = over): LedgerValue => applied(first, start(of), grant(a), release(a, 1))
 
-  test('has a budget of one before the first plan, and after one that took all at once; else that of the last plan', () => {
+  test("uses the last plan's budget, or 1 if there is no plan or it was at-once", () => {
     const fresh = attempt(first, reboot(a)) as LedgerValue
     expect(attempt(fresh, reboot(b))).toMatchObject({ refused: 'budget' })
     const two = applied(done(), reboot(b), reboot(c))
@@ -51,7 +51,7 @@ describe('a restart of a host', () => {
     expect(refused(applied(done(all), reboot(b)), reboot(c))).toBe('budget')
   })
 
-  test('is nobody else’s permit: neither another client nor a layer of the host acts on it, and giving it back says nothing of an image', () => {
+  test('a reboot permit is exclusive to its client, and releasing it records no rollout result', () => {
     const value = applied(done(), reboot(a))
     expect(refused(value, reboot(a))).toBe('unchanged')
     expect(refused(value, reboot(a, 'another'))).toBe('turn')
@@ -60,7 +60,7 @@ describe('a restart of a host', () => {
     expect([back.permits, view(back).ok, view(back).phase]).toEqual([[], view(done()).ok, 'done'])
   })
 
-  test('waits for a generation that is under way, and a generation for a restart', () => {
+  test("a reboot waits for an active rollout, and counts against a later rollout's budget", () => {
     const p = plan({ maxUnavailable: 1 })
     expect(refused(applied(first, start(p)), reboot(a))).toBe('phase')
     const value = applied(attempt(first, reboot(a)) as LedgerValue, start(p))
@@ -69,7 +69,7 @@ describe('a restart of a host', () => {
   })
 })
 
-test('a canary that is written off under its permit has failed; whoever comes later in the roster is passed over', () => {
+test('writing off a permit holder rolls back if it is a canary, and skips it otherwise', () => {
   const roster = [a, b, c]
   const ran = ledgerWith({ app: image('v1') })
   const canary = plan({ roster, canary: 1, previous: image('v1'), maxFailed: 2 })
@@ -82,14 +82,14 @@ test('a canary that is written off under its permit has failed; whoever comes la
   expect(view(rolling)).toMatchObject({ phase: 'rolling', denied: [] })
 })
 
-describe('a drain of a host', () => {
+describe('drain permits', () => {
   const drain = (node: NodeId, down: readonly NodeId[] = []): LedgerAction =>
     ({ ...grant(node, down), drain: true }) as LedgerAction
   const roster = [a, b, c]
   const p = plan({ roster, maxUnavailable: 2, previous: image('v1') })
   const began = applied(ledgerWith({ app: image('v1') }), start(p))
 
-  test('needs no generation to be over, and counts against the budget like all that is voluntary', () => {
+  test('allows a drain during a rollout and counts it against the budget', () => {
     const value = applied(began, drain(c))
     expect(value.permits).toMatchObject([{ node: c, kind: 'drain' }])
     expect(refused(value, drain(c))).toBe('unchanged')
@@ -98,7 +98,7 @@ describe('a drain of a host', () => {
     expect(refused(applied(value, drain(a)), drain(b))).toBe('budget')
   })
 
-  test('is passed over by a rollout, which the host follows when it is back', () => {
+  test('a rollout skips a drained host, which catches up after it is undrained', () => {
     const done = applied(began, drain(c), grant(a), release(a, 2), grant(b), release(b, 3))
     expect(view(done).phase).toBe('done')
     expect(refused(done, grant(c))).toBe('turn')
@@ -109,7 +109,7 @@ describe('a drain of a host', () => {
     expect(refused(followed, grant(c))).toBe('phase')
   })
 
-  test('is passed over on the way back too, and goes back later', () => {
+  test('a rollback skips a drained host, which reverts after it is undrained', () => {
     const done = applied(began, grant(a), release(a, 1), grant(b), release(b, 2), grant(c), release(c, 3))
     const undone = applied(done, drain(c), order('undo'), grant(a), release(a, 5), grant(b), release(b, 6))
     expect(view(undone).phase).toBe('rolled-back')
@@ -118,21 +118,21 @@ describe('a drain of a host', () => {
     expect(hasBit(view(applied(back, release(c, 7))).ok, 2)).toBe(false)
   })
 
-  test('is waited for by a canary, and by a rollout that nobody has gone in', () => {
+  test('a rollout waits for a drained host that is its canary or its only host', () => {
     const alone = plan({ roster: [c], maxUnavailable: 1 })
     expect(view(applied(first, start(alone), drain(c))).phase).toBe('rolling')
     const canary = plan({ roster: [c, a], strategy: 'canary', canary: 1, maxUnavailable: 2 })
     expect(view(applied(first, start(canary), drain(c))).phase).toBe('canary')
   })
 
-  test('says nothing of the image: a drained host that is not well is no failure', () => {
+  test('does not count an unhealthy drained host as a rollout failure', () => {
     const value = applied(began, grant(a), release(a, 1), drain(a))
     const unwell: LedgerAction = { type: 'unwell', node: a, generation: 1, reason: 'stopped', now: NOW }
     expect(refused(value, unwell)).toBe('turn')
     expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
   })
 
-  test('who follows late may not when too many have failed', () => {
+  test('a host that fails a late catch-up gets no further permit, and the rollout stays done', () => {
     const strict = plan({ roster, maxUnavailable: 2, maxFailed: 1, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(strict))
     const one = applied(begun, drain(c), grant(a), release(a, 2), grant(b), release(b, 3), release(c, 1))
@@ -142,28 +142,28 @@ describe('a drain of a host', () => {
 })
 
 describe('start', () => {
-  test('a plan begins with everybody still to do', () => {
+  test('starts a rollout with every host pending', () => {
     const p = plan()
     const value = applied(first, start(p))
     expect(view(value)).toMatchObject({ phase: 'rolling', generation: 1, plan: p.id, permits: [], nextToken: 1 })
     expect(NODES.slice(0, 5).some((_, index) => hasBit(view(value).ok, index))).toBe(false)
   })
 
-  test('the same plan again changes nothing, another one while it runs is a conflict', () => {
+  test('ignores a repeated plan, and rejects a different plan during a rollout', () => {
     const p = plan()
     const value = applied(first, start(p))
     expect(refused(value, start(p))).toBe('unchanged')
     expect(refused(value, start(plan({ generation: 2 })))).toBe('conflict')
   })
 
-  test('a replayed plan of an older generation is stale, even when nothing runs', () => {
+  test('rejects a plan with an old generation as stale, even with no active rollout', () => {
     const p = plan({ generation: 5 })
     const over = applied(first, start(p), order('abort'))
     expect(refused(over, start(plan({ generation: 4 })))).toBe('stale')
     expect(refused(over, start(plan({ generation: 5, reason: 'another' })))).toBe('stale')
   })
 
-  test('an image that failed here needs force', () => {
+  test('requires force to deploy an image that has failed in the group', () => {
     const bad = plan({ previous: image('v1') })
     const ran = ledgerWith({ app: image('v1') })
     const value = applied(ran, start(bad), grant(a), release(a, 1, 'rolledback'))
@@ -172,13 +172,13 @@ describe('start', () => {
     expect(refused(value, start(plan({ generation: 2, previous: image('v1'), force: true })))).toBe('allowed')
   })
 
-  test('a plan drafted when the layer ran another image is a conflict', () => {
+  test('rejects a plan with the wrong previous image or group as a conflict', () => {
     expect(refused(first, start(plan({ previous: image('v0') })))).toBe('conflict')
     expect(refused(first, start(plan({ group: 'db' })))).toBe('conflict')
   })
 })
 
-describe('renew', () => {
+describe('reinstall permits', () => {
   const p = plan()
   const renew = (node = a): LedgerAction =>
     ({ ...grant(node), ...(FORMAT === 'legacy' ? { renew: true } : { converge: 'app' }) }) as LedgerAction
@@ -187,7 +187,7 @@ describe('renew', () => {
     applied(first, start(p)),
   )
 
-  test('a marked node gets a permit when no generation is under way, within the budget', () => {
+  test('grants reinstall permits within the budget when no rollout is active', () => {
     expect(view(done).phase).toBe('done')
     expect(refused(done, grant(a))).toBe('phase')
     const value = applied(done, renew(a), renew(b))
@@ -196,14 +196,14 @@ describe('renew', () => {
     expect(invariants(value)).toEqual([])
   })
 
-  test('whatever comes of it, the generation stays what it was', () => {
+  test('the outcome of a reinstall does not change the rollout state', () => {
     for (const outcome of ['ok', 'rolledback', 'skipped'] as const) {
       const value = applied(done, renew(a), release(a, 1, outcome))
       expect({ ...value, version: 0, nextToken: 0 }).toEqual({ ...done, version: 0, nextToken: 0, progressAt: NOW })
     }
   })
 
-  test('a plan may begin meanwhile, and is not done before the permit is back', () => {
+  test('a rollout can start during a reinstall, and completes after the permit is released', () => {
     const next = plan({ generation: 2, previous: p.body.image, image: image('v9') })
     let value = applied(applied(done, renew(a)), start(next))
     for (const node of NODES.slice(1, 5))
@@ -224,7 +224,7 @@ describe('grant', () => {
   const p = plan()
   const rolling = applied(first, start(p))
 
-  test('tokens are handed out once each, up to the budget', () => {
+  test('grants permits with unique tokens up to the budget', () => {
     const value = applied(rolling, grant(a), grant(b))
     expect(value.permits.map(permit => [permit.node, permit.token, permit.kind])).toEqual([
       [a, 1, 'replace'],
@@ -236,7 +236,7 @@ describe('grant', () => {
     expect(freed.permits.map(permit => permit.token)).toEqual([2, 3])
   })
 
-  test('members that are down anyway count, whether the plan names them or not, but nobody twice and nobody who was written off', () => {
+  test('counts each unavailable member once against the budget, unless it is written off', () => {
     expect(refused(rolling, grant(a, [b, c]))).toBe('budget')
     expect(refused(rolling, grant(a, [b]))).toBe('allowed')
     expect(refused(rolling, grant(a, [a, a, NODES[6]!]))).toBe('allowed')
@@ -246,7 +246,7 @@ describe('grant', () => {
     expect(refused(held, grant(b, [a]))).toBe('allowed')
   })
 
-  test('a permit of an aborted generation still counts', () => {
+  test("counts the permits of an aborted rollout against the next rollout's budget", () => {
     const aborted = applied(rolling, grant(a), grant(b), order('abort'))
     const next = plan({ generation: 2, maxUnavailable: 2 })
     const again = applied(aborted, start(next))
@@ -254,7 +254,7 @@ describe('grant', () => {
     expect(refused(applied(again, release(a, 1)), grant(c))).toBe('allowed')
   })
 
-  test('canaries go first, and nobody else until all of them are done', () => {
+  test('grants permits only to canaries until they finish or are promoted', () => {
     const q = plan({ canary: 1 })
     const value = applied(first, start(q))
     expect(view(value).phase).toBe('canary')
@@ -265,7 +265,7 @@ describe('grant', () => {
     expect(view(applied(value, order('promote'))).phase).toBe('rolling')
   })
 
-  test('nothing is granted while paused, outside of the roster, to a written-off node or for what is done', () => {
+  test('refuses permits while paused, and to non-roster, written-off or updated nodes', () => {
     expect(refused(applied(rolling, order('pause')), grant(a))).toBe('phase')
     expect(refused(rolling, grant(NODES[6]))).toBe('not-in-roster')
     expect(refused(applied(rolling, writeOff(a)), grant(a))).toBe('fenced')
@@ -279,20 +279,20 @@ describe('release', () => {
   const ran = ledgerWith({ app: image('v1') })
   const rolling = applied(ran, start(p))
 
-  test('a permit is given back once, by its holder', () => {
+  test('only the holder can release a permit, and only once', () => {
     const value = applied(rolling, grant(a))
     expect(refused(value, release(b, 1))).toBe('stale')
     expect(refused(value, release(a, 2))).toBe('stale')
     expect(refused(applied(value, release(a, 1)), release(a, 1))).toBe('stale')
   })
 
-  test('the last one to be done ends the rollout and makes the image the target', () => {
+  test('completes the rollout and sets the target image when the last host succeeds', () => {
     const small = plan({ roster: [a, b] })
     const value = applied(first, start(small), grant(a), grant(b), release(a, 1), release(b, 2))
     expect(view(value)).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('failures up to the limit are borne, one more takes all others back', () => {
+  test('tolerates failures below maxFailed, and rolls back on reaching it', () => {
     const one = applied(rolling, grant(a), release(a, 1, 'rolledback'))
     expect(view(one).phase).toBe('rolling')
     expect(refused(one, grant(a))).toBe('turn')
@@ -302,20 +302,20 @@ describe('release', () => {
     expect(view(back)).toMatchObject({ phase: 'rolled-back', targets: { app: image('v1') } })
   })
 
-  test('a failed canary is one too many', () => {
+  test('rolls back on one failed canary regardless of maxFailed', () => {
     const q = plan({ previous: image('v1'), canary: 2, maxFailed: 5 })
     const value = applied(ran, start(q), grant(a), release(a, 1, 'rolledback'))
     expect(view(value).phase).toBe('rolled-back')
   })
 
-  test('with nothing to go back to the rollout pauses instead', () => {
+  test('pauses a failed rollout that has no previous image', () => {
     const q = plan()
     const value = applied(first, start(q), grant(a), release(a, 1, 'rolledback'))
     expect(view(value)).toMatchObject({ phase: 'paused', resumeTo: 'rolling' })
     expect(refused(value, order('undo'))).toBe('denied')
   })
 
-  test('past the failure limit nobody goes forward, whoever resumes or promotes: the only ways out are back and abort', () => {
+  test('refuses resume, promote and new permits past the failure limit, but allows abort', () => {
     const q = plan({ canary: 1, maxFailed: 3 })
     const failed = applied(first, start(q), grant(a), release(a, 1, 'rolledback'))
     expect(view(failed)).toMatchObject({ phase: 'paused', resumeTo: 'canary' })
@@ -324,31 +324,31 @@ describe('release', () => {
         refused: 'denied',
         reason: expect.stringMatching(/failure limit.*abort it/),
       })
-    // A value that got there all the same grants nothing.
+    // Even a value forced into the rolling phase grants no permit.
     const forced: LedgerValue = withRollout(failed, { phase: 'rolling', wave: 1, resumeTo: null })
     expect(refused(forced, grant(b))).toBe('denied')
     expect(view(applied(failed, order('abort'))).phase).toBe('aborted')
   })
 
-  test('one that never went down has its turn again', () => {
+  test('grants a new permit to a host that released its last one as skipped', () => {
     const value = applied(rolling, grant(a), release(a, 1, 'skipped'))
     expect(refused(value, grant(a))).toBe('allowed')
   })
 })
 
-describe('orders', () => {
+describe('operator commands', () => {
   const p = plan({ previous: image('v1') })
   const ran = ledgerWith({ app: image('v1') })
   const rolling = applied(ran, start(p))
 
-  test('pause and resume come back to the phase before', () => {
+  test('resume restores the phase from before the pause', () => {
     const paused = applied(rolling, order('pause'))
     expect(refused(paused, order('stall'))).toBe('unchanged')
     expect(view(applied(paused, order('resume')))).toMatchObject({ phase: 'rolling', resumeTo: null })
     expect(refused(rolling, order('resume'))).toBe('unchanged')
   })
 
-  test('an order that was carried out before, or came too late, changes nothing: it says what it is for', () => {
+  test('ignores a repeated command, and rejects a command for an older generation', () => {
     const meant = { generation: 1, wave: 0 }
     const meaning = (type: 'pause' | 'resume' | 'promote' | 'abort'): LedgerAction =>
       ({ ...order(type), meant }) as LedgerAction
@@ -365,7 +365,7 @@ describe('orders', () => {
     expect(refused(promoted, meaning('promote'))).toBe('unchanged')
   })
 
-  test('undo goes back under the same budget, and needs a permit for each node', () => {
+  test('undo reverts each updated node under a permit', () => {
     const value = applied(rolling, grant(a), release(a, 1), grant(b), order('undo'))
     expect(view(value).phase).toBe('reversing')
     expect(refused(value, grant(c))).toBe('unchanged')
@@ -374,7 +374,7 @@ describe('orders', () => {
     expect(view(applied(back, release(b, 2, 'skipped'), release(a, 3))).phase).toBe('rolled-back')
   })
 
-  test('a generation that is done can be undone', () => {
+  test('a completed rollout can be undone', () => {
     const small = plan({ previous: image('v1'), roster: [a] })
     const done = applied(ran, start(small), grant(a), release(a, 1))
     const undone = applied(done, order('undo'), grant(a), release(a, 2))
@@ -382,7 +382,7 @@ describe('orders', () => {
     expect(refused(undone, order('undo'))).toBe('unchanged')
   })
 
-  test('a written-off node frees its permit, is fenced, and is waited for no more', () => {
+  test("a write-off frees the node's permit, fences it and lets the rollout finish", () => {
     const small = plan({ roster: [a, b] })
     const value = applied(first, start(small), grant(a), grant(b), release(b, 2), writeOff(a))
     expect(view(value)).toMatchObject({ phase: 'done', permits: [], fenced: [a] })
@@ -390,7 +390,7 @@ describe('orders', () => {
     expect(refused(value, release(a, 1))).toBe('stale')
   })
 
-  test('a node that runs the image already says so without a permit', () => {
+  test('records a node that already runs the image as updated, without a permit', () => {
     const value = applied(rolling, { type: 'already', node: a, generation: 1, image: image('v2'), now: NOW })
     expect(hasBit(view(value).ok, 0)).toBe(true)
     expect(refused(value, { type: 'already', node: a, generation: 1, image: image('v2'), now: NOW })).toBe('unchanged')
@@ -405,14 +405,14 @@ describe('orders', () => {
     ).toBe('unchanged')
   })
 
-  test('what came back while it was paused counts when it resumes: nothing else would end it', () => {
+  test('completes on resume if the last host finished during the pause', () => {
     const q = plan({ roster: [a], previous: image('v1') })
     const paused = applied(ran, start(q), grant(a), order('pause'), release(a, 1))
     expect(view(paused).phase).toBe('paused')
     expect(view(applied(paused, order('resume'))).phase).toBe('done')
   })
 
-  test('who was written off is not waited for by later plans either, not even as their only canary', () => {
+  test('later rollouts skip a written-off node, even as their only canary', () => {
     const fenced = applied(rolling, writeOff(a), order('abort'))
     const q = plan({ generation: p.body.generation + 1, previous: image('v1'), roster: [a, b], canary: 1 })
     const begun = applied(fenced, start(q))
@@ -422,7 +422,7 @@ describe('orders', () => {
     expect(refused(fenced, start(none))).toBe('fenced')
   })
 
-  test('that a node runs its image already counts for the generation and the direction that it was said in, and no other', () => {
+  test('rejects an already-updated report for the wrong generation or image', () => {
     const word = (generation: number, name: string): LedgerAction => ({
       ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
     })
@@ -433,7 +433,7 @@ describe('orders', () => {
     expect(refused(rolling, word(1, 'v1'))).toBe('stale')
   })
 
-  test('a closed ledger takes nothing more; the next epoch begins with what it held', () => {
+  test('a closed epoch rejects all actions, and the next epoch inherits its state', () => {
     const closed = applied(rolling, grant(a), { type: 'reconfigure', voters: NODES.slice(0, 5) })
     for (const action of [grant(b), release(a, 1), order('pause'), start(plan({ generation: 9 }))])
       expect(refused(closed, action)).toBe('closed')
@@ -448,11 +448,11 @@ describe('orders', () => {
   })
 
   test.each([
-    ['an even number', NODES.slice(0, 2), 'phase'],
-    ['nobody', [], 'phase'],
-    ['one twice', [a, a, b], 'phase'],
-    ['the same', [c, b, a], 'unchanged'],
-  ])('voters cannot become %s', (_, voters, reason) => {
+    ['an even number of voters', NODES.slice(0, 2), 'phase'],
+    ['an empty voter set', [], 'phase'],
+    ['a set with a duplicate voter', [a, a, b], 'phase'],
+    ['the current voters', [c, b, a], 'unchanged'],
+  ])('rejects a reconfiguration to %s', (_, voters, reason) => {
     expect(refused({ ...first, voters: [a, b, c] }, { type: 'reconfigure', voters })).toBe(reason)
   })
 })
@@ -483,7 +483,7 @@ const anyAction: fc.Arbitrary<LedgerAction> = fc.oneof(
   { weight: 1, arbitrary: node.map(writeOff) },
 )
 
-test('a rollout is paused for standing still by who sees that it does, and not by who was cut off and saw it long ago', () => {
+test('pauses a stalled rollout only if the deadline has passed since its last progress', () => {
   const of = plan()
   const begun = applied(first, start(of))
   const patience = of.body.deadline + of.body.progressDeadline
@@ -493,7 +493,7 @@ test('a rollout is paused for standing still by who sees that it does, and not b
   expect(view(applied(begun, stall(patience))).phase).toBe('paused')
 })
 
-test('whatever is asked in whatever order: tokens and generations only grow, grants keep the budget, and values stay sound', () => {
+test('any action sequence keeps tokens and generations monotonic and respects the budget', () => {
   fc.assert(
     fc.property(fc.array(anyAction, { maxLength: 80 }), actions => {
       let value = first
@@ -518,7 +518,7 @@ test('whatever is asked in whatever order: tokens and generations only grow, gra
   )
 })
 
-test('the soundness check notices each kind of damage', () => {
+test('the invariant checker detects each kind of invalid value', () => {
   const p = plan()
   const value = applied(first, start(p), grant(a), grant(b))
   const [one, two] = value.permits as [LedgerValue['permits'][0], LedgerValue['permits'][0]]

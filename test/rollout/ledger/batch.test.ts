@@ -78,14 +78,14 @@ function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
 const holders = (outcome: object) =>
   (outcome as { value: LedgerValue }).value.permits.map(({ node }) => NODES.indexOf(node))
 
-test('after its first write, the only writer needs one round for each', async () => {
+test('a sole proposer skips the prepare phase after its first write', async () => {
   const { rounds, clientAt } = register(started())
   const client = clientAt(0)
   for (const at of [0, 1, 2]) await client.propose(grant(at), signal)
   expect(rounds).toEqual(['read', 'prepare', 'accept', 'accept', 'accept'])
 })
 
-test('voters that do not promise the next ballot get both phases every time', async () => {
+test('runs both Paxos phases for every write if voters do not promise the next ballot', async () => {
   const { rounds, clientAt } = register(started('legacy'), { isOld: true })
   const client = clientAt(0)
   for (const at of [0, 1]) await client.propose(grant(at), signal)
@@ -100,7 +100,7 @@ test("a prepared ballot does not overwrite another voter's write", async () => {
   expect(holders(await a.propose(grant(2), signal))).toEqual([0, 1, 2])
 })
 
-test('a writer does not refuse by the value that it wrote last', async () => {
+test('does not refuse an action based on a stale cached value', async () => {
   const full = applied(started(), grant(0), grant(1))
   const { clientAt } = register(full)
   const [a, b] = [clientAt(0), clientAt(1)]
@@ -109,7 +109,7 @@ test('a writer does not refuse by the value that it wrote last', async () => {
   expect(await a.propose(grant(3), signal)).toMatchObject({ type: 'committed' })
 })
 
-test('requests that wait for a write share the next one, and each gets its own outcome', async () => {
+test('batches queued requests into one write, each with its own outcome', async () => {
   const value = started()
   const { rounds, clientAt } = register(value)
   const client = clientAt(0)
@@ -144,7 +144,7 @@ test('a caller that gives up does not cancel the rest of its batch', async () =>
   await second
 })
 
-test('a batch that is tried again leaves out the action of a caller that has given up', async () => {
+test('a retried batch omits the action of a cancelled caller', async () => {
   const impatient = new AbortController()
   const { clientAt, link } = register(started())
   const client = clientAt(0)
@@ -174,19 +174,19 @@ test('a batch that needs a missing plan is split at once', async () => {
   done.abort()
 })
 
-test('reports of unhealthy hosts share a write, and an order goes before them', () => {
+test('batches unhealthy-host reports, and writes an operator command first', () => {
   const reports = NODES.slice(0, 3).map(node => ({ action: { type: 'unwell', node } as LedgerAction }))
   const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
   expect(nextWrite(reports, started())).toEqual(reports)
   expect(nextWrite([...reports, pause], started())).toEqual([pause])
 })
 
-test('an order goes before the waiting hosts, and alone', () => {
+test('writes an operator command alone, ahead of queued permit requests', () => {
   const pause = { action: { type: 'pause', reason: '', now: NOW } } as const
   expect(nextWrite([{ action: grant(0) }, pause, { action: grant(1) }], started())).toEqual([pause])
 })
 
-test('a ledger that voters of 0.2 may hold gets one action at a time', () => {
+test('does not batch writes to a legacy-format ledger', () => {
   expect(nextWrite([{ action: grant(0) }, { action: grant(1) }], started('legacy'))).toHaveLength(1)
 })
 
@@ -205,7 +205,7 @@ test('a batch fits in one message when every request lists 400 hosts that are do
   expect(encodeRequest({ type: 'accept', change, plan: null } as never).byteLength).toBeLessThan(512 * 1024)
 })
 
-test('a notice waits while several hosts may be at work, unless the rollout changes its phase', () => {
+test('delays a change notice while several hosts hold permits, unless the phase changes', () => {
   const one = applied(started(), grant(0))
   const three = applied(one, grant(1), grant(2))
   expect(noticeDelayMs(ledgerWith({}, 'per-app'), started())).toBe(0)
@@ -218,12 +218,12 @@ const withPermits = (count: number) => {
   return { ...one, permits: Array.from({ length: count }, (_, token) => ({ ...one.permits[0]!, token })) }
 }
 
-test('a notice does not wait once a quarter of the permits have been released', () => {
+test('sends a change notice immediately once a quarter of the permits are released', () => {
   expect(noticeDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
   expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
 })
 
-test('a notice that covers many hosts waits less than one that covers few', () => {
+test('shortens the change notice delay as more permits are released', () => {
   expect(noticeDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
   expect(noticeDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
 })
@@ -233,7 +233,7 @@ const withBudget = (permits: number, app: object = {}) => {
   return { ...value, apps: value.apps.map(each => ({ ...each, budget: { hosts: 20, perZone: null }, ...app })) }
 }
 
-test('the first and last hosts of a large rollout share notices, since nobody waits for their permits', () => {
+test('delays change notices while most of a large budget is unused', () => {
   expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(5_700)
   expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(5_700)
 })
@@ -250,13 +250,13 @@ test('a rollout to one host at a time announces each permit at once', () => {
 })
 
 test.each([
-  ['its zone has only one', { budget: { hosts: 20, perZone: 1 } }],
+  ['the per-zone limit is 1', { budget: { hosts: 20, perZone: 1 } }],
   ['the rollout is over', { phase: 'done' }],
 ])('a released permit is announced at once if %s', (_, app) => {
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('a write waits for more requests until it has one for every three permits', () => {
+test('delays a write until it has one request for every three held permits', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
@@ -271,14 +271,14 @@ test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('permits for %o
   expect(noticeDelayMs(during!, after!)).toBe(0)
 })
 
-test('an order, a retried action and a backlog do not wait for more requests', () => {
+test('writes immediately for an operator command, a retried action or a backlog', () => {
   const busy = withPermits(12)
   expect(lingerMs([{ action: { type: 'pause', reason: '', now: NOW } }], 1, busy)).toBe(0)
   expect(lingerMs([{ action: grant(0), isSuspect: true }], 1, busy)).toBe(0)
   expect(lingerMs([{ action: grant(0) }], 2, busy)).toBe(0)
 })
 
-test.each([0, 15, 16, 300])('the size of a value with %i permits is that of its encoding', count => {
+test.each([0, 15, 16, 300])('computes the exact encoded size of a value with %i permits', count => {
   const value = withPermits(count)
   expect(encodedBytes(value as never)).toBe(encodeValue(value).byteLength)
 })

@@ -13,9 +13,12 @@ test.each([
   { members: 2, isNew: true, votersLive: true, isBelieved: true },
   { members: 2, isNew: false, votersLive: false, isBelieved: true },
   { members: 2, isNew: false, votersLive: true, isBelieved: false },
-])('a claim of other voters: %j', ({ members, isNew, votersLive, isBelieved }) => {
-  const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
-  const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)
-  const believed = credibleClaim(claims, { voters, epoch: 2, isNew, isAlive, isComplete: true })
-  expect(believed).toBe(isBelieved ? value : undefined)
-})
+])(
+  'decides whether to trust members that report a different voter set: %j',
+  ({ members, isNew, votersLive, isBelieved }) => {
+    const claims = NODES.slice(5, 5 + members).map(from => ({ from, value }))
+    const isAlive = (node: NodeId): boolean => votersLive || !voters.includes(node)
+    const believed = credibleClaim(claims, { voters, epoch: 2, isNew, isAlive, isComplete: true })
+    expect(believed).toBe(isBelieved ? value : undefined)
+  },
+)

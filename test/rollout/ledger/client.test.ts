@@ -6,7 +6,7 @@ import { NODES, NOW } from './fixtures.ts'
 
 const pause = { type: 'pause', reason: '', now: NOW, meant: { generation: 1, wave: 0 } } as const
 
-test('a proposal whose caller gives up waits no longer for the one before it, and lets nobody past that one', async () => {
+test('a cancelled proposal stops waiting without letting later proposals jump the queue', async () => {
   const asked: VoterRequest[] = []
   const client = createLedgerClient({
     self: NODES[0]!,

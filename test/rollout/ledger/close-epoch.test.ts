@@ -8,7 +8,7 @@ const { value } = group().roll('v1')
 const action = { type: 'close-epoch', of: value.epoch } as const
 const closed = apply(value, action, undefined) as LedgerValue
 
-test('closing an epoch changes nothing else, and ends every change of voters that was chosen in it', () => {
+test('closing an epoch preserves the state and invalidates its pending voter changes', () => {
   const next = successor(closed)
   expect(next).toEqual({ ...value, epoch: value.epoch + 1, version: value.version + 2 })
   for (const late of [action, { type: 'reconfigure', voters: NODES.slice(2, 5), of: value.epoch } as const]) {
@@ -17,16 +17,16 @@ test('closing an epoch changes nothing else, and ends every change of voters tha
   }
 })
 
-test('withdrawals cannot use up the epochs of an era', () => {
+test("refuses to close an epoch once half of the era's epoch numbers are used", () => {
   const epoch = 3.5 * ERA
   expect(apply({ ...value, epoch }, { ...action, of: epoch }, undefined)).toMatchObject({ refused: 'phase' })
 })
 
-test('a member cannot have the action forwarded', () => {
+test('only a voter may propose close-epoch', () => {
   expect(forbidden('web', action, {} as never)).toBe('only a voter may propose close-epoch')
 })
 
-test('voters of 0.1 and 0.2 see a value that is written again, and newer ones the action', () => {
+test('encodes close-epoch so that 0.1 and 0.2 voters see a plain rewrite', () => {
   const head = { type: 'accept', group: 'web', epoch: value.epoch, ballot: { round: 1, node: '' }, plan: null } as const
   const bytes = encodeRequest({ ...head, value: closed, change: { from: value, action } })
   expect(decode(bytes, LIMITS.rpcMessage)).toHaveProperty('change', null)

@@ -21,7 +21,7 @@ test('a rollout and its undo finish without the members that are gone, and fence
   expect(view(ledger.order('undo').step(a).act(skip(b)).value).phase).toBe('rolled-back')
 })
 
-test('a permit holder is not skipped, and neither is anybody for another generation', () => {
+test('refuses to skip a permit holder, or to skip for a stale generation', () => {
   const ledger = group().roll('v1').start('v2').step(a).act(grant(b))
   expect(ledger.attempt(skip(b))).toMatchObject({ refused: 'unchanged' })
   expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
@@ -41,7 +41,7 @@ test('when the whole roster is gone, a new member tries the image before the rol
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
-test('a failing member ignores the other members that do not serve, but not the permits', () => {
+test("a failing member's permit request counts held permits but not unavailable members", () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   const unavailable = [{ node: b, zone: 'z' }]
   expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
@@ -61,7 +61,7 @@ test('any member may converge within the budget, but not during a pause or a rol
   expect(ledger.attempt(grant(a, { converge: 'app' }))).toMatchObject({ refused: 'budget' })
 })
 
-test('an action that fleetd 0.1 would misread travels in a field that it does not know', () => {
+test('encodes a converge request in a field that fleetd 0.1 ignores', () => {
   const { value } = group().roll('v1')
   const action = { ...grant(outsider, { converge: 'app' }), unavailable: [], now: NOW }
   const ballot = { round: 1, node: a }
@@ -73,12 +73,12 @@ test('an action that fleetd 0.1 would misread travels in a field that it does no
   expect(decodeProposal(encodeProposal('web', action))).toEqual({ group: 'web', action })
 })
 
-test('a host that was written off is passed over as a stand-in, though it still runs', () => {
+test('does not choose a written-off host as a substitute canary', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 }).act({ type: 'write-off', node: b, reason: 'gone' })
   expect(seatFor(ledger, c, [a])).toBe(a)
 })
 
-test('a stand-in with a permit stops asking for the entry of a host that has returned', () => {
+test('a substitute stops claiming the roster position of a host that has returned', () => {
   const ledger = group()
     .roll('v1')
     .start('v2', { canary: 1 })

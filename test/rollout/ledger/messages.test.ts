@@ -150,7 +150,7 @@ const reply = fc.oneof(
   fc.record({ type: fc.constant('illegal'), reason: fc.string({ maxLength: 100 }) }),
 ) as fc.Arbitrary<VoterReply>
 
-/** What is left of a decoded message when a plan is put down to its bytes, as it travels. */
+/** Normalizes a message for comparison: bytes become hex, and signed plans become their IDs. */
 const plain = (message: unknown): unknown =>
   JSON.parse(
     JSON.stringify(message, (_, part) =>
@@ -158,29 +158,29 @@ const plain = (message: unknown): unknown =>
     ),
   )
 
-describe('what was encoded is decoded', () => {
-  test('requests', () => {
+describe('encoding and decoding', () => {
+  test('round-trips requests', () => {
     fc.assert(
       fc.property(request, message => {
         expect(plain(decodeRequest(encodeRequest(message), opened))).toEqual(plain(message))
       }),
     )
   })
-  test('replies', () => {
+  test('round-trips replies', () => {
     fc.assert(
       fc.property(reply, message => {
         expect(plain(decodeReply(encodeReply(message)))).toEqual(plain(message))
       }),
     )
   })
-  test('values, in a form that the reducer takes for the same', () => {
+  test('round-trips ledger values', () => {
     fc.assert(
       fc.property(value, one => {
         expect(decodeValue(encodeValue(one))).toEqual(one)
       }),
     )
   })
-  test("a voter's state", async () => {
+  test("round-trips a voter's state", async () => {
     await fc.assert(
       fc.asyncProperty(value, value, ballot, ballot, fc.boolean(), async (first, now, promised, accepted, hasPlan) => {
         const state: VoterState = { first, promised, accepted, value: now, plan: hasPlan ? p : null }
@@ -191,8 +191,8 @@ describe('what was encoded is decoded', () => {
   })
 })
 
-describe('what is no message is refused, and never more than that', () => {
-  test('bytes of any kind', async () => {
+describe('invalid input', () => {
+  test('rejects random bytes', async () => {
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async bytes => {
         expect(() => decodeRequest(bytes, opened)).toThrow()
@@ -202,7 +202,7 @@ describe('what is no message is refused, and never more than that', () => {
     )
   })
 
-  test('a message with one byte changed is refused or is another message, but does not crash', () => {
+  test('a message with a corrupted byte either decodes or throws a known error', () => {
     fc.assert(
       fc.property(request, fc.nat(), fc.integer({ min: 1, max: 255 }), (message, at, by) => {
         const bytes = Uint8Array.from(encodeRequest(message))
@@ -216,11 +216,11 @@ describe('what is no message is refused, and never more than that', () => {
     )
   })
 
-  test('more bytes than a message may have', () => {
+  test('rejects an oversized message', () => {
     expect(() => decodeReply(new Uint8Array(LIMITS.rpcMessage + 1))).toThrow(/large|limit|bytes/)
   })
 
-  test('a plan that no operator signed', () => {
+  test('rejects a plan that no operator signed', () => {
     const forged = sign(PLAN, FLEET.id, NOW, p.body, [generateKeyPair()])
     const first = ledgerWith()
     const action: LedgerAction = { type: 'start', plan: forged, now: NOW }

@@ -23,7 +23,7 @@ test('a readmitted host gets permits again', () => {
   expect(decodeValue(encodeValue(value))).toEqual(value)
 })
 
-test('neither order can be replayed', () => {
+test('rejects a replayed write-off or readmission', () => {
   const ledger = readmitted()
   expect(ledger.attempt(order('write-off', a, 1))).toMatchObject({ refused: 'stale' })
   ledger.act(order('write-off', b, 1)).act(order('write-off', a, 3))

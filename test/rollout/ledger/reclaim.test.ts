@@ -19,18 +19,18 @@ test('frees the permit without fencing the host or failing the image, however of
   expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
 })
 
-test('a delayed proposal takes no newer permit', () => {
+test('a delayed reclaim does not free a newer permit', () => {
   const ledger = holding()
   const delayed = reclaim(ledger, a)
   expect(ledger.act(delayed).act(grant(a)).attempt(delayed)).toMatchObject({ refused: 'stale' })
 })
 
-test('a ledger of the old format keeps the permit', () => {
+test('a legacy ledger refuses to reclaim a permit', () => {
   const ledger = holding(group('legacy'))
   expect(ledger.attempt(reclaim(ledger, a))).toMatchObject({ refused: 'phase' })
 })
 
-test.each([1, 2])('an image that kills hosts during or after their turn costs at most 2K, with K = %i', k => {
+test.each([1, 2])('an image that kills hosts takes down at most twice the budget of %i', k => {
   for (let seed = 0; seed < 30; seed++) {
     const random = seededRandom(seed)
     const ledger = group().roll('v1').start('v2', { roster: NODES, maxUnavailable: k })
@@ -57,15 +57,15 @@ test('a first release that loses too many hosts is stopped on the others', () =>
   expect(machine.view().stage).toBe('removing')
 })
 
-test('hosts that never had the image do not count against it', () => {
+test('does not count lost hosts that never ran the image as failures', () => {
   const ledger = holding()
   expect(ledger.act(reclaim(ledger, b)).act(reclaim(ledger, c)).app().phase).toBe('rolling')
 })
 
 describe.each([
   ['reclaimed', (ledger: Group) => ledger.act(reclaim(ledger, a))],
-  ['back', (ledger: Group) => ledger.release(a, 'app')],
-])('when the holder is %s', (_, end) => {
+  ['released', (ledger: Group) => ledger.release(a, 'app')],
+])('a permit that is %s', (_, end) => {
   const stalled = () => {
     const ledger = holding()
     ledger.value = attempt(ledger.value, { type: 'stall', reason: '', now: later(3_600_000) })
@@ -73,12 +73,13 @@ describe.each([
     return ledger
   }
 
-  test('a stalled rollout goes on', () => expect(end(stalled()).app().phase).toBe('rolling'))
+  test('a stalled rollout resumes', () => expect(end(stalled()).app().phase).toBe('rolling'))
 
-  test("an operator's pause stays", () => expect(end(stalled().order('pause')).app().phase).toBe('paused'))
+  test('a rollout that an operator paused stays paused', () =>
+    expect(end(stalled().order('pause')).app().phase).toBe('paused'))
 })
 
-describe("a voter's watch", () => {
+describe('absence tracking', () => {
   const value = { group: 'web', voters: [a, b, c], permits: [{ node: d, token: 7 }] }
   /** Each list has the statuses of a, b and c, one second apart. */
   const goneSinceStart = (...lists: string[]) => {
@@ -91,15 +92,15 @@ describe("a voter's watch", () => {
   }
   const unlisted = { node: d, tokens: [7] }
 
-  test('covers failed members, and holders that are no longer listed', () => {
+  test('tracks failed members and permit holders missing from the member list', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive failed')).toEqual([{ node: c, tokens: [] }, unlisted])
   })
 
-  test('starts again for a host that returns', () => {
+  test('resets the timer of a host that returns', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
   })
 
-  test('starts again for all when the voter itself is cut off', () => {
+  test('resets all timers when the voter itself is partitioned', () => {
     expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
   })
 })

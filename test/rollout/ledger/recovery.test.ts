@@ -31,7 +31,7 @@ const draft: Recovery = draftRecovery(base, {
 })
 const first = recovered(draft)
 
-test('a recovery goes on above everything that is known, with a permit for everybody but those who are lost', () => {
+test('advances the epoch, generation and tokens, and gives each surviving member a permit', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
   expect(view(first)).toMatchObject({
     epoch: 9 * ERA,
@@ -47,7 +47,7 @@ test('a recovery goes on above everything that is known, with a permit for every
   expect(recovered(draft)).toEqual(first)
 })
 
-test('nothing is granted before all but K-1 have given their permit back, and theirs is for nothing else', () => {
+test('grants no new permit until enough recovery permits are released to free the budget', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const step = (value: LedgerValue, action: LedgerAction) => attempt(value, action)
   const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
@@ -70,7 +70,7 @@ test('nothing is granted before all but K-1 have given their permit back, and th
   expect(isRefusal(attempt(first, start)) && 'an older plan does not begin').toBe('an older plan does not begin')
 })
 
-test('voters of a recovered ledger are none of those that were lost', () => {
+test('rejects a lost node as a voter of the recovered ledger', () => {
   const lost: LedgerAction = { type: 'reconfigure', voters: [NODES[0]!, NODES[2]!, NODES[3]!] }
   expect(attempt(first, lost)).toMatchObject({ refused: 'fenced' })
 })
@@ -95,7 +95,7 @@ const prepare = (epoch: number): VoterRequest => ({
   ballot: { round: 1, node: NODES[6]! },
 })
 
-test('a voter of before that has heard of the recovery answers for nothing before it', () => {
+test('an old voter that knows of the recovery redirects requests for earlier epochs', () => {
   for (const request of [read(1), prepare(1)]) {
     expect(vote(old, request, context(0, undefined)).reply.type).not.toBe('moved')
     expect(vote(old, request, context(0, first)).reply).toEqual({ type: 'moved', first })
@@ -108,30 +108,30 @@ test('a voter of before that has heard of the recovery answers for nothing befor
   expect(late).toEqual({ state: old, reply: { type: 'moved', first } })
 })
 
-test('a voter that the operator named is one as soon as it has heard of it, whatever it was before', () => {
+test('a voter named in a recovery starts voting as soon as it receives the recovery', () => {
   const { state, reply } = vote(null, prepare(first.epoch), context(3, first))
   expect(reply).toMatchObject({ type: 'promised', value: first })
   expect(state).toMatchObject({ first, value: first, promised: { round: 1 } })
   expect(vote(old, read(1), context(2, first)).reply).toEqual({ type: 'moved', first })
-  // What was written since does not go when it is asked again.
+  // A repeated install keeps later writes.
   expect(vote(state, { type: 'install', group: 'web', first }, context(3, first))).toEqual({
     state,
     reply: { type: 'installed' },
   })
 })
 
-test('an epoch that begins with an operator’s word is opened nowhere without it', () => {
+test("refuses to install a recovered epoch without the operator's signed recovery", () => {
   const install: VoterRequest = { type: 'install', group: 'web', first }
   const after: VoterRequest = { type: 'install', group: 'web', first: { ...first, epoch: first.epoch + 1 } }
   expect(vote(null, install, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, first)).reply).toEqual({ type: 'installed' })
-  // Another recovery is above it: what follows the lower one is followed no more.
+  // A higher recovery supersedes the epochs that follow the lower one.
   const higher = recovered({ ...draft, epoch: draft.epoch + 100 })
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })
 
-test('a node that is given a permit of a recovery when it asks for one gives it back, and goes down under none of it', () => {
+test('a node releases a recovery permit instead of using it for a replacement', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
     ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
@@ -150,7 +150,7 @@ test('a node that is given a permit of a recovery when it asks for one gives it 
   )
 })
 
-test('a host that was drained when its ledger was recovered is known to be so again, under the same permit', () => {
+test('converts the recovery permit of an already drained host to a drain permit', () => {
   const [held] = first.permits as [(typeof first.permits)[number]]
   const asked = { type: 'grant', node: held.node, zone: 'z', unavailable: [], drain: true, now: NOW } as const
   expect(attempt(first, asked), 'it may only now be asked to').toMatchObject({ refused: 'turn' })

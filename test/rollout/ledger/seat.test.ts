@@ -3,7 +3,7 @@ import { countSettled, hasBit, type LedgerAction } from '../../../rollout/index.
 import { image, NODES, NOW, plan } from './fixtures.ts'
 import { applied, attempt, ledgerWith, view } from './formats.ts'
 
-// A host that was launched in the place of another has that one's place in the roster.
+// A successor inherits the roster position of the host that it replaces.
 
 const p = plan({ previous: image('v1'), roster: NODES.slice(0, 2), maxFailed: 1 })
 const [old, other, fresh] = NODES as [(typeof NODES)[number], (typeof NODES)[number], (typeof NODES)[number]]
@@ -16,7 +16,7 @@ const release = (node: typeof old, token: number): LedgerAction => ({
 })
 const begun = applied(ledgerWith({ app: image('v1') }), { type: 'start', plan: p, now: NOW })
 
-test('while the old host holds the permit of its place, nobody else has a say about that', () => {
+test('a successor cannot use a roster position while the old host holds its permit', () => {
   const held = applied(begun, grant(old))
   const { generation } = held
   expect(attempt(held, grant(fresh, old))).toMatchObject({ refused: 'turn' })
@@ -25,7 +25,7 @@ test('while the old host holds the permit of its place, nobody else has a say ab
   expect(attempt(held, grant(fresh))).toMatchObject({ refused: 'not-in-roster' })
 })
 
-test('after it the new host goes back under a permit for that place, which is then as it was', () => {
+test('a successor rolls back under the roster position of the host that it replaced', () => {
   const over = applied(begun, grant(old), release(old, 1), { type: 'undo', reason: '', now: NOW }, grant(fresh, old))
   expect(over.permits).toMatchObject([{ node: fresh, seat: old, kind: 'revert' }])
   const back = applied(over, release(fresh, 2))
@@ -33,7 +33,7 @@ test('after it the new host goes back under a permit for that place, which is th
   expect(view(back).phase).toBe('rolled-back')
 })
 
-test('a new host that is not well any more counts as a failure of its place, and a lost one is written off with it', () => {
+test("records a successor's failure or write-off against its inherited roster position", () => {
   const replaced = applied(begun, grant(old), release(old, 1))
   const { generation } = replaced
   const ill = applied(replaced, { type: 'unwell', node: fresh, seat: old, generation, reason: 'http 500', now: NOW })
@@ -44,7 +44,7 @@ test('a new host that is not well any more counts as a failure of its place, and
   expect(view(lost).phase).toBe('rolled-back')
 })
 
-test('voters that were chosen in an earlier epoch are not asked for any more', () => {
+test('rejects a voter change that was chosen in an earlier epoch', () => {
   const voters = [old, other, NODES[3]!]
   expect(attempt(begun, { type: 'reconfigure', voters, of: begun.epoch - 1 })).toMatchObject({ refused: 'stale' })
   expect(applied(begun, { type: 'reconfigure', voters, of: begun.epoch }).successors).toEqual(voters)

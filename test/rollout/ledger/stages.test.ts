@@ -14,13 +14,13 @@ import { image, later, NODES, NOW, plan } from './fixtures.ts'
 import { attempt, ledgerWith, view } from './formats.ts'
 import { crowdedZones, invariants } from './invariants.ts'
 
-// Canaries, waves, soaks, the watch at the end and the cap on zones: what a plan's gates make of the same reducer.
+// Tests the reducer's canaries, waves, soaks, final analysis period and per-zone limit.
 
 const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const WAVES: Partial<Plan> = { strategy: 'waves', waves: [1, 3, 5], soak: 10_000, previous: image('v1'), maxFailed: 2 }
 const MINUTE = 60_000
 
-/** A ledger under one plan, to which things happen one after another. */
+/** A ledger that runs one plan and keeps its value between actions. */
 function ledger(under: Statement<Plan>) {
   let value = under.body.previous === null ? ledgerWith() : ran
   const act = (action: LedgerAction): LedgerValue | Refusal => {
@@ -54,7 +54,7 @@ function ledger(under: Statement<Plan>) {
     did,
     refused,
     grant,
-    /** This node is replaced, well or not. */
+    /** Grants the node a permit and releases it with this outcome. */
     replace(at: number, outcome: 'ok' | 'rolledback' = 'ok', now = NOW) {
       did(grant(at, now))
       const { token } = value.permits.at(-1)!
@@ -73,7 +73,7 @@ const soaked = (now: Millis): LedgerAction => ({ type: 'soaked', now })
 const order = (type: 'pause' | 'resume' | 'promote' | 'undo'): LedgerAction => ({ type, reason: 'because', now: NOW })
 
 describe('waves', () => {
-  test('go one after another, each after the one before has soaked', () => {
+  test('starts each wave after the previous wave has soaked', () => {
     const l = ledger(plan(WAVES))
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'turn', reason: expect.stringContaining('wave 1 of 3') })
     l.replace(0)
@@ -90,7 +90,7 @@ describe('waves', () => {
     expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('a wave whose nodes are there already is over at once, and nobody soaks for the sake of nobody', () => {
+  test('skips a wave that is already updated, and skips the soak if no host remains', () => {
     const l = ledger(plan({ ...WAVES, soak: 0 }))
     for (const at of [1, 2, 0])
       l.did({ type: 'already', node: NODES[at]!, generation: 1, image: image('v2'), now: NOW })
@@ -101,7 +101,7 @@ describe('waves', () => {
     expect(view(m.value()).phase).toBe('done')
   })
 
-  test('promote ends the soak, or begins the next wave beside the one that is under way', () => {
+  test('promote ends the soak, or starts the next wave before the current one finishes', () => {
     const l = ledger(plan(WAVES))
     l.did(order('promote'))
     expect(view(l.value())).toMatchObject({ phase: 'rolling', wave: 1 })
@@ -117,7 +117,7 @@ describe('waves', () => {
     expect(view(l.value()).phase).toBe('done')
   })
 
-  test('a paused soak goes on soaking where it was', () => {
+  test('a soak keeps its end time across pause and resume', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(order('pause'))
@@ -126,7 +126,7 @@ describe('waves', () => {
     expect(view(l.value())).toMatchObject({ phase: 'soaking', soakUntil: later(10_000) })
   })
 
-  test('canaries soak too', () => {
+  test('applies the soak period after the canaries', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000 }))
     l.replace(0)
     expect(view(l.value())).toMatchObject({ phase: 'soaking', reason: expect.stringContaining('canaries') })
@@ -135,8 +135,8 @@ describe('waves', () => {
   })
 })
 
-describe('the watch over what was replaced', () => {
-  test('the last node is not the end: all are watched for as long as the plan says', () => {
+describe('health monitoring of updated hosts', () => {
+  test('waits for the analysis period after the last host before completing', () => {
     const l = ledger(plan({ analysis: 5_000, previous: image('v1'), roster: NODES.slice(0, 2) }))
     l.replace(0)
     l.replace(1)
@@ -145,7 +145,7 @@ describe('the watch over what was replaced', () => {
     expect(view(l.value())).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
   })
 
-  test('a node that is not well after its replacement counts as failed, once, and is reverted with the others', () => {
+  test('counts a host that turns unhealthy after its update as one failure, and reverts it', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
     l.did(unwell(0))
@@ -161,14 +161,14 @@ describe('the watch over what was replaced', () => {
     expect([0, 1].every(at => hasBit(view(l.value()).ok, at) && hasBit(view(l.value()).failed, at))).toBe(true)
   })
 
-  test('a canary that is not well while it soaks takes the rollout back', () => {
+  test('rolls back if a canary becomes unhealthy during the soak', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000, maxFailed: 5, previous: image('v1') }))
     l.replace(0)
     l.did(unwell(0))
     expect(view(l.value()).phase).toBe('reversing')
   })
 
-  test('once it is done, or undone, nobody counts any more', () => {
+  test('rejects unhealthy reports once the rollout is done or rolling back', () => {
     const l = ledger(plan({ roster: NODES.slice(0, 1), previous: image('v1') }))
     l.replace(0)
     expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
@@ -177,10 +177,10 @@ describe('the watch over what was replaced', () => {
   })
 })
 
-describe('the cap on zones', () => {
+describe('per-zone limit', () => {
   const zones = { cap: 1, names: ['a', 'b'], of: [0, 0, 1, 1, 1] }
 
-  test('holds beside the budget, and is counted by the plan and not by what a node says of itself', () => {
+  test("enforces the limit by the plan's zones, not the zone that a node reports", () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     l.did(l.grant(0))
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'zone', reason: expect.stringContaining('zone a') })
@@ -193,7 +193,7 @@ describe('the cap on zones', () => {
     ...{ token: at, node: NODES[at]!, zone: 'z', kind: 'replace', generation: 1, since: NOW },
   })
 
-  test('counts members that are down anyway', () => {
+  test("counts unavailable members against their zone's limit", () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     expect(l.refused(l.grant(2, NOW, [3]))).toMatchObject({ refused: 'zone' })
     expect(l.refused(l.grant(2, NOW, [1]))).toBeUndefined()
@@ -203,7 +203,7 @@ describe('the cap on zones', () => {
     expect(l.refused(beside('c'))).toBeUndefined()
   })
 
-  test('holds for going back as well', () => {
+  test('enforces the limit during a rollback', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3, previous: image('v1') }))
     l.replace(0)
     l.replace(1)
@@ -213,7 +213,7 @@ describe('the cap on zones', () => {
   })
 })
 
-test('nothing goes forward on a plan whose time is over, and everything may go back', () => {
+test('an expired plan cannot start or advance, but can roll back', () => {
   const p = plan({ previous: image('v1') })
   const over = (p.body.notAfter + 1) as Millis
   expect(attempt(ran, { type: 'start', plan: p, now: over })).toMatchObject({ refused: 'expired' })
@@ -224,7 +224,7 @@ test('nothing goes forward on a plan whose time is over, and everything may go b
   expect(l.refused(l.grant(0, over))).toBeUndefined()
 })
 
-test('the ledger remembers what became of each generation, and the oldest is forgotten first', () => {
+test("records each rollout's outcome in the history, and evicts the oldest first", () => {
   let value = ran
   for (let generation = 1; generation <= 20; generation++) {
     const p = plan({
@@ -254,19 +254,19 @@ test('the ledger remembers what became of each generation, and the oldest is for
   })
 })
 
-describe('a stall', () => {
+describe('stall detection', () => {
   const patience = 10_000 + NO_GATES.progressDeadline
   const of = (rest: Partial<Plan>, after: number, change: Partial<AppState> = {}): string | undefined => {
     const p = plan(rest)
     const value = attempt(ran, { type: 'start', plan: plan({ ...rest, previous: image('v1') }), now: NOW })
     return stalled({ ...view(value as LedgerValue), ...change }, p.body, later(after))
   }
-  test('is when nothing has moved for both deadlines together', () => {
+  test('reports a stall after no progress for deadline plus progressDeadline', () => {
     expect(of({}, patience - 1)).toBeUndefined()
     expect(of({}, patience)).toMatch(/nothing has moved for 10 minutes/)
     expect(of({ progressDeadline: 1_000 }, 11_000)).toMatch(/11 seconds/)
   })
-  test('is neither a soak nor a pause, nor the time in which no window is open', () => {
+  test('reports no stall during a soak, a pause or a closed maintenance window', () => {
     expect(of({}, 2 * patience, { phase: 'soaking' })).toBeUndefined()
     expect(of({}, 2 * patience, { phase: 'paused' })).toBeUndefined()
     const closed = [{ cron: '0 0 1 1 *', duration: MINUTE, zone: 'UTC' }]
@@ -276,7 +276,7 @@ describe('a stall', () => {
   })
 })
 
-test('whatever happens in whatever order: budget and zone cap hold, no wave begins early, and no failure is forgotten', () => {
+test('any action sequence respects the budget, zone limit and wave order, and keeps failures', () => {
   const zones = { cap: 1, names: ['a', 'b', 'c'], of: [0, 1, 2, 0, 1] }
   const shapes: Statement<Plan>[] = [
     plan({ ...WAVES, zones, maxUnavailable: 2 }),
@@ -313,7 +313,7 @@ test('whatever happens in whatever order: budget and zone cap hold, no wave begi
         expect(next.permits.length).toBeLessThanOrEqual(under.body.maxUnavailable)
         expect(crowdedZones(next, under.body)).toEqual([])
         if (taken.do === 'soaked') expect(now).toBeGreaterThanOrEqual(view(value).soakUntil)
-        // A stage is left by its soak or by an operator; or, where it has none or nobody is left to go after it, when the last of it is settled.
+        // A stage ends by soak or promotion. With no soak or no later hosts, it ends when its last host finishes.
         const left = under.body.roster.some(
           (_, at) => ![view(next).ok, view(next).failed, view(next).writtenOff].some(bits => hasBit(bits, at)),
         )

@@ -19,7 +19,7 @@ const moveOf = (ledger: Group) =>
   })
 
 describe('a rollout that stalled behind a host without a permit', () => {
-  test('lets the host ask for its permit, and completes', () => {
+  test('resumes when the host requests its permit, and completes', () => {
     const ledger = stalled()
     expect(moveOf(ledger)).toMatchObject({ type: 'replace', wanted: { open: true } })
     expect(ledger.act(grant(b)).app().phase).toBe('rolling')
@@ -37,7 +37,7 @@ describe('a rollout that stalled behind a host without a permit', () => {
     expect(ledger.app().phase).toBe('done')
   })
 
-  test('takes a late resume as a success, unlike a rollout that never stalled', () => {
+  test('treats resume after completion as a no-op only if the rollout had stalled', () => {
     const ledger = stalled().finish()
     expect(ledger.attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'unchanged' })
     expect(ledger.roll('v3').attempt({ type: 'resume', reason: '' })).toMatchObject({ refused: 'phase' })
@@ -48,7 +48,7 @@ describe('a rollout that stalled behind a host without a permit', () => {
     expect(ledger.act({ type: 'write-off', node: c, reason: 'gone' }).app().phase).toBe('done')
   })
 
-  test('goes on with a rollback too', () => {
+  test('a stalled rollback also resumes automatically', () => {
     const ledger = stalled(group().roll('v1').start('v2').step(a).order('undo'))
     expect(ledger.step(a).app().phase).toBe('rolled-back')
   })

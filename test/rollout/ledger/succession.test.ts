@@ -30,14 +30,14 @@ function handover(signer: NodeId, chain: Handovers, heir: NodeId, except: string
 const real = handover(founder, [], second)
 const rival = 'rival' as Digest
 test.each([
-  ['nobody', [], false],
-  ['one member', [real.id], true],
-  ['one member against one that has none', [real.id, null], false],
-  ['one member against one that has another', [real.id, rival], false],
-  ['two members against two that have none', [real.id, real.id, null, null], true],
-  ['two members against one that has another', [real.id, real.id, rival], true],
-  ['two members against two that have another', [real.id, real.id, rival, rival], false],
-])("judges a revoked signer's handover on the word of %s", (_who, answers, isAccepted) => {
+  ['no witnesses', [], false],
+  ['one witness', [real.id], true],
+  ['one witness and one member without it', [real.id, null], false],
+  ['one witness for it and one for a rival', [real.id, rival], false],
+  ['two witnesses and two members without it', [real.id, real.id, null, null], true],
+  ['two witnesses for it and one for a rival', [real.id, real.id, rival], true],
+  ['two witnesses for it and two for a rival', [real.id, real.id, rival, rival], false],
+])("decides whether to accept a revoked signer's handover with %s", (_who, answers, isAccepted) => {
   const witnesses = new Map(answers.map((answer, at) => [[liar, second, third, fourth][at]!, answer]))
   expect(mayExtend(knowing([founder]), [], real, witnesses)).toBe(isAccepted)
 })
@@ -151,6 +151,6 @@ test.each<[string, typeof mayExtend, string]>([
     'began twice',
   ],
   ['ignores witnesses', (known, chain, next) => mayExtend(known, chain, next), 'refuses'],
-])('the schedules catch a planted fault that %s', (_fault, accepts, violation) => {
+])('the simulation detects an injected bug that %s', (_fault, accepts, violation) => {
   expect(violations(accepts).join()).toContain(violation)
 })

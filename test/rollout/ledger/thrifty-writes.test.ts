@@ -86,21 +86,21 @@ test('a busy ledger is written to the majority that answered first', () => {
   expect(busyLedger().write(grantTo(5))).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
-test('the other voters are asked if one of that majority is late, and one takes its place', () => {
+test('falls back to all voters if a preferred voter is slow, and then avoids that voter', () => {
   const ledger = busyLedger()
   ledger.down.add(VOTERS[1]!)
   expect(ledger.write(grantTo(5))).toEqual({ asked: [0, 1, 2, 3, 4], tookMs: 500 })
   expect(ledger.release(0)).toEqual({ asked: [0, 2, 3], tookMs: 0 })
 })
 
-test('a write that leaves three permits brings every voter up to date', () => {
+test('writes to every voter once only three permits remain', () => {
   const ledger = busyLedger()
   expect(ledger.release(0).asked).toEqual([0, 1, 2])
   expect(ledger.release(1).asked).toEqual([0, 1, 2, 3, 4])
   expect(ledger.values()).toEqual(VOTERS.map(() => ledger.values()[0]))
 })
 
-test('an order goes to every voter', () => {
+test('writes an operator command to every voter', () => {
   const pause = { type: 'pause', reason: '', now: NOW, meant: { generation: 1, wave: 0 } } as const
   expect(busyLedger().write(pause).asked).toEqual([0, 1, 2, 3, 4])
 })
@@ -119,7 +119,7 @@ test('a busy ledger is read from the majority that accepted the last write', () 
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
-test('a read from that majority does not miss a write to another majority', () => {
+test('a read from the preferred majority sees a write to a different majority', () => {
   const ledger = busyLedger()
   for (const voter of VOTERS.slice(0, 2)) ledger.down.add(voter)
   ledger.writeElsewhere(grantTo(5))
@@ -128,7 +128,7 @@ test('a read from that majority does not miss a write to another majority', () =
   expect(ledger.permitsSeen()).toBe(6)
 })
 
-test('a read succeeds if one of that majority has failed since the write', () => {
+test('a read succeeds if a preferred voter has failed since the last write', () => {
   const ledger = busyLedger()
   ledger.write(grantTo(5))
   ledger.down.add(VOTERS[1]!)

@@ -63,7 +63,7 @@ test('one voter becomes three and then five as members appear', () => {
   ).toBeUndefined()
 })
 
-test('voters are spread over zones, and the group has its own before others', () => {
+test("spreads voters across zones and prefers the group's own members", () => {
   const chosen = grow('web', one, [steady(0, 'a'), steady(1, 'a'), steady(2, 'a'), steady(3, 'b'), steady(4, 'c')])!
   expect(chosen.slice(0, 3)).toEqual([NODES[0], NODES[3], NODES[4]])
   expect(grow('web', one, [steady(0), steady(1, 'b', 'db'), steady(2), steady(3)])).toEqual([
@@ -73,12 +73,12 @@ test('voters are spread over zones, and the group has its own before others', ()
   ])
 })
 
-test('while a voter is away nothing is changed, and who is mostly away never becomes one', () => {
+test('does not grow the set while its only voter is unreachable, or with unstable members', () => {
   expect(grow('web', one, [{ ...steady(0), steady: false, here: false }, steady(1), steady(2)])).toBeUndefined()
   expect(grow('web', one, [steady(0), { ...steady(1), steady: false, here: false }, steady(2)])).toBeUndefined()
 })
 
-test('a voter that is gone for good gives its place to another, whether it is there or not', () => {
+test('replaces a departed voter, even if it is still reachable', () => {
   expect(grow('web', nodes(0, 1, 2), all(0, 1, 3), [2])).toEqual(nodes(0, 1, 3))
   expect(grow('web', nodes(0, 1, 2), all(0, 1, 2, 3), [2])).toEqual(nodes(0, 1, 3))
   expect(grow('web', nodes(0, 1, 2, 3, 4), all(0, 1, 2, 5), [3, 4])).toEqual(nodes(0, 1, 2))
@@ -90,7 +90,7 @@ test('nothing changes without a majority of the current voters', () => {
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
-test('while every voter is reachable it adds voters or spreads them over more zones, and takes only steady members', () => {
+test('with all voters reachable, only grows the set or improves zone spread, using stable members', () => {
   fc.assert(
     fc.property(
       fc.shuffledSubarray([1, 3, 5] as const, { minLength: 1, maxLength: 1 }),
@@ -120,7 +120,7 @@ test('while every voter is reachable it adds voters or spreads them over more zo
   )
 })
 
-test('a voter that is expected to be away at times, and is here, keeps nobody from voting beside it', () => {
+test('a reachable intermittent voter does not prevent adding voters', () => {
   const laptop = { ...steady(0), steady: false }
   expect(grow('web', one, [laptop, steady(1), steady(2)])).toEqual(NODES.slice(0, 3))
 })
@@ -153,7 +153,7 @@ test('a failed voter is replaced after the delay, and sooner if one more failure
   expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
 })
 
-test('a failed voter that no member can replace keeps its seat longer, and an intermittent one always', () => {
+test('removes a failed voter later if it has no replacement, and never an intermittent voter', () => {
   const after = (ms: number, ...more: VoterCandidate[]) =>
     nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
   expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])
@@ -171,7 +171,7 @@ test('a leaving voter hands its vote to reachable members that are not leaving t
   expect(after(one, all(0, 1), [1])).toBeUndefined()
 })
 
-test('a change never lowers the number of failures that the set survives, and is not followed by another', () => {
+test('a voter change never lowers fault tolerance or triggers a second change', () => {
   const state = fc.record({ here: fc.boolean(), gone: fc.boolean(), ms: fc.nat(6 * DELAY_MS) })
   fc.assert(
     fc.property(fc.constantFrom(1, 3, 5, 7), fc.array(state, { minLength: 7, maxLength: 7 }), (count, states) => {
@@ -197,23 +197,26 @@ test('a change never lowers the number of failures that the set survives, and is
   )
 })
 
-test.each([5, 50, 100])('five hosts, one killed a minute and replaced after %i s, keep a majority', bootSeconds => {
-  const id = (index: number) => `host-${index}` as NodeId
-  const killedAt = (node: NodeId): number => (Number(node.slice(5)) + 1) * 60
-  let voters: readonly NodeId[] = [0, 1, 2, 3, 4].map(id)
-  for (let second = 0; second < 3_600; second += 2) {
-    const launched = 5 + Math.max(0, Math.floor((second - bootSeconds) / 60))
-    const alive = Array.from({ length: launched }, (_, index) => id(index)).filter(node => killedAt(node) > second)
-    expect(voters.filter(voter => alive.includes(voter)).length).toBeGreaterThanOrEqual(majorityOf(voters.length))
-    const candidates = alive.map(node => ({ ...steady(0), node }))
-    const absentMs = (node: NodeId): number => (second - killedAt(node)) * 1_000
-    voters = nextVoters({ ...electorate(voters, candidates), absentMs }) ?? voters
-  }
-})
+test.each([5, 50, 100])(
+  'keeps a majority of five hosts when one dies every minute and is replaced after %i s',
+  bootSeconds => {
+    const id = (index: number) => `host-${index}` as NodeId
+    const killedAt = (node: NodeId): number => (Number(node.slice(5)) + 1) * 60
+    let voters: readonly NodeId[] = [0, 1, 2, 3, 4].map(id)
+    for (let second = 0; second < 3_600; second += 2) {
+      const launched = 5 + Math.max(0, Math.floor((second - bootSeconds) / 60))
+      const alive = Array.from({ length: launched }, (_, index) => id(index)).filter(node => killedAt(node) > second)
+      expect(voters.filter(voter => alive.includes(voter)).length).toBeGreaterThanOrEqual(majorityOf(voters.length))
+      const candidates = alive.map(node => ({ ...steady(0), node }))
+      const absentMs = (node: NodeId): number => (second - killedAt(node)) * 1_000
+      voters = nextVoters({ ...electorate(voters, candidates), absentMs }) ?? voters
+    }
+  },
+)
 
 const borrowed = (...indices: number[]): VoterCandidate[] => indices.map(index => steady(index, 'z', 'hq'))
 
-test('a group takes back its votes once it has three steady members', () => {
+test('drops voters borrowed from other groups once the group has three stable members', () => {
   const two = [...borrowed(0, 1, 2), ...all(3, 4)]
   expect(grow('web', FIVE, [...two, { ...steady(5), steady: false }])).toBeUndefined()
   expect(grow('web', FIVE, [...two, steady(5)])).toEqual(nodes(3, 4, 5))
@@ -233,7 +236,7 @@ test('a voter that is briefly unreachable does not shrink the set', () => {
   expect([after(1_000), after(DELAY_MS / 4)]).toEqual([undefined, THREE])
 })
 
-test('members that do not answer are passed over only if the set keeps its size', () => {
+test('skips unresponsive members only if the voter set keeps its size', () => {
   const without = (...silent: number[]) =>
     chooseWithoutSilent(nextVoters, electorate(THREE, all(0, 1, 2, 3, 4, 5)), nodes(...silent))
   expect(without(3)).toEqual(nodes(0, 1, 2, 4, 5))

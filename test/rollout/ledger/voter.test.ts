@@ -19,7 +19,7 @@ const context = {
   now: () => NOW,
 }
 
-/** A disk whose writes end when the test says so. */
+/** A disk whose writes the test completes or fails. */
 function disk(): VoterStore & { kept: Map<string, Uint8Array>; writes: { land(): void; fail(error: Error): void }[] } {
   const kept = new Map<string, Uint8Array>()
   const writes: { land(): void; fail(error: Error): void }[] = []
@@ -42,7 +42,7 @@ function disk(): VoterStore & { kept: Map<string, Uint8Array>; writes: { land():
 }
 const soon = (): Promise<void> => new Promise(done => setImmediate(done))
 
-test('a reply leaves only when the disk has what it speaks of', async () => {
+test('persists its state before it replies', async () => {
   const store = disk()
   const voter = createVoter(context, store, () => null)
   let replied = false
@@ -57,7 +57,7 @@ test('a reply leaves only when the disk has what it speaks of', async () => {
   expect(await reply).toEqual({ type: 'installed' })
 })
 
-test('requests of one group are answered one after another, a read after the write before it', async () => {
+test("handles a group's requests in order, so a read waits for the previous write", async () => {
   const store = disk()
   const voter = createVoter(context, store, () => null)
   const first = voter.answer(install)
@@ -75,7 +75,7 @@ test('requests of one group are answered one after another, a read after the wri
   expect(store.writes).toHaveLength(2)
 })
 
-test('when the disk refuses, nothing is said, then or later, until the daemon is restarted with what the disk has', async () => {
+test('stops voting after a failed disk write until it is restarted', async () => {
   const store = disk()
   const voter = createVoter(context, store, () => null)
   const first = voter.answer(install)
@@ -96,7 +96,7 @@ test('when the disk refuses, nothing is said, then or later, until the daemon is
   expect(await reply).toMatchObject({ type: 'promised' })
 })
 
-test('a state on disk that does not decode is not guessed at', async () => {
+test('fails requests if its stored state cannot be decoded', async () => {
   const store = disk()
   store.kept.set('web', new Uint8Array([1, 2, 3]))
   await expect(createVoter(context, store, () => null).answer(prepare(1))).rejects.toThrow(

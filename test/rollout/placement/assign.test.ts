@@ -29,7 +29,7 @@ test.each([
   },
 )
 
-test('a moving replica stays until its successor serves, or if it has none', () => {
+test('keeps a migrating replica until a replacement is serving', () => {
   const from = serving('a', { state: 'vacating' })
   expect(assign(1, ['a', 'b'], [from, host('b', { replica: 'present' })]).outgoing).toEqual(['a'])
   expect(assign(1, ['a', 'b'], [from, host('b', { state: 'down' })]).outgoing).toEqual(['a'])
@@ -76,7 +76,7 @@ test('assigns as many replicas as it can, moves none without need, and ignores t
   )
 })
 
-test('a new app has at most one replica more in any zone than in a zone with a free host', () => {
+test("balances a new app's replicas across the zones that have free hosts", () => {
   fc.assert(
     fc.property(anyHosts, anyCount, (some, replicas) => {
       const hosts = some.map(({ node, zone, load }) => host(node, { zone, load }))

@@ -16,7 +16,7 @@ test('a host that already runs the image reports that once it is healthy', () =>
   expect(waiting().step({ type: 'health', health: 'passing', reason: '' }, 5_000)).toEqual(['already'])
 })
 
-test('a host that stays unhealthy fails at the deadline, which news of the ledger does not extend', () => {
+test('a host that stays unhealthy fails at the deadline, which ledger updates do not extend', () => {
   const { step, observe, ledger } = waiting()
   expect(observe(ledger.step(NODES[1]!), 9_999)).toEqual([])
   expect(step({ type: 'wake' }, 10_000)).toEqual(['already'])
@@ -31,7 +31,7 @@ test('a clock jump does not use up the deadline', () => {
   expect(step({ type: 'wake' }, 70_000)).toEqual(['already'])
 })
 
-test('the next plan brings a new deadline', () => {
+test('a new plan resets the health deadline', () => {
   const { step, observe, ledger } = waiting()
   observe(ledger.order('abort').start('v1'), 9_000)
   expect(step({ type: 'wake' }, 10_000)).toEqual([])

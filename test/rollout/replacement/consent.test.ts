@@ -4,7 +4,7 @@ import type { Consent } from '../../../rollout/index.ts'
 import { FORMAT } from '../ledger/formats.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
-// A protected group: its hosts are replaced only where operators let them be.
+// Hosts in a protected group are replaced only with an operator's consent.
 
 const [v1, v2, v3] = [image('v1'), image('v2'), image('v3')] as const
 const ask = 'fleetctl node consent n0'
@@ -22,7 +22,7 @@ function guarded(): World {
 }
 const ran = (world: World) => world.hosts.map(({ current }) => current)
 
-test('a host is not touched before it is consented to that, and says what gives the consent', () => {
+test('a protected host waits for operator consent, and names the command that gives it', () => {
   const world = guarded()
   world.submit(planFor(world, { image: v2 }))
   expect(world.run(() => world.value.permits.length > 0, 120)).toBe(false)
@@ -47,7 +47,7 @@ test.runIf(FORMAT === 'per-app')('a host with an empty slot needs consent before
   expect(world.run(() => host.machine.view().awaitsPreDeploy !== undefined, 120)).toBe(true)
 })
 
-test('a consent is good for the plan that it was used for and no other, and no longer than its time', () => {
+test('consent does not apply to another plan or after it expires', () => {
   const world = guarded()
   const first = planFor(world, { image: v2 })
   for (const host of world.hosts) world.consent(host, { ...until(world, 3_600), plan: first.id })
@@ -60,7 +60,7 @@ test('a consent is good for the plan that it was used for and no other, and no l
   expect(ran(world)).toEqual([v2, v2, v2])
 })
 
-test('one that is over right before a host goes down keeps it up, and the way back needs none', () => {
+test('consent that ends during the drain cancels the update, and a rollback needs no consent', () => {
   const world = guarded()
   const [host] = world.hosts as [World['hosts'][number]]
   world.submit(planFor(world, { image: v2 }))
@@ -77,7 +77,7 @@ test('one that is over right before a host goes down keeps it up, and the way ba
   expect(ran(world)).toEqual([v1, v1, v1])
 })
 
-test('what an operator has marked is put in place afresh by that word; what marked itself waits', () => {
+test('a manual taint reinstalls without consent, but a drift taint waits for it', () => {
   const world = guarded()
   for (const host of world.hosts) world.consent(host, until(world, 600))
   world.submit(planFor(world, { image: v2 }))

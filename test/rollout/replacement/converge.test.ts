@@ -74,7 +74,7 @@ function straggler(version: string | null = 'v1') {
   return { ledger, machine, input, run, pending, all: (type: string) => done.filter(effect => effect.type === type) }
 }
 
-test('a host that fails to converge goes back, and waits longer before each new attempt', () => {
+test('a host that fails to converge rolls back and retries with increasing backoff', () => {
   const host = straggler()
   host.run(120 * MINUTE)
   expect(host.all('drain').map(({ now }) => Math.floor((now - NOW) / MINUTE))).toEqual([0, 10, 50])
@@ -87,7 +87,7 @@ test('a host that fails to converge goes back, and waits longer before each new 
 
 describe('a host that leaves', () => {
   test.each(['ask-permit', 'persist-intent', 'drain', 'reread', 'flip'] as const)(
-    'during %s releases its permit once, goes no further and asks for no other',
+    'leaving during %s releases the permit once and stops the replacement',
     step => {
       const host = straggler()
       host.run(MINUTE, step)
@@ -101,7 +101,7 @@ describe('a host that leaves', () => {
     },
   )
 
-  test('proposes the release only after that intent, and not an earlier one, is on disk', () => {
+  test('releases the permit only after the release intent is persisted', () => {
     const host = straggler()
     host.run(MINUTE, 'persist-intent')
     host.input({ type: 'leaving' })
@@ -109,7 +109,7 @@ describe('a host that leaves', () => {
     expect(host.pending.map(({ type }) => type)).not.toContain('release')
   })
 
-  test('releases a permit whose grant it never heard of', () => {
+  test('releases a permit whose grant reply was lost', () => {
     const host = straggler()
     host.input({ type: 'leaving' })
     host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
@@ -144,7 +144,7 @@ describe('a permit that is granted after its request timed out', () => {
     ['waits for another layer', 'v1', needsBase],
     ['is empty and cannot fetch', null, failsToFetch],
     ['is empty and waits for another layer', null, needsBase],
-  ])('is released by a layer that %s', (_, current, holdUp) => {
+  ])('a layer that %s releases the permit', (_, current, holdUp) => {
     const host = straggler(current)
     holdUp(host)
     grantLate(host)
@@ -156,7 +156,7 @@ describe('a permit that is granted after its request timed out', () => {
   test.each([
     ['used if it covers the apps of the repeated request', ['app'], 'replace'],
     ['released if the host has got another app since', ['app', 'db'], 'release'],
-  ])('is %s', (_, apps, act) => {
+  ])('the permit is %s', (_, apps, act) => {
     const host = straggler()
     host.run(MINUTE, 'ask-permit')
     host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
@@ -164,7 +164,7 @@ describe('a permit that is granted after its request timed out', () => {
     expect(host.pending.find(({ type }) => type === 'persist-intent')).toMatchObject({ intent: { act } })
   })
 
-  test('does not end the backoff', () => {
+  test('the late grant does not end the backoff', () => {
     const host = straggler()
     host.run(5 * MINUTE)
     grantLate(host)
@@ -176,7 +176,7 @@ describe('a permit that is granted after its request timed out', () => {
     ['is about to ask again', 'v1', answer('ask-permit', { type: 'not-granted', refusal: 'no-quorum', reason: '' })],
     ['has asked again', 'v1', answer('ask-permit')],
     ['is starting its first image', null, answer('flip')],
-  ])('does not interrupt a layer that %s', (_, current, advance) => {
+  ])('the late grant does not interrupt a layer that %s', (_, current, advance) => {
     const host = straggler(current)
     advance(host)
     grantLate(host)
@@ -192,7 +192,7 @@ test('a host does not converge to an image whose undo was aborted', () => {
   expect(host.all('flip')).toEqual([])
 })
 
-test('a step forward is called off when its rollout reverses, even towards the same image', () => {
+test('cancels a pending update when the rollout is undone, even if the image is the same', () => {
   const host = straggler()
   host.input({ type: 'health', health: 'failing', reason: 'http 500' })
   host.run(MINUTE, 'reread')

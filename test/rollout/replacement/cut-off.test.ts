@@ -80,20 +80,20 @@ test.each([
   ['its checks need the network', [FAILING, CUT_OFF, DEADLINE_MS], 'cut off from its peers'],
   ['the network returns too late', [FAILING, CUT_OFF, DEADLINE_MS - 1, PASSING, 1], 'cut off from its peers'],
   ['it is cut off just before the deadline', [FAILING, DEADLINE_MS, { ...IN_CONTACT, isCutOff: true }], 'cut off'],
-])('a host goes back without failing the image if %s', (_, inputs, reason) => {
+])('a host rolls back without denying the image if %s', (_, inputs, reason) => {
   const { ledger, attempt } = firstHost()
   expect(attempt(inputs)).toMatchObject({ outcome: 'skipped', reason: expect.stringContaining(reason) })
   expect(ledger.app()).toMatchObject({ phase: 'rolling', denied: [], permits: [] })
 })
 
-test('an outage does not excuse the next attempt', () => {
+test('denies an image that fails while connected, despite an outage in the previous attempt', () => {
   const { ledger, attempt } = firstHost()
   attempt([FAILING, CUT_OFF, DEADLINE_MS])
   expect(attempt([FAILING, DEADLINE_MS, IN_CONTACT]).reason).toBe('not healthy within 40 s: no database')
   expect(ledger.value.denied).toEqual([image('v2')])
 })
 
-test('an image that becomes healthy too late is not said to pass its checks', () => {
+test('reports that checks did not pass for long enough if an image turns healthy too late', () => {
   expect(firstHost().attempt([FAILING, DEADLINE_MS - 1, PASSING, 1, IN_CONTACT])).toMatchObject({
     outcome: 'rolledback',
     reason: 'not healthy within 40 s: its checks have not passed for 5 s in a row',
@@ -109,7 +109,7 @@ test.each([
   expect(ledger.app()).toMatchObject({ phase, denied: [] })
 })
 
-test('an updated host that was cut off has the deadline to recover before it reports a failure', () => {
+test('an updated host waits one health deadline after a partition before reporting a failure', () => {
   const { step, observe, flip, release } = firstHost()
   flip()
   step(PASSING, 5_000, { type: 'confirmed', enough: true, reason: '' })
@@ -120,7 +120,7 @@ test('an updated host that was cut off has the deadline to recover before it rep
   expect(observe().map(({ type }) => type)).toContain('unwell')
 })
 
-test('a host that cannot go back keeps its permit until the image has had a deadline without an outage', () => {
+test('a host that cannot roll back keeps its permit until a deadline passes without an outage', () => {
   const { step, flip, release } = firstHost()
   flip(false)
   expect(step(FAILING, CUT_OFF, DEADLINE_MS).map(({ type }) => type)).not.toContain('persist-intent')
@@ -159,7 +159,7 @@ test('under a local plan, short outages in a row never fail the image', () => {
   expect(outcomes).toEqual(['skipped', 'skipped', 'skipped'])
 })
 
-describe('a program that keeps exiting', () => {
+describe('crash loop detection', () => {
   const CHECK = { type: 'check-contact' }
   /** Exits, each `everyMs` after the one before. */
   const exits = (count: number, everyMs: number, more: Partial<Exit> = {}): (ReplacementInput | number)[] =>
@@ -174,7 +174,7 @@ describe('a program that keeps exiting', () => {
     return host
   }
 
-  test('fails after five exits and ten seconds, and is denied', () => {
+  test('fails and denies the image after five exits over ten seconds', () => {
     const { ledger, attempt } = firstHost()
     expect(attempt([...exits(5, 2_000), IN_CONTACT]).reason).toBe('5 exits in 10 s: the program ended (exit 1)')
     expect(ledger.value.denied).toEqual([image('v2')])
@@ -193,11 +193,11 @@ describe('a program that keeps exiting', () => {
     ['the plan has a long deadline', exits(9, 5_000), { deadline: 600_000 }],
     ['the host was cut off', [CUT_OFF, ...exits(9, 2_000)], {}],
     ['other hosts of its quorum have no permit yet', exits(9, 2_000), { strategy: 'at-once', maxUnavailable: 3 }],
-  ] as const)('has more time if %s', (_, inputs, terms) => {
+  ] as const)('does not fail early if %s', (_, inputs, terms) => {
     expect(flipped(terms).step(...inputs)).not.toContainEqual(CHECK)
   })
 
-  test('has ten more seconds once all hosts of its quorum have their turn', () => {
+  test('in an at-once rollout, waits ten more seconds after every host has a permit', () => {
     const { ledger, step, observe } = flipped({ strategy: 'at-once', maxUnavailable: 3 })
     step(...exits(6, 2_000))
     ledger.act(grant(NODES[1]!)).act(grant(NODES[2]!))
@@ -206,14 +206,14 @@ describe('a program that keeps exiting', () => {
     expect(step(...exits(1, 2_000))).toContainEqual(CHECK)
   })
 
-  test('is not denied if the host turns out to be cut off', () => {
+  test('does not deny the image if the host was partitioned', () => {
     const { ledger, attempt } = firstHost()
     const inputs = [...exits(5, 2_000), { ...IN_CONTACT, isCutOff: true }, DEADLINE_MS]
     expect(attempt(inputs)).toMatchObject({ outcome: 'skipped' })
     expect(ledger.app().denied).toEqual([])
   })
 
-  test('waits for the deadline in a system, whose early outages are not noted', () => {
+  test('does not fail a system layer before the deadline', () => {
     const { flip, step } = firstHost(
       {},
       { system: { isRestorable: false, hasTrial: false, isOnTrial: false, report: null } },
@@ -222,13 +222,13 @@ describe('a program that keeps exiting', () => {
     expect(step(...exits(3, 200, { cause: 'bad-command' }))).not.toContainEqual(CHECK)
   })
 
-  test('goes on if it runs by the time that contact is confirmed, and contact is checked again at the deadline', () => {
+  test('continues if the program recovers during the connectivity check, and rechecks at the deadline', () => {
     const { step } = flipped()
     expect(step(...exits(5, 2_000), PASSING, IN_CONTACT).map(({ type }) => type)).not.toContain('persist-intent')
     expect(step(FAILING, DEADLINE_MS)).toContainEqual(CHECK)
   })
 
-  test('has a reason that says if the previous image fails too', () => {
+  test('the failure reason says when the previous image is unhealthy too', () => {
     const { step, release } = flipped()
     step(...exits(5, 2_000), IN_CONTACT, { type: 'intent-persisted' })
     step({ type: 'flipped', image: image('v1') }, FAILING, DEADLINE_MS)

@@ -4,12 +4,12 @@ import { createReplacement, type LedgerValue } from '../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW, plan } from '../ledger/fixtures.ts'
 import { applied, ledgerWith, withRollout } from '../ledger/formats.ts'
 
-// Two may be down at a time and have to be healthy for 40 s, so that seven hosts go in four waves.
+// Seven hosts with a budget of 2 update in four batches, each with a minHealthy of 40 s.
 const p = plan({ previous: image('v1'), roster: [...NODES], maxUnavailable: 2, minHealthy: 40_000 })
 const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const begun = applied(ran, { type: 'start', plan: p, now: NOW })
 
-/** When a host begins to fetch that hears of the ledger now, in milliseconds from then; undefined when it has nothing to fetch. */
+/** Milliseconds from receiving the ledger value to starting the download, or undefined if there is none. */
 function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | undefined {
   const machine = createReplacement({
     ...{ node: NODES[at]!, layer: 'app', current: image(current), intent: null, random: seededRandom(1) },
@@ -24,16 +24,16 @@ function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | 
   }
 }
 
-test('hosts fetch in the order in which they go: a quarter of the time that those before them have to be healthy for comes first', () => {
+test('staggers downloads in roster order, by a quarter of minHealthy per batch', () => {
   expect(NODES.map((_, at) => fetchesAfter(at, begun))).toEqual([0, 0, 10_000, 10_000, 20_000, 20_000, 30_000])
 })
 
-test('who is through is before nobody', () => {
+test('updated hosts do not delay the downloads of later hosts', () => {
   const done = withRollout(begun, { ok: Uint8Array.of(0b1111) })
   expect([4, 5, 6].map(at => fetchesAfter(at, done))).toEqual([0, 0, 10_000])
 })
 
-test('nobody waits to go back', () => {
+test('does not delay downloads for a rollback', () => {
   const all = withRollout(begun, { ok: Uint8Array.of(0b111_1111), phase: 'reversing' as const })
   expect(NODES.map((_, at) => fetchesAfter(at, all, 'v2'))).toEqual(new Array(7).fill(0))
 })

@@ -27,7 +27,7 @@ function outsider(current: string | null) {
   return { step, observe, prepare }
 }
 
-test('a layer whose target changes does not ask for a permit again before its first request is answered', () => {
+test('sends no second permit request while one is in flight, even if the target changes', () => {
   const { step, observe, prepare } = outsider('v1')
   const ledger = group().roll('v1').roll('v2')
   observe(ledger)

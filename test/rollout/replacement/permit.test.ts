@@ -13,7 +13,7 @@ import {
 import { image, knownPlans, NODES, NOW, plan } from '../ledger/fixtures.ts'
 import { applied, ledgerWith, withRollout } from '../ledger/formats.ts'
 
-// A permit outlives what it was granted for: before it goes down, a node looks whether that is still wanted.
+// A permit can outlive its plan, so a node checks the ledger again before it goes down.
 
 const p = plan({ previous: image('v1'), maxFailed: 1 })
 const ran: LedgerValue = ledgerWith({ app: image('v1') })
@@ -46,7 +46,7 @@ const restarted = (version = 'v1', intent = INTENT) =>
     random: seededRandom(1),
   })
 
-/** A node that was killed when it had drained under its permit: what it does at the moment of its re-read, and for each of `then`. */
+/** Restarts a node that had drained under a permit. Returns the effects of its quorum read and the `then` inputs. */
 function rereads(value: LedgerValue, ...then: ReplacementInput[]): ReplacementEffect[] {
   const machine = restarted()
   const steps: ReplacementInput[] = [
@@ -60,12 +60,12 @@ function rereads(value: LedgerValue, ...then: ReplacementInput[]): ReplacementEf
 }
 const flips = (value: LedgerValue): boolean => rereads(value).some(effect => effect.type === 'flip')
 
-test('a node that still holds its permit goes down, also while the rollout is paused', () => {
+test('a node that holds a permit switches images even if the rollout is paused', () => {
   expect(flips(granted)).toBe(true)
   expect(flips(applied(granted, order('pause')))).toBe(true)
 })
 
-test('an answer to what it asked before it was drained lets no node go down, however it comes in late', () => {
+test('ignores a late reply to a quorum read that was sent before the drain', () => {
   const machine = restarted()
   machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
   machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
@@ -84,20 +84,16 @@ const failed = applied(applied(granted, grant(1)), {
 } as LedgerAction)
 test.each<[string, LedgerValue, RegExp]>([
   ['undone', applied(granted, order('undo')), /rolling back/],
-  ['undone, though that is paused', applied(applied(granted, order('undo')), order('pause')), /rolling back/],
+  ['paused during an undo', applied(applied(granted, order('undo')), order('pause')), /rolling back/],
   ['aborted', applied(granted, order('abort')), /aborted/],
-  [
-    'followed by another',
-    applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW }),
-    /generation 2/,
-  ],
+  ['superseded', applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW }), /generation 2/],
   ['at its failure limit', failed, /rolling back/],
   [
     'at its failure limit with nothing to go back to',
     withRollout(failed, { phase: 'paused', resumeTo: 'rolling' }),
     /limit/,
   ],
-])('under a rollout that is %s it stays up and binds itself to give the permit back', (_, value, reason) => {
+])('undrains and releases the permit if the rollout is %s', (_, value, reason) => {
   expect(rereads(value).map(({ type }) => type)).toContain('undrain')
   expect(flips(value)).toBe(false)
   expect(rereads(value, { type: 'undrained' }, WELL)).toContainEqual({
@@ -108,8 +104,8 @@ test.each<[string, LedgerValue, RegExp]>([
 
 test.each([
   ['another plan', next],
-  ['a plan that has not reached it', undefined],
-])('a node that hears of %s while the register is read again stays up, whatever the older answer says', (_, plan) => {
+  ['an unknown plan', undefined],
+])('undrains if the ledger moves to %s during the quorum read', (_, plan) => {
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const late = millis(NOW + 1_000)
   const machine = restarted()
@@ -122,7 +118,7 @@ test.each([
   expect(types).not.toContain('flip')
 })
 
-test('a node whose plan expires before it is drained, or while its drain hook is busy, is put back into service', () => {
+test('undrains if the plan expires before the drain or while the drain hook is busy', () => {
   const late = millis(p.body.notAfter + 1)
   const read: ReplacementInput = { type: 'reread', asked: NOW, value: granted }
   const after = (now: Millis, last: ReplacementInput, ...first: ReplacementInput[]): string[] => {
@@ -137,7 +133,7 @@ test('a node whose plan expires before it is drained, or while its drain hook is
   expect(after(late, { type: 'wake' }, read, busy)).toEqual(['undrain', 'state'])
 })
 
-test('what was drained is back in service and well before its permit goes back', () => {
+test('releases an unused permit only after the node is undrained and healthy', () => {
   const over = applied(granted, order('abort'))
   const gives = (...then: ReplacementInput[]): string[] =>
     rereads(over, ...then).flatMap(effect => (effect.type === 'persist-intent' ? [effect.intent!.act] : []))
@@ -153,7 +149,7 @@ test('what was drained is back in service and well before its permit goes back',
   ])
 })
 
-test('a node that verifies its image when another plan begins is judged by its own, and gives its permit back', () => {
+test('finishes verification under the original plan when a newer plan starts', () => {
   const machine = restarted('v2')
   const followed = applied(applied(granted, order('abort')), { type: 'start', plan: next, now: NOW })
   const later = millis(NOW + INTENT.minHealthy)
@@ -170,7 +166,7 @@ test('a node that verifies its image when another plan begins is judged by its o
   })
 })
 
-test('peers that do not confirm are asked again soon at first, and then once a second', () => {
+test('retries peer confirmation with a backoff of up to one second', () => {
   const waitAfter = (healthyForMs: number): number => {
     const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
     machine.step(NOW, { type: 'ledger', value: granted, plans: knownPlans })
@@ -183,7 +179,7 @@ test('peers that do not confirm are asked again soon at first, and then once a s
   expect([5, 200, 5_000].map(waitAfter)).toEqual([50, 200, 1_000])
 })
 
-test('while a healthy image has to stay so, the node says until when, and not what it waited for before', () => {
+test('the status shows when the minHealthy period ends, instead of an outdated reason', () => {
   const machine = restarted('v2')
   const waits = (input: ReplacementInput): string => {
     machine.step(NOW, input)
@@ -197,7 +193,7 @@ test('while a healthy image has to stay so, the node says until when, and not wh
   expect(waits(WELL)).toBe(`healthy; must stay healthy until ${until}`)
 })
 
-test('a host that is ill after an undo gives its permit back when operators want something else: it may be what mends it', () => {
+test('a host that is unhealthy after an undo releases its permit when a new plan starts', () => {
   const image1 = { ...INTENT, kind: 'revert' as const, from: image('v2'), to: image('v1') }
   const machine = createReplacement({
     ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: image1, random: seededRandom(1) },
@@ -217,7 +213,7 @@ test('a host that is ill after an undo gives its permit back when operators want
 })
 
 test('after a restart, a new image is verified and rolled back even if no voter answers', () => {
-  // Nobody tells it of any ledger.
+  // The machine never receives a ledger value.
   const stages = (machine: ReturnType<typeof restarted>): string => {
     const asks = machine.step(NOW, { type: 'wake' }).some(({ type }) => type === 'reread')
     if (asks) machine.step(NOW, { type: 'reread', asked: NOW, value: null })
@@ -225,7 +221,7 @@ test('after a restart, a new image is verified and rolled back even if no voter 
   }
   expect(stages(restarted('v2'))).toBe('verifying')
   expect(stages(restarted('v2', { ...INTENT, failure: 'http 500' }))).toBe('reverting')
-  // Nothing goes down for a permit that may not be its any more.
+  // The host must not go down under a permit that it may have lost.
   expect(stages(restarted('v1'))).toBe('resuming')
   const machine = restarted('v2')
   stages(machine)
@@ -237,7 +233,7 @@ test('after a restart, a new image is verified and rolled back even if no voter 
   })
 })
 
-test('a clock that is set forward takes none of the time in which an image has to prove itself', () => {
+test('a forward clock jump does not shorten the health deadline', () => {
   const hour = 3_600_000
   const after = (...before: ReplacementInput[]): string => {
     const machine = restarted('v2')
@@ -252,7 +248,7 @@ test('a clock that is set forward takes none of the time in which an image has t
   expect(after({ type: 'clock-jumped', by: hour })).toBe('verifying')
 })
 
-test('a host that asked twice does not act on the slower answer once it has given that permit back', () => {
+test('ignores a delayed duplicate grant of a permit that it has released', () => {
   const machine = createReplacement({
     ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
   })
@@ -282,7 +278,7 @@ test('a host that asked twice does not act on the slower answer once it has give
   expect(machine.view()).toMatchObject({ stage: 'binding', token: permit.token + 1 })
 })
 
-test('expiry goes by the date, not by the clock of the timers', () => {
+test('checks plan expiry against the wall clock, not the timer clock', () => {
   const flipsAt = (now: Millis, date: Millis): boolean => {
     const machine = createReplacement({
       ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: INTENT, random: seededRandom(1) },

@@ -35,7 +35,7 @@ test.each([
   expect(machine.view()).toMatchObject({ stage: 'idle', current: null })
 })
 
-test('a failed release does not stop one that an operator left running', () => {
+test('a failed release does not stop an earlier release that an abort left running', () => {
   const aborted = group().start('v1').step(a).step(b, 'rolledback').order('abort')
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
@@ -52,14 +52,14 @@ test('a host without a quorum keeps the app, asks again, and ignores the earlier
   expect(step(read(moved()), 60_000)).toEqual([])
 })
 
-test('a stale value stops nothing', () => {
+test('keeps the app if a quorum read shows that the removal is stale', () => {
   const { machine, step, observe } = stepper()
   observe(moved())
   expect(step(read(movedBack()))).toEqual([])
   expect(machine.view()).toMatchObject({ stage: 'idle', current: image('v1') })
 })
 
-test('a read that a newer value has overtaken neither stops the app nor cancels its removal', () => {
+test('an outdated quorum read neither stops the app nor cancels its removal', () => {
   const { step, observe } = stepper()
   const movedAgain = failedOver(movedBack())
   observe(moved())
@@ -88,7 +88,7 @@ test('a removal that has begun is retried and completed before the app is instal
   expect(step({ type: 'removed' }, 60_000)).toEqual(['stage'])
 })
 
-test('a new host of a move that is undone stops the app and reports that', () => {
+test('the destination host of an undone move stops the app and reports completion', () => {
   const ledger = group().roll('v1', placedOn(b)).start('v1', placedOn(a, b)).step(a).order('undo')
   const { step, observe } = stepper()
   observe(ledger)
@@ -96,7 +96,7 @@ test('a new host of a move that is undone stops the app and reports that', () =>
   expect(step({ type: 'removed' })).toEqual(['already'])
 })
 
-test('a configured layer is never emptied', () => {
+test("never removes a layer that is defined in the host's configuration", () => {
   expect(stepper(false).observe(moved())).toEqual([])
 })
 

@@ -6,7 +6,7 @@ const v2 = image('v2')
 const QUIET = { noQuorum: 0, crash: 0, flipFails: 0 }
 const ROUGH = { noQuorum: 0.2, crash: 0.03, flipFails: 0.05 }
 
-test('a fleet is replaced at most K at a time and ends done', () => {
+test('updates every host, at most maxUnavailable at a time', () => {
   const world = createWorld(7, 1, { healthy: () => true, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, maxUnavailable: 2 }))
   expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
@@ -15,7 +15,7 @@ test('a fleet is replaced at most K at a time and ends done', () => {
   expect(world.violations).toEqual([])
 })
 
-test('a bad canary is flipped back under its own permit and nobody else is touched', () => {
+test('rolls back a failed canary without disrupting other hosts', () => {
   const world = createWorld(6, 2, { healthy: digest => digest !== v2, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, strategy: 'canary', canary: 1 }))
   expect(world.run(() => world.rollout.phase === 'rolled-back', 600)).toBe(true)
@@ -25,7 +25,7 @@ test('a bad canary is flipped back under its own permit and nobody else is touch
   expect(world.violations).toEqual([])
 })
 
-test('an image that is bad on one late host takes all the others back', () => {
+test('rolls back all hosts if the image fails on the last host', () => {
   const world = createWorld(6, 3, {
     healthy: (digest, host) => digest !== v2 || host !== 5,
     faults: QUIET,
@@ -37,7 +37,7 @@ test('an image that is bad on one late host takes all the others back', () => {
   expect(world.violations).toEqual([])
 })
 
-test('a daemon killed while it holds a permit goes on under the same one', () => {
+test('a daemon that is killed during an update resumes under the same permit', () => {
   const world = createWorld(3, 4, { healthy: () => true, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
   expect(world.run(() => world.hosts.some(host => host.machine.view().stage === 'flipping'), 600)).toBe(true)
@@ -64,7 +64,7 @@ test('a stall that a failing drain hook has caused lasts until the rollout is re
   expect(world.run(() => world.hosts[1]!.drains === 5, 10)).toBe(true)
 })
 
-test('a host that cannot be drained is left in peace for longer and longer while others go, and at once after a pause', () => {
+test('backs off after drain failures while other hosts update, and retries at once on resume', () => {
   let hook: 'ok' | 'failed' = 'failed'
   const world = createWorld(3, 6, {
     ...{ healthy: () => true, faults: QUIET, initial: v1 },
@@ -74,7 +74,7 @@ test('a host that cannot be drained is left in peace for longer and longer while
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
   expect(world.run(() => false, 900)).toBe(false)
   expect(world.hosts.map(host => host.current)).toEqual([v2, v1, v2])
-  // After half a minute, two more and eight more: a rollout may stand still for a quarter of an hour.
+  // Backoffs of 30 s, 2 min and 8 min allow four attempts in 15 minutes.
   expect(stubborn.drains).toBe(4)
   expect(stubborn.machine.view().waitingFor).toMatch(/drain hook failed 4 times.*exit code 1/)
   hook = 'ok'
@@ -86,7 +86,7 @@ test('a host that cannot be drained is left in peace for longer and longer while
   expect(world.violations).toEqual([])
 })
 
-test('two hundred rough schedules, with crashes at every step, never have more than K disrupted and always end', () => {
+test('200 runs with random crashes all finish within the disruption budget', () => {
   for (let seed = 0; seed < 200; seed++) {
     const bad = seed % 3 === 0
     const world = createWorld(5, 1000 + seed, { healthy: digest => !bad || digest !== v2, faults: ROUGH, initial: v1 })
@@ -103,7 +103,7 @@ test('two hundred rough schedules, with crashes at every step, never have more t
   }
 })
 
-test('the checker sees a host that goes down without a permit', () => {
+test('the invariant checker detects a host that goes down without a permit', () => {
   const world = createWorld(3, 5, { healthy: () => true, faults: QUIET, initial: v1 })
   world.submit(planFor(world, { image: v2, maxUnavailable: 1 }))
   world.run(() => false, 1)
@@ -122,7 +122,7 @@ const settled = (seed: number, faults = QUIET) => {
   return world
 }
 
-test('marked nodes put their own image in place afresh when no generation is under way, at most K at a time', () => {
+test('tainted nodes reinstall their image within the budget when no rollout is active', () => {
   const world = settled(11)
   for (const host of world.hosts.slice(1)) world.mark(host, drift)
   expect(world.run(() => world.hosts.every(host => host.mark === null) && world.value.permits.length === 0, 900)).toBe(
@@ -135,7 +135,7 @@ test('marked nodes put their own image in place afresh when no generation is und
   expect(world.violations).toEqual([])
 })
 
-test('a mark that is not due asks for nothing, and the next plan replaces the node although it runs the image already', () => {
+test('a taint that is not due waits for the next plan, which reinstalls the same image', () => {
   const world = settled(12)
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)
@@ -145,7 +145,7 @@ test('a mark that is not due asks for nothing, and the next plan replaces the no
   expect(world.violations).toEqual([])
 })
 
-test('a plan that begins while a marked node is renewed waits for it, and its terms still hold', () => {
+test('a rollout that starts during a reinstall waits for it and respects the budget', () => {
   const world = settled(13)
   world.mark(world.hosts[1]!, drift)
   expect(world.run(() => world.hosts[1]!.machine.view().stage === 'verifying', 300)).toBe(true)
@@ -156,7 +156,7 @@ test('a plan that begins while a marked node is renewed waits for it, and its te
   expect(world.violations).toEqual([])
 })
 
-test('a hundred rough schedules with marks end with every node renewed, and never have more than K disrupted', () => {
+test('100 runs with random faults reinstall every tainted node within the budget', () => {
   for (let seed = 0; seed < 100; seed++) {
     const world = settled(5_000 + seed, ROUGH)
     for (const host of world.hosts)

@@ -23,24 +23,24 @@ import {
 import { knownPlans } from '../ledger/fixtures.ts'
 import { attempt, ledgerWith, view } from '../ledger/formats.ts'
 
-// A cloud in which hosts launch each other: the real replacement machine on each, the real reducer, a virtual clock. Daemons are killed at any effect; what a host has on its
-// disk outlives them, and ends with the host.
+// Simulates a cloud whose hosts launch their successors, with the real replacement machine and reducer on a virtual
+// clock. A daemon can crash at any effect. Disk state survives until the host is terminated.
 
 export interface Instance {
   readonly node: NodeId
   readonly image: Digest
   readonly replaces: Instance | null
-  /** From when on what runs on it answers. */
+  /** When its program starts responding. */
   readonly booted: number
   machine: Replacement
   intent: Intent | null
-  /** What it launched, as its disk has it: written before the cloud is asked. */
+  /** The launch record, persisted before the call to the cloud. */
   launch: { instance: Instance | null } | null
   drained: boolean
   /** Its daemon runs. */
   up: boolean
   life: number
-  /** The host is there, and costs money. */
+  /** The instance has not been terminated. */
   exists: boolean
   left: boolean
 }
@@ -53,9 +53,9 @@ export interface Cloud {
   rollout: ReturnType<typeof view>
   now: Millis
   crash: number
-  /** The fewest that served at any time. */
+  /** The minimum number of serving instances so far. */
   fewest: number
-  /** The most that were there at any time. */
+  /** The maximum number of instances so far. */
   most: number
   submit(plan: Statement<Plan>): void
   act(action: LedgerAction): ReturnType<typeof apply>
@@ -68,7 +68,7 @@ export function createCloud(
   seed: number,
   initial: Digest,
   healthy: (image: Digest, made: number) => boolean,
-  /** A machine that takes what was launched for healthy, so that the old host goes before the new one answers. */
+  /** Injects a bug: a successor counts as healthy at launch, so the old host is terminated too early. */
   hasty = false,
 ): Cloud {
   const random = seededRandom(seed)
@@ -95,7 +95,7 @@ export function createCloud(
     cloud.instances.push(instance)
     boot(instance)
     beat(instance)
-    // It knows how it does before any other does.
+    // An instance learns its own health before its peers do.
     after(instance.booted - cloud.now, () => {
       if (instance.up && instance.exists) input(instance, health(instance))
     })
@@ -146,7 +146,7 @@ export function createCloud(
     },
   }
 
-  /** As daemon/rollout/layer/roster-position.ts has it: the place of the one before, once that has left. */
+  /** Inherits the predecessor's position after it leaves, as in daemon/rollout/layer/roster-position.ts. */
   const seatOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true
     for (let one: Instance | null = instance; one !== null; one = one.replaces) {
@@ -162,7 +162,7 @@ export function createCloud(
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
   }
-  /** Of the new host while there is one, as daemon/rollout/layer/layer.ts has it. */
+  /** Reports the successor's health if there is one, as in daemon/rollout/layer/layer.ts. */
   const health = (instance: Instance): ReplacementInput => {
     const about = instance.launch?.instance ?? instance
     const well = about.exists && (isWell(about) || (hasty && about !== instance))
@@ -177,7 +177,7 @@ export function createCloud(
       after(random.int(ms), () => {
         if (!instance.up || !instance.exists || instance.life !== life) return
         const result = run()
-        // What was done in the world stays done though the daemon does not live to hear of it.
+        // The effect persists even if the daemon crashes before it gets the result.
         if (random.float() < cloud.crash) kill(instance)
         else if (result !== undefined) input(instance, result)
       })

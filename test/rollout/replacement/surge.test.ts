@@ -4,7 +4,7 @@ import type { Plan } from '../../../protocol/index.ts'
 import { type Cloud, createCloud } from './surge-world.ts'
 import { image, planFor } from './world.ts'
 
-// A layer that is the host itself: others are made beside the old ones, which go only once those are healthy.
+// Surge replaces whole hosts: an old host is terminated only after its successor is healthy.
 
 const v1 = image('v1')
 const v2 = image('v2')
@@ -16,15 +16,15 @@ const planned = (cloud: Cloud, to: typeof v1, K: number, more: Partial<Plan> = {
     previous: cloud.rollout.targets.host ?? null,
   })
 const images = (cloud: Cloud): string[] => cloud.instances.filter(({ exists }) => exists).map(one => one.image)
-/** Nothing is under way, and nobody waits to be ended. */
+/** No replacement is in progress and no instance awaits termination. */
 const settled = (cloud: Cloud, phase: string) => (): boolean =>
   cloud.rollout.phase === phase &&
   cloud.value.permits.length === 0 &&
   cloud.instances.filter(({ exists }) => exists).length === HOSTS &&
   cloud.instances.every(({ exists, intent }) => !exists || intent === null)
 
-describe('hosts that replace themselves by others', () => {
-  it('never serve fewer than there were, make no more than K at once, and leave none over', () => {
+describe('surge replacement', () => {
+  it('keeps full capacity, limits extra instances to the budget and leaks no instance', () => {
     const cloud = createCloud(HOSTS, 1, v1, () => true)
     cloud.submit(planned(cloud, v2, 2))
     expect(cloud.run(settled(cloud, 'done'), 900)).toBe(true)
@@ -33,7 +33,7 @@ describe('hosts that replace themselves by others', () => {
     expect(cloud.violations).toEqual([])
   })
 
-  it('stay as they are when the new image is broken, which counts as a failure', () => {
+  it('keeps the old hosts and denies the image if a new instance is unhealthy', () => {
     const cloud = createCloud(HOSTS, 2, v1, image => image !== v2)
     const old = [...cloud.instances]
     cloud.submit(planned(cloud, v2, 1))
@@ -44,7 +44,7 @@ describe('hosts that replace themselves by others', () => {
     expect(cloud.fewest).toBe(HOSTS)
   })
 
-  it('have the place in the roster of those that they took over from: an undo brings new ones with the image before', () => {
+  it('undo replaces the new instances with instances of the previous image', () => {
     const cloud = createCloud(HOSTS, 3, v1, () => true)
     cloud.submit(planned(cloud, v2, 1))
     expect(cloud.run(settled(cloud, 'done'), 900)).toBe(true)
@@ -55,7 +55,7 @@ describe('hosts that replace themselves by others', () => {
     expect(cloud.violations).toEqual([])
   })
 
-  it('go by an image that may not be skipped, each time by a new host', () => {
+  it('launches a new instance for each required intermediate image', () => {
     const cloud = createCloud(HOSTS, 4, v1, () => true)
     const [barrier, last] = [image('barrier'), image('last')]
     const lineage = [v1, barrier].map(past => ({ image: past, version: 'web:x', barrier: past === barrier }))
@@ -66,7 +66,7 @@ describe('hosts that replace themselves by others', () => {
     expect(cloud.fewest).toBe(HOSTS)
   })
 
-  it('leave none over and end none too early, whenever their daemons are killed and whether the image is good or not', () => {
+  it('never leaks an instance or terminates one early when daemons crash', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 2 ** 30 }),
@@ -88,7 +88,7 @@ describe('hosts that replace themselves by others', () => {
     )
   }, 120_000)
 
-  it('are seen to be too few when they go before the new ones answer', () => {
+  it('the checker detects a host that is terminated before its successor is healthy', () => {
     const cloud = createCloud(HOSTS, 5, v1, () => true, true)
     cloud.submit(planned(cloud, v2, 1, { minHealthy: 0 }))
     cloud.run(() => cloud.rollout.phase === 'done', 300)

@@ -61,14 +61,14 @@ test('a switch that stays busy after its reboot is undone at the deadline', () =
   expect(stored(step(0, NO_QUORUM, busy, DEADLINE_MS, busy))).toMatchObject({ failure: 'no network', unproven: true })
 })
 
-test('a report about another permit is ignored', () => {
+test('ignores a boot report for a different permit', () => {
   const report = { token: 6, state: 'failed', reason: 'it fell back', isUnproven: false } as const
   const { step, machine } = hostWith('v1', { report }, intentOf())
   step(0, NO_QUORUM)
   expect(machine.view().stage).toBe('resuming')
 })
 
-test('a fault that fails both systems causes one rollback, and denies nothing', () => {
+test('rolls back once, as inconclusive, if the old and new systems are both unhealthy', () => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'not healthy' }))
   const effects = step(FAILING, 0, NO_QUORUM, PERSISTED, { type: 'undrained' }, DEADLINE_MS, PERSISTED)
   expect(effects.filter(({ type }) => type === 'flip')).toEqual([])
@@ -78,7 +78,7 @@ test('a fault that fails both systems causes one rollback, and denies nothing', 
 test.each([
   ['fails if going back restores contact', IN_CONTACT, 'rolledback', expect.any(String)],
   ['is tried again if the old system is cut off too', CUT_OFF, 'skipped', null],
-])('a system that was cut off %s', (_, contact, outcome, failure) => {
+])('a system image that lost connectivity %s', (_, contact, outcome, failure) => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'cut off', inconclusiveAt: NOW }))
   const waiting = step(PASSING, 0, NO_QUORUM, PERSISTED, { type: 'undrained' }, 5 * DEADLINE_MS)
   expect(waiting).toContainEqual({ type: 'check-contact', waitMs: 90_000 })
@@ -90,7 +90,7 @@ test.each([
   ['one failure', { times: 1, failure: 'it fell back' }, false],
   ['three repairs', { times: 3, failure: null }, false],
   ['two repairs', { times: 2, failure: null }, true],
-])('after %s, a host boots the target again only if it may', (_, tried, boots) => {
+])('applies the boot attempt limit after %s, and resets it for a new plan', (_, tried, boots) => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const attempts = { plan: ledger.plan().id, image: image('v2'), ...tried }
   const { step, observe } = hostWith('v1', { attempts })
@@ -114,14 +114,14 @@ test('a new host takes a permit and needs consent for its first system', () => {
   })
 })
 
-test('the undo of a first system also takes back a host that is not in its roster', () => {
+test('undoing the first system rollout also reverts a host outside the roster', () => {
   const ledger = group('per-app').roll('v1', { previous: INSTALLED_SYSTEM }).order('undo').finish()
   const input = { now: NOW, plans: knownPlans, node: NODES[5]!, host: labels, failing: false, value: ledger.app() }
   expect(desiredImage({ ...input, current: image('v1') })).toMatchObject({ kind: 'revert', image: INSTALLED_SYSTEM })
   expect(desiredImage({ ...input, current: INSTALLED_SYSTEM })).toMatchObject({ type: 'stay' })
 })
 
-test('a device that fails its turn without proof denies the image neither locally nor in its group', () => {
+test('an inconclusive failure on a device denies the image neither locally nor in the group', () => {
   const ledger = group('per-app').roll('v1')
   const plan = ledger.draft('v2', { coordination: 'local', strategy: 'at-once', maxUnavailable: 3 })
   ledger.act({ type: 'start', plan })
@@ -143,7 +143,7 @@ test('a device that fails its turn without proof denies the image neither locall
   expect([own.value, ledger.value].map(value => isDenied(value, image('v2')))).toEqual([false, false])
 })
 
-test('a system needs the apps that were healthy before it, unless they were removed', () => {
+test('a new system is healthy only if the previously healthy apps pass or were removed', () => {
   const intent = intentOf({ before: { healthy: ['shop'], hadPeers: true } })
   const healthWith = apps => systemHealth(PASSING, apps, intent).health
   expect(healthWith({ shop: PASSING, broken: FAILING })).toBe('passing')
@@ -152,7 +152,7 @@ test('a system needs the apps that were healthy before it, unless they were remo
   expect(healthWith({})).toBe('failing')
 })
 
-test('a host stops booting the old system of an undo after three tries, until the rollout is resumed', () => {
+test('stops a rollback after three boot attempts, until the rollout is resumed', () => {
   const ledger = group('per-app').roll('v1').roll('v2').order('undo')
   const { step, observe } = hostWith('v2', {
     attempts: { plan: ledger.plan().id, image: image('v1'), times: 3, failure: null },
@@ -165,7 +165,7 @@ test('a host stops booting the old system of an undo after three tries, until th
   expect(stages()).toBe(true)
 })
 
-test('a host that has committed one system is undrained if the next cannot be armed', () => {
+test('undrains a previously updated host if the next trial boot cannot be set up', () => {
   const ledger = group('per-app').roll('v1').roll('v2')
   const trial = { hasTrial: true, isOnTrial: true, report: { token: 1, state: 'on-trial' } } as const
   const { step, observe } = hostWith('v2', trial, intentOf({ token: 1 }))
@@ -192,7 +192,7 @@ test('a host that cannot undo its switch gives up its permit', () => {
   expect(releaseIn(step(PERSISTED)).reason).toBe('it fell back; the host cannot go back: it has rebooted 3 times')
 })
 
-test('a new host follows the system of a plan of 0.1, under a permit', () => {
+test('a new host stages the system image of a fleetd 0.1 plan', () => {
   const { step, observe, machine } = hostWith(null)
   observe(group('per-app').roll('v1', { roster: NODES.slice(1, 3), select: undefined }))
   step(0)

@@ -31,7 +31,7 @@ const goesTo = (version: string, rest = {}) => ({
 const stays = (reason: RegExp) => ({ type: 'nothing', reason: expect.stringMatching(reason) })
 const waits = (reason: RegExp) => ({ wanted: { open: false, waitingFor: expect.stringMatching(reason) } })
 
-describe('a host that no roster names', () => {
+describe('a host outside the roster', () => {
   test('converges to the target, also after the plan has expired', () => {
     const ledger = group().roll('v1').roll('v2')
     expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2', { kind: 'replace' }))
@@ -39,7 +39,7 @@ describe('a host that no roster names', () => {
     expect(moveOf(ledger, 'v2')).toMatchObject(stays(/generation 2 is done/))
   })
 
-  test('goes back with an undo, while it runs and afterwards', () => {
+  test('reverts during and after an undo', () => {
     const ledger = group().roll('v1').roll('v2').order('undo')
     expect(moveOf(ledger, 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
     expect(moveOf(ledger.finish(), 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
@@ -52,7 +52,7 @@ describe('a host that no roster names', () => {
     expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
   })
 
-  test('follows a layer through many rollouts of other layers and restarts', () => {
+  test('still converges after many restarts and rollouts of other layers', () => {
     const ledger = group().roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll('v2', { purpose: 'restart', select: undefined })
     for (let count = 0; count < 40; count++) ledger.roll(`other-${count}`, { layer: 'other' })
@@ -60,7 +60,7 @@ describe('a host that no roster names', () => {
     if (FORMAT === 'legacy') expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
   })
 
-  test('stays when fleetd 0.1 has dropped the generations that the history no longer has', () => {
+  test("keeps its image if fleetd 0.1 has dropped the target's plan from the history", () => {
     const ledger = group('legacy').roll('v1').roll('v2')
     for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
     const { older: _, ...value } = ledger.value
@@ -69,7 +69,7 @@ describe('a host that no roster names', () => {
     )
   })
 
-  test('passes the barriers after its image, and counts an undone image as the one before it', () => {
+  test('upgrades through the remaining required images, even from an undone image', () => {
     const lineage = ['v1', 'v2', 'v4'].map(version => ({ image: image(version), version, barrier: version !== 'v2' }))
     const ledger = group().roll('v1').roll('v2').roll('v3').order('undo').finish().roll('v4').roll('v5', { lineage })
     expect(moveOf(ledger, 'v3')).toMatchObject(goesTo('v4', { passing: true }))
@@ -84,25 +84,25 @@ describe('a host that no roster names', () => {
   })
 })
 
-describe('a converging host is held by', () => {
-  test('a selector, unless an earlier plan for the same image selected it', () => {
+describe('conditions that block convergence', () => {
+  test('an unselected host keeps its image, unless an earlier plan for the target selected it', () => {
     expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
     expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
   })
 
-  test('a selector, after a later plan for all hosts was rolled back', () => {
+  test('an unselected host keeps its image after a later plan for all hosts is rolled back', () => {
     const ledger = group().roll('v1').roll('v2', RACK_B).start('v3').step(NODES[0]!, 'rolledback')
     expect(view(ledger.value).phase).toBe('rolled-back')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/does not select this node/))
   })
 
-  test('a plan of fleetd 0.1, which may have had a selector', () => {
+  test('a fleetd 0.1 plan does not apply to hosts outside its roster', () => {
     const ledger = group().roll('v1', { select: undefined }).roll('v2', { select: undefined })
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 binds only the hosts of its roster/))
     expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 binds only/))
   })
 
-  test('an abort, until the next plan of the layer or an undo', () => {
+  test("an abort blocks convergence until the layer's next plan or an undo", () => {
     const aborted = () => group().roll('v1').start('v2').step(NODES[0]!).order('abort')
     for (const version of ['v0', 'v2']) expect(moveOf(aborted(), version)).toMatchObject(stays(/was aborted/))
     expect(moveOf(aborted().roll('os', { layer: 'base' }), 'v2')).toMatchObject(stays(/was aborted/))
@@ -110,48 +110,48 @@ describe('a converging host is held by', () => {
     expect(moveOf(aborted().start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(goesTo('v1'))
   })
 
-  test('an aborted undo, until the next plan has ended', () => {
+  test('an aborted undo blocks convergence until the next rollout ends', () => {
     const ledger = group('per-app').roll('v1').roll('v2').order('undo').order('abort')
     expect(moveOf(ledger, 'v0')).toMatchObject(stays(/was aborted/))
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v0')).toMatchObject(goesTo('v2'))
   })
 
-  test('an irreversible image that it got from an aborted plan', () => {
+  test('a host keeps an irreversible image from an aborted rollout', () => {
     const ledger = group().roll('v1').start('v2', { reversible: false }).order('abort')
     expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(stays(/irreversible/))
   })
 
-  test('a pause or a rollback in another layer, in a ledger of 0.1 or 0.2', () => {
+  test("in a legacy ledger, another layer's pause or rollback blocks convergence", () => {
     const ledger = group('legacy').roll('v1').roll('v2').roll('os1', { layer: 'base' }).start('os2', { layer: 'base' })
     expect(moveOf(ledger.step(NODES[0]!), 'v1')).toMatchObject(goesTo('v2'))
     expect(moveOf(ledger.order('pause'), 'v1')).toMatchObject(waits(/paused/))
     expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(waits(/to roll back/))
   })
 
-  test('a closed window and a missing consent', () => {
+  test('a host waits for the maintenance window and for operator consent', () => {
     const windows = [{ cron: '0 0 1 1 *', duration: 60_000, zone: 'UTC' }]
     expect(moveOf(group().roll('v1').roll('v2', { windows }), 'v1')).toMatchObject(waits(/maintenance window/))
     const consent = { until: millis(0), plan: null, ask: 'fleetctl node consent' }
     expect(moveOf(group().roll('v1').roll('v2'), 'v1', { consent })).toMatchObject(waits(/consent/))
   })
 
-  test('a denied target', () => {
+  test('a host does not converge to a denied image unless it is forced', () => {
     const ledger = group().roll('v1').roll('v2').start('v2').step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/has failed in this group/))
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
   })
 
-  test('the failure of its stand-in', () => {
+  test('a host keeps its image if its substitute failed the rollout', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or a stand-in for it/))
   })
 
-  test('its own failure in a first rollout, without claiming to have gone back', () => {
+  test('a host that failed the first rollout reports that it has no previous image', () => {
     const ledger = group().start('v1', { maxFailed: 1 }).step(NODES[0]!, 'rolledback')
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 1; .*no previous image/))
   })
 
-  test('its own failure in the generation that completed', () => {
+  test('a host that failed in a completed rollout does not retry the image', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(NODES[0]!, 'rolledback').finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 2/))
   })
@@ -177,7 +177,7 @@ test('a failing roster member does not wait for the canary', () => {
   expect(moveOf(ledger, 'v1', { node: NODES[2], failing: true })).toMatchObject(goesTo('v2', { converges: false }))
 })
 
-test('a pause or a rollback of another app does not hold a converging host', () => {
+test("another app's pause or rollback does not block convergence", () => {
   const ledger = group('per-app').roll('v1').roll('v2').roll('db1', { layer: 'db' }).start('db2', { layer: 'db' })
   expect(moveOf(ledger.step(NODES[0]!).order('pause'), 'v1')).toMatchObject(goesTo('v2'))
   expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(goesTo('v2'))

@@ -9,33 +9,33 @@ const past = (image: Digest, barrier = false) => ({ image, version: `shop:${imag
 const lineage = [past(v1), past(v2, true), past(v3), past(v4, true)]
 const calm = { noQuorum: 0, crash: 0, flipFails: 0 }
 
-describe('the way from one image to another', () => {
+describe('upgrade paths with barriers (required intermediate images)', () => {
   const way = (from: Digest | null, to: Digest): Digest =>
     nextOnUpgradePath({ image: to, version: 'x', lineage }, from).image
   it.each([
-    ['goes by the first barrier ahead', v1, v5, v2],
-    ['and then by the next', v2, v5, v4],
-    ['skips what is no barrier', v3, v5, v4],
-    ['ends where there is none any more', v4, v5, v5],
-    ['goes by all barriers from what the group never ran', image('other'), v5, v2],
-    ['goes by none from an empty slot', null, v5, v5],
-    ['is over where it ends, also for what the group never ran to its end', v5, v5, v5],
-    ['does not go beyond its end', v1, v3, v2],
-    ['goes back without a detour', v4, v1, v1],
-    ['goes back to a barrier', v4, v2, v2],
+    ['picks the first barrier after the current image', v1, v5, v2],
+    ['picks the next barrier when on a barrier', v2, v5, v4],
+    ['picks the next barrier when between barriers', v3, v5, v4],
+    ['picks the target when no barrier remains', v4, v5, v5],
+    ['starts at the first barrier from an unknown image', image('other'), v5, v2],
+    ['skips all barriers for an empty slot', null, v5, v5],
+    ['stays on a target that is not in the lineage', v5, v5, v5],
+    ['ignores barriers after the target', v1, v3, v2],
+    ['skips barriers on a downgrade', v4, v1, v1],
+    ['downgrades directly to a barrier', v4, v2, v2],
   ])('%s', (_, from, to, expected) => {
     expect(way(from, to)).toBe(expected)
   })
 })
 
-describe('nodes that are behind', () => {
+describe('nodes several versions behind', () => {
   const behind = (faults = calm, seed = 5): World => {
     const world = createWorld(6, seed, { healthy: () => true, faults, initial: v1 })
     world.submit(planFor(world, { image: v5, lineage }))
     return world
   }
 
-  it('go by every barrier to the newest image, each time under a permit', () => {
+  it('installs each required intermediate image under its own permit', () => {
     const world = behind()
     expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
     expect(world.hosts.map(({ ran }) => ran)).toEqual(Array(6).fill([v2, v4, v5]))
@@ -44,7 +44,7 @@ describe('nodes that are behind', () => {
     expect(world.value.nextToken).toBe(1 + 6 * 3)
   })
 
-  it('say where they are going', () => {
+  it('the status names the required intermediate image and the final target', () => {
     const world = behind()
     world.act({ type: 'pause', reason: 'lunch', now: world.now })
     const waiting = (): string => world.hosts[3]!.machine.view().waitingFor
@@ -52,7 +52,7 @@ describe('nodes that are behind', () => {
     expect(waiting()).toMatch(/^the rollout is paused: lunch; shop:\S+ is a required step before shop:x/)
   })
 
-  it('get there however often their daemons are killed, and never more than K are down', () => {
+  it('reaches the target within the budget despite daemon crashes', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const world = behind({ noQuorum: 0.2, crash: 0.05, flipFails: 0.1 }, seed)
       expect(world.run(() => world.rollout.phase === 'done', 3_000)).toBe(true)
@@ -64,7 +64,7 @@ describe('nodes that are behind', () => {
     }
   })
 
-  it('that fail at a barrier go back to where they were', () => {
+  it('rolls back to the original image if an intermediate image fails', () => {
     const world = createWorld(4, 9, { healthy: image => image !== v2, faults: calm, initial: v1 })
     world.submit(planFor(world, { image: v5, lineage, maxFailed: 1, deadline: 5_000 }))
     expect(world.run(() => world.rollout.phase === 'rolled-back', 120)).toBe(true)
@@ -73,10 +73,10 @@ describe('nodes that are behind', () => {
   })
 })
 
-describe('an image that requires another layer to be something', () => {
+describe('an image that depends on another layer', () => {
   const conditions = () => ({ requires: { base: v2 }, reversible: true })
 
-  it('waits for that, holding nothing, and goes on when it is there', () => {
+  it('waits without a permit until the other layer runs the required image', () => {
     const world = createWorld(3, 4, { healthy: () => true, faults: calm, initial: v1, conditions })
     for (const host of world.hosts) world.beside(host, 'base', v1)
     world.submit(planFor(world, { image: v3 }))
@@ -90,7 +90,7 @@ describe('an image that requires another layer to be something', () => {
     expect(world.run(() => world.rollout.phase === 'done', 120)).toBe(true)
   })
 
-  it('says so where the host has no such layer', () => {
+  it('reports that the host lacks the required layer', () => {
     const world = createWorld(1, 4, { healthy: () => true, faults: calm, initial: v1, conditions })
     world.submit(planFor(world, { image: v3, maxUnavailable: 1 }))
     const says = () => /this host has no such layer/.test(world.hosts[0]!.machine.view().waitingFor)
@@ -98,10 +98,10 @@ describe('an image that requires another layer to be something', () => {
   })
 })
 
-describe('an image that there is no way back from', () => {
+describe('an irreversible image', () => {
   const conditions = () => ({ requires: {}, reversible: false })
 
-  it('stays where it failed, and stops the rollout there', () => {
+  it('a failure pauses the rollout without reverting the host', () => {
     const world = createWorld(4, 6, {
       healthy: (image, host) => image === v1 || host !== 2,
       faults: calm,

@@ -31,8 +31,8 @@ import {
 import { knownPlans, plan as signPlan } from '../ledger/fixtures.ts'
 import { attempt, ledgerWith, view } from '../ledger/formats.ts'
 
-// Many hosts with the real replacement machine and the real reducer, under a virtual clock. The register is one
-// atomic cell that may be unreachable: what several voters do to it is the ledger simulator's subject, not this one's.
+// Simulates hosts with the real replacement machine and reducer on a virtual clock. The ledger is a single atomic
+// register that may be unreachable. test/sim/ledger covers multiple voters.
 
 export const image = (name: string): Digest => sha256(Buffer.from(name))
 
@@ -41,21 +41,21 @@ export interface Host {
   machine: Replacement
   current: Digest | null
   intent: Intent | null
-  /** Why its slot is to be put in place afresh; a flip ends it, and it outlives the daemon. */
+  /** Why the slot must be reinstalled. Survives a restart and is cleared by a flip. */
   mark: Mark | null
-  /** Drains that were begun, and flips that took place. */
+  /** Counts of started drains and completed flips. */
   drains: number
   flips: number
-  /** What it ran, one after the other. */
+  /** The images that it has run, in order. */
   ran: Digest[]
   /** What its other layers run. */
   beside: Record<string, Digest | null>
   /** In service: not drained, not between images. */
   up: boolean
-  /** Under a permit's cover and not yet back: what I1 counts. */
+  /** Out of service under a permit, as counted by I1. */
   disrupted: boolean
   alive: boolean
-  /** Counts the lives of its daemon: what an earlier life had under way comes to nothing. */
+  /** Counts daemon restarts, so that pending work from an earlier process is dropped. */
   life: number
 }
 
@@ -77,12 +77,12 @@ export interface World {
   now: Millis
   submit(plan: Statement<Plan>): void
   mark(host: Host, mark: Mark): void
-  /** Its group is protected, and this is the leave that it has. Forgotten when its daemon is killed. */
+  /** Marks the host as protected and sets its consent. Lost when the daemon is killed. */
   consent(host: Host, consent: Consent): void
   /** Another layer of the host runs this from now on. */
   beside(host: Host, layer: string, image: Digest): void
   act(action: LedgerAction): ReturnType<typeof apply>
-  /** Runs until `done`, at most so many virtual seconds. True when it came to be. */
+  /** Runs until `done` holds or `seconds` of virtual time pass. Returns whether it held. */
   run(done: () => boolean, seconds: number): boolean
   setFaults(faults: Faults): void
   maxDisrupted: number
@@ -96,9 +96,9 @@ export function createWorld(
     faults: Faults
     readonly initial: Digest | null
     readonly conditions?: (image: Digest) => Conditions
-    /** What a drain hook answers; yes where there is none. */
+    /** The drain hook's result; `ok` by default. */
     readonly drains?: (host: number) => 'ok' | 'failed'
-    /** The one host goes by its own ledger, on its own disk. */
+    /** A single host that uses a local ledger. */
     readonly alone?: true
   },
 ): World {
@@ -355,7 +355,7 @@ export function createWorld(
     host.life += 1
     after(random.int(5_000), () => boot(host))
   }
-  // What the daemon hears from time to time even when no notice reaches it.
+  // The daemon polls the ledger in case it misses a notice.
   const beat = (host: Host): void => {
     observe(host)
     after(2_000 + random.int(2_000), () => beat(host))

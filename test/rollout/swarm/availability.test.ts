@@ -4,10 +4,10 @@ import { type Bitfield, createAvailability } from '../../../rollout/swarm/availa
 
 const CHUNKS = 11
 
-test('what is counted is what a count from the beginning would give, whoever comes, gets more, loses something and goes', () => {
+test('incremental chunk counts match a full recount as peers join, leave, gain and lose chunks', () => {
   const act = fc.record({
     what: fc.constantFrom('join', 'leave', 'gained', 'lost'),
-    /** Complete peers that lose something, and others that become complete, are what counting goes wrong with. */
+    /** Favours transitions between complete and incomplete peers, where counting errors are most likely. */
     bits: fc.oneof(fc.constant([0xff, 0xff]), fc.constant([0xff, 0x03]), fc.tuple(fc.nat(255), fc.nat(255))),
     near: fc.boolean(),
     peer: fc.nat(),

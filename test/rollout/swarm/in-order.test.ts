@@ -6,7 +6,7 @@ import { someChunks } from '../../sim/swarm-world.ts'
 const chunks = someChunks(1, 2 ** 25)
 const [seed, other] = ['seed', 'other'] as [NodeId, NodeId]
 
-/** The chunks that a downloader which prefers them in order asks of the seed. */
+/** The chunks that an in-order downloader requests from the seed. */
 function requested(...news: SwarmInput[]): number[] {
   const random = seededRandom(1)
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random, inOrder: true })
@@ -25,9 +25,9 @@ test('asks for the chunks in order while it is the only downloader', () => {
 })
 
 test.each<[string, SwarmInput]>([
-  ['the seed has given a chunk to another', { type: 'given', peer: seed, indexes: [chunks.length - 1] }],
+  ['the seed has sent a chunk to another peer', { type: 'given', peer: seed, indexes: [chunks.length - 1] }],
   ['a peer is downloading too', { type: 'peer', peer: other, has: new Uint8Array(1) }],
-])('asks at random once %s', (_, news) => {
+])('requests chunks in random order once %s', (_, news) => {
   const first = requested(news).slice(0, 100)
   expect(first).not.toEqual(first.toSorted((a, b) => a - b))
 })

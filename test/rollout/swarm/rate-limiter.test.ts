@@ -20,7 +20,7 @@ const wants: fc.Arbitrary<BandwidthRequest<number>[]> = fc
   })
   .map(list => list.map((want, id) => ({ ...want, id, metered: false })))
 
-test('within any second no limit is passed by more than a tenth, whoever wants what and whenever it is asked', () => {
+test('never exceeds a rate limit by more than 10% in any second', () => {
   fc.assert(
     fc.property(
       limits,
@@ -52,13 +52,13 @@ test('within any second no limit is passed by more than a tenth, whoever wants w
   )
 })
 
-test('who always wants more gets the whole of the limit, in equal parts', () => {
+test('divides the full rate evenly among saturating transfers', () => {
   fc.assert(
     fc.property(rate, fc.integer({ min: 1, max: 6 }), (total, count) => {
       const { allot } = createRateLimiter()
       const got = new Array<number>(count).fill(0)
       for (let now = 0; now <= 20_000; now += 25) {
-        // As daemon/images/transfer/throttle.ts asks: who was given something goes to the end.
+        // As in daemon/images/transfer/throttle.ts, a served transfer moves to the back of the queue.
         const order = got.map((bytes, id) => ({ id, bytes })).sort((a, b) => a.bytes - b.bytes)
         const asked = order.map(({ id }) => ({ id, zone: 'a', metered: false, bytes: 1_000_000 }))
         for (const [id, bytes] of allot(millis(now), { total, zones: {} }, asked, Number.POSITIVE_INFINITY))
@@ -72,7 +72,7 @@ test('who always wants more gets the whole of the limit, in equal parts', () => 
   )
 })
 
-test('a limit that is raised, lowered or lifted counts at once', () => {
+test('applies a raised, lowered or removed limit immediately', () => {
   const { allot } = createRateLimiter()
   const want = [{ id: 1, zone: 'a', metered: false, bytes: 10_000_000 }]
   const over = (from: number, to: number, given: RateLimits): number => {
@@ -89,7 +89,7 @@ test('a limit that is raised, lowered or lifted counts at once', () => {
   expect(over(3_000, 3_025, { zones: {} })).toBe(10_000_000)
 })
 
-test('what is metered stops where the budget ends and goes on in the next window; what is not is not counted', () => {
+test('stops metered traffic at the budget until the next window, and exempts unmetered traffic', () => {
   const { allot } = createRateLimiter()
   const tracker = createBudgetTracker()
   const budget = { bytes: 10_000, window: 60_000 }
@@ -108,10 +108,10 @@ test('what is metered stops where the budget ends and goes on in the next window
     spent += far
     expect(near).toBe(4_000)
   }
-  // What is too little for a message stays in the purse.
+  // A remainder too small for a message stays unspent.
   expect(spent).toBeGreaterThan(10_000 - 512)
   expect(spent).toBeLessThanOrEqual(10_000)
   expect(round(60_000)[0]).toBe(4_000)
-  // What a former process has spent is spent.
+  // The spent budget survives a restart.
   expect(createBudgetTracker(tracker.spent()).left(budget, millis(60_001))).toBe(6_000)
 })

@@ -7,7 +7,7 @@ import { segmentsOf } from '../../../rollout/swarm/segments.ts'
 
 const chunksOf = (lengths: readonly number[]): ChunkRef[] => lengths.map(length => ({ digest: '' as Digest, length }))
 
-test('segments follow each other without a gap, none could take the next chunk, and each fits one frame', () => {
+test('segments are contiguous, as long as possible, and fit in one frame', () => {
   const lengths = fc.array(fc.integer({ min: CHUNK.min, max: CHUNK.max }), { minLength: 1, maxLength: 50 })
   fc.assert(
     fc.property(lengths, fc.integer({ min: 1, max: 300 }), (some, times) => {
@@ -30,7 +30,7 @@ test.each([
   { mib: 4, together: 1 },
   { mib: 64, together: 4 },
   { mib: 1024, together: 7 },
-])('of an image of $mib MiB, $together chunks of 64 KiB are a segment', ({ mib, together }) => {
+])('an image of $mib MiB has $together chunks of 64 KiB per segment', ({ mib, together }) => {
   const { firsts } = segmentsOf(chunksOf(Array.from({ length: mib * 16 }, () => 64 * 1024)))
   expect(firsts.lastIndexOf(0) + 1).toBe(together)
 })

@@ -3,10 +3,10 @@ import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-// One downloader whose link carries far less than its peers could send: what they send at once shares it, byte by byte.
+// One downloader whose link is the bottleneck. Concurrent senders share its bandwidth.
 
 const TICK = 50
-/** What a sender is given leave for at a time, and is heard with. Bytes. */
+/** The granularity of send credit and progress reports, in bytes. */
 const INDEX_PART_BYTES = 1_400
 
 function fetchOver(link: {
@@ -28,7 +28,7 @@ function fetchOver(link: {
     have: index => have.has(index),
     random: seededRandom(link.seed),
   })
-  /** What each peer has put on the link, and what of the first has not come yet. */
+  /** Each peer's chunks in flight, with their remaining bytes. */
   const sending = new Map<NodeId, { index: number; left: number }[]>()
   const dropped: NodeId[] = []
   let [now, wakeAt, received, mostWaiting, done] = [0, 0, 0, 0, false]
@@ -56,7 +56,7 @@ function fetchOver(link: {
         done = true
         return
       case 'cancel':
-        return // too late: it is on its way
+        return // already in flight
       default:
         throw new Error(`unexpected ${effect.type}`)
     }
@@ -87,7 +87,7 @@ function fetchOver(link: {
 
 const EVEN = Array.from({ length: 20 }, () => 64 * 1024)
 
-test('a link of 10 KB/s gets there with five peers of which each could fill it, none of them given up and nothing sent twice', () => {
+test('saturates a 10 KB/s link from five peers with no dropped peers and under 10% overhead', () => {
   for (const seed of [1, 2, 3]) {
     const { took, ideal, sent, mostWaiting, dropped } = fetchOver({ rate: 10, peers: 5, lengths: EVEN, seed })
     expect(dropped).toEqual([])
@@ -98,20 +98,20 @@ test('a link of 10 KB/s gets there with five peers of which each could fill it, 
   }
 })
 
-test('a long chunk that shares such a link with others is not asked for a second time when the short ones are there', () => {
+test('does not request a large chunk again while it is arriving over a slow link', () => {
   const lengths = [20_000, 30_000, 40_000, 50_000, 180_000, 200_000]
   for (let seed = 1; seed <= 10; seed++)
     expect(fetchOver({ rate: 10, peers: 4, lengths, seed }).sent, `seed ${seed}`).toBeLessThan(1.1)
 })
 
-test('what a sender of 1 KB/s was asked for comes from another, over a link of 100', () => {
+test('moves requests from a 1 KB/s sender to faster peers', () => {
   for (const seed of [1, 2, 3]) {
     const { took, ideal } = fetchOver({ rate: 100, peers: 3, crawling: 0, lengths: EVEN, seed })
     expect(took / ideal).toBeLessThan(2)
   }
 })
 
-test('peers that take requests and never answer hold nothing up for long, though they are more than those that do', () => {
+test('drops unresponsive peers with little delay, even if they are the majority', () => {
   for (const seed of [1, 2, 3]) {
     const { took, ideal, dropped } = fetchOver({ rate: 10, peers: 5, mute: 3, lengths: EVEN, seed })
     expect(new Set(dropped)).toEqual(new Set(['peer 0', 'peer 1', 'peer 2']))
@@ -119,7 +119,7 @@ test('peers that take requests and never answer hold nothing up for long, though
   }
 })
 
-test('while the first chunk trickles in from one peer, two more are asked: it may be that peer and not the link', () => {
+test('requests chunks from two more peers while the first chunk is slow to arrive', () => {
   const chunks = someChunks(1, 2 ** 24).map(({ digest }) => ({ digest, length: 64 * 1024 }))
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
   const peers = ['a', 'b', 'c', 'd', 'e'] as NodeId[]
@@ -128,7 +128,7 @@ test('while the first chunk trickles in from one peer, two more are asked: it ma
   expect(peers.map(peer => swarm.asked(peer).chunks)).toEqual([1, 1, 1, 0, 0])
 })
 
-test('what trickles in for ever is asked of a peer that has shown nothing yet, after a minute and a half at most', () => {
+test('requests a trickling chunk from an untried peer after 90 seconds', () => {
   const chunks = [{ digest: sha256(Buffer.from('long')), length: 256 * 1024 }]
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
   const [crawling, late] = ['a', 'b'] as [NodeId, NodeId]

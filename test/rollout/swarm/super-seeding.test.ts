@@ -4,7 +4,7 @@ import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { createSuperSeeder, createSwarm } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-test('a first copy goes to one taker, any other to whoever asks, and nobody is left without an answer', () => {
+test("grants each chunk's first copy to one downloader, and always grants ordinary requests", () => {
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
   fc.assert(
     fc.property(fc.array(asking), askings => {
@@ -18,14 +18,14 @@ test('a first copy goes to one taker, any other to whoever asks, and nobody is l
         expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
         expect([...granted, ...given]).toEqual(expect.arrayContaining(real))
         for (const index of given) expect(first.get(index) ?? by).not.toBe(by)
-        // An older daemon would close the channel on it.
+        // An older daemon would close the channel on a `given` message.
         if (!firstCopy) expect(given).toEqual([])
       }
     }),
   )
 })
 
-test('a downloader whose seed has given everything to somebody out of reach loses one round trip', () => {
+test('falls back to ordinary requests in one round trip if an unreachable peer has all first copies', () => {
   const chunks = someChunks(1, 2 ** 24)
   const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)
@@ -43,7 +43,7 @@ test('a downloader whose seed has given everything to somebody out of reach lose
   ])
 })
 
-test('what was given to somebody and does not turn up is not left to a slow owner', () => {
+test('requests overdue chunks from the seed instead of waiting for a slow peer', () => {
   const chunks = someChunks(1, 2 ** 24).map(({ digest }) => ({ digest, length: 100 }))
   const [seed, slow] = ['seed', 'slow'] as NodeId[] as [NodeId, NodeId]
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })

@@ -3,28 +3,28 @@ import { expect, test } from 'vitest'
 import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../../protocol/index.ts'
 import { createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
 
-// Downloaders with the real machine on a virtual clock, peers that serve what they are asked for, and one that may lie.
+// Runs real swarm machines on a virtual clock, with honest peers and one that may send corrupt chunks.
 
 const LATENCY = 5
-/** How long a source is busy with one chunk: 16 MB/s up. Milliseconds. */
+/** Milliseconds to upload one chunk at 16 MB/s. */
 const SENDING = 4
 const LIMIT = 10 * 60_000
 
 interface World {
   readonly downloaders: number
   readonly chunks: number
-  /** Chunks out of a hundred that the liar sends wrong; it is a complete peer beside the seed. */
+  /** The percentage of corrupt chunks from the liar, a second peer with the whole image. */
   readonly lies: number
-  /** When the seed goes and when it is back, milliseconds from the beginning. */
+  /** The start and end of the seed's outage, in milliseconds. */
   readonly away: readonly [number, number]
   readonly seed: number
 }
 
 interface Outcome {
-  /** When each was done; undefined for one that never was. */
+  /** Each downloader's completion time, or undefined if it never finished. */
   readonly doneAt: readonly (number | undefined)[]
   readonly banned: ReadonlySet<string>
-  /** How often the seed and the liar sent a chunk, over the number of chunks. */
+  /** Chunks uploaded by the seed and the liar, as a multiple of the image's chunk count. */
   readonly uploaded: number
 }
 
@@ -53,7 +53,7 @@ function run(world: World): Outcome {
   const banned = new Set<string>()
   const seedUp = (): boolean => now < world.away[0] || now >= world.away[1]
   const freeAt = new Map<NodeId, number>()
-  /** How long a chunk that this source begins to send now is on its way: it sends one after the other. */
+  /** The delivery delay of a chunk queued now. Each source sends one chunk at a time. */
   const transfer = (peer: NodeId): number => {
     const free = Math.max(now, freeAt.get(peer) ?? 0) + SENDING
     freeAt.set(peer, free)
@@ -91,7 +91,7 @@ function run(world: World): Outcome {
         banned.add(effect.peer)
         return
       case 'drop':
-        // The daemon connects anew when it looks for providers the next time.
+        // The daemon reconnects at its next provider lookup.
         return later(500, () => meet(to, effect.peer))
       case 'wakeAt': {
         to.wake += 1
@@ -154,7 +154,7 @@ function run(world: World): Outcome {
 
 const CALM = { lies: 0, away: [LIMIT, LIMIT] } as const
 
-test('everybody ends with all of it, whoever lies and whenever the seed is away, and only the liar is banned', () => {
+test('all downloads finish despite corrupt chunks and seed outages, and no honest peer is banned', () => {
   fc.assert(
     fc.property(
       fc.record({
@@ -176,7 +176,7 @@ test('everybody ends with all of it, whoever lies and whenever the seed is away,
   )
 }, 60_000)
 
-test('a chunk that a liar sent is asked of somebody else, though others wait for it too', () => {
+test('bans a peer that sends a corrupt chunk, and fetches the chunk elsewhere', () => {
   for (let seed = 0; seed < 20; seed++) {
     const { doneAt, banned } = run({ downloaders: 3, chunks: 50, lies: 30, away: [0, 3_000], seed })
     expect(doneAt).not.toContain(undefined)
@@ -184,13 +184,13 @@ test('a chunk that a liar sent is asked of somebody else, though others wait for
   }
 })
 
-test('a seed with eight downloaders sends less than twice what one of them needs', () => {
+test('a seed with eight downloaders uploads less than twice the image size', () => {
   const { doneAt, uploaded } = run({ ...CALM, downloaders: 8, chunks: 200, seed: 1 })
   expect(doneAt).not.toContain(undefined)
   expect(uploaded).toBeLessThan(2)
 })
 
-test('it looks after silent peers once a second, however much is heard of others meanwhile', () => {
+test('messages from other peers do not postpone the check for unresponsive peers', () => {
   const chunks = Array.from({ length: 500 }, (_, at) => ({ digest: sha256(Buffer.from(`${at}`)), length: 65_536 }))
   const [silent, chatty] = ['silent', 'chatty'] as NodeId[] as [NodeId, NodeId]
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
@@ -206,11 +206,11 @@ test('it looks after silent peers once a second, however much is heard of others
   }
 })
 
-test('what one downloader has and no other each other one asks for in its turn, and none of it is sent to all', () => {
+test('downloaders request different chunks from the only peer that has them', () => {
   const chunks = Array.from({ length: 25 }, (_, at) => ({ digest: sha256(Buffer.from(`${at}`)), length: 1_000 }))
   const ids = Array.from({ length: 7 }, (_, at) => `node${at}` as NodeId)
   const holder = 'holder' as NodeId
-  const all = new Uint8Array(4).fill(0xff, 0, 3) // all but the last: it is no seed
+  const all = new Uint8Array(4).fill(0xff, 0, 3) // lacks the last chunk, so it is not a seed
   const asked = ids.flatMap((self, at) => {
     const swarm = createSwarm({ self, chunks, have: () => false, random: seededRandom(at) })
     const others = ids.filter(id => id !== self)
@@ -220,6 +220,6 @@ test('what one downloader has and no other each other one asks for in its turn, 
     return swarm.step(millis(1), ...known).flatMap(effect => (effect.type === 'request' ? effect.indexes : []))
   })
   expect(new Set(asked).size).toBe(24)
-  // Who has no turn at all asks for one chunk, so as not to be idle.
+  // A downloader with no assigned chunk still requests one, to avoid idling.
   expect(asked.length).toBeLessThan(24 + ids.length)
 })

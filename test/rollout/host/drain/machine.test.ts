@@ -23,7 +23,7 @@ const ledger = (...permits: Permit[]): DrainInput => ({
 })
 const ORDER: DrainInput = { type: 'drain', reason: 'new disk', by: 'ab' }
 
-/** A host whose disk answers at once; what else it is to do is listed. */
+/** A host whose disk writes complete immediately. Its other effects are returned as a list. */
 function host(intent: DrainIntent | null = null) {
   const machine = createDrain({ node, intent, random: seededRandom(1) })
   let now = NOW as number
@@ -36,7 +36,7 @@ function host(intent: DrainIntent | null = null) {
         disk = effect.intent
         if (effect.intent !== null) effects.push(...machine.step(now as Millis, { type: 'persisted' }))
       } else if (effect.type !== 'wakeAt') seen.push(effect.type)
-      // It would be woken again and again until something else happens.
+      // A timer in the past would cause a busy loop.
       else expect(effect.at).toBeGreaterThan(now)
     }
     return seen
@@ -52,7 +52,7 @@ function host(intent: DrainIntent | null = null) {
   }
 }
 
-test('it goes out under a permit that is on its disk, and gives that back once it is in service and well', () => {
+test('persists the permit before draining, and releases it once undrained and healthy', () => {
   const { give, view, disk, later } = host()
   expect(give(ORDER)).toEqual(['ask-permit'])
   expect(view().quiet).toBe(false)
@@ -75,7 +75,7 @@ test('it goes out under a permit that is on its disk, and gives that back once i
   expect([disk(), view().intent]).toEqual([null, null])
 })
 
-test('who is in service again and stays ill gives its permit back all the same: it could not have the image that mends it before', () => {
+test('releases the permit after a timeout if the undrained host stays unhealthy', () => {
   const { give, later, disk } = host({ act: 'return', token: 7, since: NOW, reason: '', by: '', failure: '' })
   expect(later(0)).toEqual(['return'])
   expect(give({ type: 'returned' })).toEqual(['check-health'])
@@ -87,7 +87,7 @@ test('who is in service again and stays ill gives its permit back all the same: 
   expect(disk()).toMatchObject({ act: 'release', failure: 'back in service but still unhealthy: layer app: refused' })
 })
 
-test('a hook that is busy is asked again; one that fails puts the host back, unless it was out already', () => {
+test('retries a busy drain hook, and undrains after a failed one unless already drained', () => {
   const { give, view, disk, later } = host()
   give(ORDER)
   give({ type: 'granted', permit: permit(7) })
@@ -103,7 +103,7 @@ test('a hook that is busy is asked again; one that fails puts the host back, unl
   expect(before.later(20_000)).toEqual(['leave'])
 })
 
-test('while a slow disk is waited for nothing is due: a time that has passed would wake it again and again', () => {
+test('does not schedule an overdue timer while a disk write is pending', () => {
   const machine = createDrain({ node, intent: null, random: seededRandom(1) })
   const step = (now: number, input: DrainInput): DrainEffect[] => machine.step(now as Millis, input)
   step(NOW, ORDER)
@@ -117,7 +117,7 @@ test('while a slow disk is waited for nothing is due: a time that has passed wou
   expect(step(NOW + 20_000, { type: 'persisted' })).toEqual([{ type: 'leave' }])
 })
 
-test('a permit that is on its way back is never acted on again, in no life of the daemon', () => {
+test('never drains under a permit that is being released, even after a restart', () => {
   const { give, later, disk } = host({ act: 'release', token: 7, since: NOW, reason: '', by: '', failure: '' })
   expect(later(0)).toEqual(['release'])
   expect(give(ORDER)).toEqual([])
@@ -126,7 +126,7 @@ test('a permit that is on its way back is never acted on again, in no life of th
   expect(disk()!.act).toBe('release')
 })
 
-test('a permit that nobody waits for goes back, and that of a recovered ledger takes the place of the lost one', () => {
+test('releases an orphaned permit, and adopts the new permit after a ledger recovery', () => {
   const forgotten = host()
   expect(forgotten.give(ledger(permit(7)))).toEqual(['release'])
   const out = host({ act: 'stay', token: 7, since: NOW, reason: '', by: '', failure: '' })
@@ -138,7 +138,7 @@ test('a permit that nobody waits for goes back, and that of a recovered ledger t
   expect(out.disk()!.token).toBe(900)
 })
 
-test('whatever comes in whatever order: it is out of service only with an intent on disk, and one step is under way at a time', () => {
+test('drains only with a persisted intent and runs one step at a time, for any input order', () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },
@@ -166,7 +166,7 @@ test('whatever comes in whatever order: it is out of service only with an intent
       const open = new Set<string>()
       for (const next of list) {
         const answered = Object.keys(answers).find(step => answers[step]!.includes(next.type))
-        // Only what was asked for is answered.
+        // Only deliver replies to outstanding requests.
         if (answered !== undefined && !open.delete(answered)) continue
         for (const step of [...give(next), ...later(20_000)]) {
           if (step !== 'ask-permit') expect([...open].filter(each => each !== 'ask-permit')).toEqual([])

@@ -35,7 +35,7 @@ const to = (of: Digest, more: Partial<Plan> = {}): Partial<Plan> => ({ image: of
 const DONE = groupOf('done', to(v1), to(v2))
 const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${at}`, status, features: ['converge'] })
 
-/** The standing of a live host that only plans with an empty `select` match. */
+/** The convergence state of a live host that only plans with an empty `select` match. */
 function convergence(value: AppState, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
   const status = { digest, state: 'waiting' } as const
   return convergenceOf({ now: NOW, value, plans: knownPlans, host: labels, member: memberAt(0), status, ...more })
@@ -47,13 +47,13 @@ describe('convergenceOf', () => {
     progress: { steps: [], problem, failure: null },
   })
 
-  test('a host that moves towards the target is converging, in its own words', () => {
+  test('reports a host that is making progress as converging, with its own explanation', () => {
     expect(convergence(DONE, v2)).toBeUndefined()
     expect(convergence(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
     expect(convergence(DONE, null, { status: undefined })?.state).toBe('converging')
   })
 
-  test('a host that cannot fetch, does nothing, or waits for a used-up budget is stuck', () => {
+  test('reports a host as stuck if it cannot fetch, is idle, or the budget is exhausted', () => {
     expect(convergence(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
     expect(convergence(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe(
       'stuck',
@@ -64,7 +64,7 @@ describe('convergenceOf', () => {
     })
   })
 
-  test('a plan of fleetd 0.1, an old daemon and a write-off hold a host', () => {
+  test('reports a host as held for a fleetd 0.1 plan, an outdated daemon or a write-off', () => {
     expect(convergence(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
       state: 'held',
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,
@@ -73,7 +73,7 @@ describe('convergenceOf', () => {
     expect(convergence({ ...DONE, fenced: [NODES[0]!] }, v1)?.reason).toContain('written off')
   })
 
-  test('the remedy after an abort is undo, but never leads back from an irreversible image', () => {
+  test('suggests undo after an abort, unless the image is irreversible', () => {
     expect(convergence(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe(
       'fleetctl rollout undo --group web --app app',
     )
@@ -82,7 +82,7 @@ describe('convergenceOf', () => {
     )
   })
 
-  test('a host stays unselected during a rollout that leaves it out too', () => {
+  test('reports a host as unselected if the active rollout also excludes it', () => {
     const others = { select: [['role', 'db']] } satisfies Partial<Plan>
     expect(convergence(groupOf('done', to(v1), to(v2, others)), v1)?.state).toBe('unselected')
     expect(convergence(groupOf('rolling', to(v1), to(v2, others), to(v3, others)), v1)?.state).toBe('unselected')
@@ -102,7 +102,7 @@ describe('divergenceOf', () => {
       digests.map((digest, at) => runs(group, at, digest)),
     ).stragglers.map(({ name }) => name)
 
-  test('members that are off the target are named, with since when and why', () => {
+  test('lists the members that are off target, each with a timestamp and a reason', () => {
     const hosts = [v2, v2, v2, v1].map((digest, at) => runs(DONE, at, digest))
     const value = { ...DONE, progressAt: NOW }
     const app = divergenceOf(value, [...hosts, runs(DONE, 4, v1, 'failed'), runs(DONE, 5, null)])
@@ -127,7 +127,7 @@ describe('divergenceOf', () => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
   })
 
-  test('a layer that never had a plan has no target, so no member is off it', () => {
+  test('reports no stragglers for a layer that has never had a plan', () => {
     const idle = appState(ledgerWith(), 'app')
     expect(divergenceOf(idle, [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
       ...{ wanted: null, stragglers: [] },

@@ -12,7 +12,7 @@ const mark: fc.Arbitrary<SlotMark> = fc.record({
   due: fc.integer({ min: 0, max: 1_000 }).map(at),
 })
 
-test('a slot has one mark of each kind: the newest word, and the time of the first', () => {
+test('keeps one taint per kind, with the latest details and the first timestamp', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 20 }), given => {
       const marks = given.reduce<SlotMark[]>(withMark, [])
@@ -25,7 +25,7 @@ test('a slot has one mark of each kind: the newest word, and the time of the fir
   )
 })
 
-test('a mark is due from its time on, and until then it is known when; while a hotfix has its time, only what operators say is', () => {
+test('a taint is due at its deadline, but an active hotfix defers automatic taints', () => {
   fc.assert(
     fc.property(fc.array(mark, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
       const marks = given.reduce<SlotMark[]>(withMark, [])
@@ -41,7 +41,7 @@ test('a mark is due from its time on, and until then it is known when; while a h
   )
 })
 
-test('nodes that were rolled together are not too old together, and none is early by more than a tenth', () => {
+test('jitters the maximum slot age across nodes by up to 10%', () => {
   const day = 86_400_000
   const ends = Array.from(
     { length: 200 },

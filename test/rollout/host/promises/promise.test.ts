@@ -25,7 +25,7 @@ interface Given {
   readonly repair?: { readonly takes: number; readonly helps: boolean }
 }
 
-/** A promise on a clock of its own: it is woken when it asked for it, and its repairs end. */
+/** A host promise on a virtual clock that fires its timers and completes its repairs. */
 function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, helps: false } }: Given = {}) {
   let now = begin
   let wakeAt = Number.POSITIVE_INFINITY
@@ -51,7 +51,7 @@ function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, h
     step,
     seen,
     now: () => now,
-    /** What is on the disk. */
+    /** The persisted state. */
     saved: () => saved,
     pass(time: number): void {
       const end = now + time
@@ -67,16 +67,16 @@ function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, h
       }
       now = end
     },
-    /** Nothing runs, and nobody looks. */
+    /** Advances the clock without running timers or checks. */
     sleep(time: number): void {
       now += time
     },
-    /** When something was done, in seconds since the beginning. */
+    /** The times of the effects of this type, in seconds since the start. */
     when: (type: PromiseEffect['type']) => done.filter(each => each.type === type).map(({ at }) => (at - begin) / 1000),
   }
 }
 
-test('a broken promise is repaired at once, then ever later, and after its attempts no more', () => {
+test('repairs a broken host promise immediately, then backs off up to the attempt limit', () => {
   const it = host()
   it.seen('passing')
   it.pass(MINUTE)
@@ -86,7 +86,7 @@ test('a broken promise is repaired at once, then ever later, and after its attem
   it.pass(5_000)
   expect(it.vitals().state).toBe('broken')
   it.pass(24 * HOUR)
-  // Each takes a second; 10 s and 20 s lie between, and 40 s are given to the last.
+  // Each repair takes 1 s, followed by backoffs of 10, 20 and 40 s.
   expect(it.when('repair')).toEqual([60, 71, 92])
   expect(it.done.filter(({ type }) => type === 'exhausted')).toMatchObject([
     { attempts: 3, replace: false, at: BEGIN + 133_000 },
@@ -94,17 +94,17 @@ test('a broken promise is repaired at once, then ever later, and after its attem
   expect(it.vitals()).toMatchObject({ state: 'broken', kept: 0, repairedAt: BEGIN + 92_000 })
 })
 
-test('a repair that helps is the last, and the outage is over when the promise was kept for a while', () => {
+test('stops after a successful repair, and resets the attempts once the check is stable', () => {
   const it = host({ repair: { takes: 1_000, helps: true } })
   it.seen('failing')
   it.pass(HOUR)
   expect([it.when('repair'), it.when('mended')]).toEqual([[0], [1 + PROMISE_TIMES_MS.settled / 1000]])
-  // A new outage has all its attempts, at once.
+  // A new outage resets the attempts and the backoff.
   it.seen('failing')
   expect(it.when('repair')).toEqual([0, 3600])
 })
 
-test('a promise that is broken again and again has one outage: its repairs are bounded all the same', () => {
+test('counts a flapping check as one outage with a limited number of repairs', () => {
   const it = host({ repair: { takes: 1_000, helps: true } })
   for (let round = 0; round < 200; round++) {
     it.seen('failing')
@@ -113,7 +113,7 @@ test('a promise that is broken again and again has one outage: its repairs are b
   expect([it.when('broken').length, it.when('repair').length, it.when('exhausted').length]).toEqual([1, 3, 1])
 })
 
-test('a repair that restarts the host does so as often as it may, and not for ever', () => {
+test('enforces the attempt limit across restarts when the repair reboots the host', () => {
   let memory: PromiseMemory | undefined
   const attempts: number[] = []
   for (let start = 0; start < 10; start++) {
@@ -126,7 +126,7 @@ test('a repair that restarts the host does so as often as it may, and not for ev
   expect(attempts).toEqual([1, 2, 3])
 })
 
-test('when no repair has helped, the slot is replaced once, and not again before the promise was kept', () => {
+test('reinstalls the slot once per outage after all repairs have failed', () => {
   const it = host({ rules: { ...RULES, replace: true } })
   it.seen('failing')
   it.pass(HOUR)
@@ -146,7 +146,7 @@ test('when no repair has helped, the slot is replaced once, and not again before
   expect(bare.done).toMatchObject([{ type: 'broken' }, { type: 'exhausted', attempts: 0 }, { type: 'changed' }])
 })
 
-test('while the host is being replaced nothing is repaired, what runs is broken off, and no time counts', () => {
+test('cancels repairs and suspends uptime accounting during a replacement', () => {
   const it = host({ repair: { takes: HOUR, helps: false } })
   it.seen('passing')
   it.pass(MINUTE)
@@ -157,14 +157,14 @@ test('while the host is being replaced nothing is repaired, what runs is broken 
   expect(it.vitals()).toMatchObject({ state: 'suspended', reason: 'layer app is being replaced', kept: 1000 })
   expect(it.when('repair')).toEqual([60])
   it.step({ type: 'suspended', reason: null })
-  // What was seen meanwhile was the program that is gone.
+  // Earlier check results were for the replaced program.
   expect(it.vitals().state).toBe('unknown')
   expect(it.when('repair')).toHaveLength(1)
   it.seen('failing')
   expect(it.when('repair')).toHaveLength(2)
 })
 
-test('a slot that could not be marked is marked a minute later', () => {
+test('retries after a minute if tainting the slot fails', () => {
   const it = host({ rules: { ...RULES, repair: undefined, replace: true } })
   it.seen('failing')
   it.step({ type: 'not-replaced' })
@@ -172,7 +172,7 @@ test('a slot that could not be marked is marked a minute later', () => {
   expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES_MS.mark / 1_000])
 })
 
-test('a clock that was ahead puts off neither a repair nor a report that is late', () => {
+test('saved timestamps in the future delay neither repairs nor TTL expiry', () => {
   const ahead = host({ begin: BEGIN + 24 * HOUR, repair: { takes: 1_000, helps: false } })
   ahead.seen('failing')
   ahead.pass(5_000)
@@ -188,7 +188,7 @@ test('a clock that was ahead puts off neither a repair nor a report that is late
   expect(late.vitals().state).toBe('broken')
 })
 
-test('a promise with a ttl is broken when nobody reports in for so long, or somebody says that it is', () => {
+test('a TTL check fails when the TTL expires or a failure is reported', () => {
   const rules = { ttl: HOUR, repair: undefined, replace: false }
   const it = host({ rules })
   expect(it.vitals().state).toBe('unknown')
@@ -206,7 +206,7 @@ test('a promise with a ttl is broken when nobody reports in for so long, or some
   it.step({ type: 'reported', problem: 'the disk is full' })
   expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'the disk is full' })
 
-  // Another start knows what was said last, and gives whoever reports a minute where the time ran out meanwhile.
+  // The last report survives a restart. A TTL that expired during the downtime gets a minute of grace.
   const memory = it.saved()
   expect(host({ rules, memory, begin: it.now() + MINUTE }).vitals()).toMatchObject({ state: 'broken' })
   it.step({ type: 'reported', problem: null })
@@ -216,7 +216,7 @@ test('a promise with a ttl is broken when nobody reports in for so long, or some
   expect(late.vitals().state).toBe('broken')
 })
 
-test('the share is of the last 24 hours; what nobody watched does not count, and 100 % is what was never broken', () => {
+test('computes 24-hour uptime from observed time only, and never rounds up to 100%', () => {
   const it = host({ rules: { ...RULES, repair: undefined } })
   it.seen('passing')
   it.pass(9 * HOUR)
@@ -238,13 +238,13 @@ test('the share is of the last 24 hours; what nobody watched does not count, and
   expect(it.vitals().kept).toBe(1000)
 })
 
-test('the fleet is told at once that a promise is broken, and of its share every few minutes at most', () => {
+test('throttles change notifications while a check keeps failing', () => {
   const it = host({ rules: { ...RULES, repair: undefined } })
   it.seen('passing')
   it.pass(HOUR)
   const before = it.when('changed').length
   it.seen('failing')
-  // A check that finds new words each time is no news.
+  // A different failure message is not a state change.
   for (let second = 0; second < 3600; second++) {
     it.seen('failing', `request ${second} was not answered`)
     it.pass(1_000)
@@ -266,7 +266,7 @@ const event = fc.oneof(
   fc.record({ type: fc.constant('crash' as const), away: fc.integer({ min: 1, max: HOUR }) }),
 )
 
-test('whatever happens, crashes too: repairs of an outage are bounded and apart, none runs beside another or while it is suspended', () => {
+test('repairs are bounded, spaced, serial and never run while suspended, even across crashes', () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), fc.integer({ min: 1, max: 20 * MINUTE }), (events, takes) => {
       const given: Given = { rules: { ...RULES, replace: true }, repair: { takes, helps: false } }

@@ -6,12 +6,12 @@ import { type LossyDisk, lossyDisk } from './lossy-disk.ts'
 import { CHUNKS, digestOf, given, openOn, PACK } from './support.ts'
 
 type Step =
-  /** All runs at the same time; they may have chunks in common. */
+  /** Stores all batches concurrently. They may share chunks. */
   | { readonly type: 'put'; readonly runs: readonly (readonly number[])[]; readonly cold: boolean }
   | { readonly type: 'remove'; readonly chunks: readonly number[] }
   | { readonly type: 'reclaim' }
   | { readonly type: 'look' }
-  /** The call that comes after so many others fails. */
+  /** Fails one disk call after `after` successful ones. */
   | { readonly type: 'fail'; readonly after: number; readonly code: 'ENOSPC' | 'EIO' }
   | { readonly type: 'crash'; readonly after: number; readonly of: 'process' | 'host' }
 
@@ -46,9 +46,9 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { minLength: 2, maxLength: 30 },
 )
 
-/** Does what a daemon might do, with crashes anywhere in it, and throws when something that was acknowledged is lost, or something wrong is given. */
+/** Runs a script of operations and crashes. Throws if an acknowledged chunk is lost or a read returns wrong data. */
 async function live(script: readonly Step[], random: Random, first: LossyDisk): Promise<void> {
-  /** `here`: acknowledged. `unknown`: it was being put or removed when the end came. */
+  /** `here`: acknowledged. `unknown`: a put or removal was interrupted. */
   const model = new Map<number, 'here' | 'gone' | 'unknown'>()
   let opened = await openOn(first)
 
@@ -90,7 +90,7 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
             if (isPut) for (const at of run) model.set(at, 'here')
           }),
         )
-        // Not before all have ended: a chunk of a run that was refused may still be on its way in another.
+        // Check only after all batches settle: a chunk of a rejected batch may also be in another.
         for (const at of step.runs.flat())
           if (model.get(at) === 'unknown' && opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
         return
@@ -106,7 +106,7 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
       default:
     }
   }
-  /** After a crash what was removed may be back: nobody was promised that it would not. */
+  /** Removals are not durable, so a removed chunk may reappear after a crash. */
   const reopen = async (of: 'process' | 'host'): Promise<void> => {
     opened = await openOn(opened.disk.crash(of, random))
     for (const at of CHUNKS.keys()) if (model.get(at) !== 'here') model.set(at, 'unknown')
@@ -144,14 +144,14 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
   await reopen('host')
 }
 
-test('whatever fails and wherever the process or the host ends, what was acknowledged is there and right, and nothing else is said to be', async () => {
+test('never loses an acknowledged chunk or returns wrong data after I/O errors and crashes', async () => {
   await fc.assert(
     fc.asyncProperty(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk())),
     { numRuns: 600 },
   )
 })
 
-test('the same examination finds a store that does not sync', async () => {
+test('the crash test detects a store that does not sync', async () => {
   const found = await fc.check(
     fc.asyncProperty(steps, fc.integer(), (script, seed) =>
       live(script, seededRandom(seed), lossyDisk({ syncs: false })),

@@ -8,7 +8,7 @@ import { type Disk, folder } from '../../../../rollout/images/packs/disk.ts'
 import { lacks } from '../../../support/needs.ts'
 import { noise, type Scratch, scratch } from '../support.ts'
 
-// Files of the real file system, written past its cache and through it by turns.
+// Mixes direct and buffered writes on the real file system.
 
 vi.mock('node:fs/promises', { spy: true })
 
@@ -26,14 +26,14 @@ afterEach(() => void vi.mocked(open).mockReset())
 afterAll(() => place.close())
 
 const length = fc.oneof(fc.nat(3 * BLOCK), fc.constantFrom(BLOCK - 1, BLOCK, 2 * BLOCK))
-/** `back`: so far before the end it begins, as a record does in place of the mark behind the last one. */
+/** `back` is the offset from the end of the file, since a record overwrites the previous end marker. */
 const change = fc.record({
   how: fc.constantFrom('writeCold', 'writeCold', 'write', 'truncate'),
   back: fc.oneof(fc.nat(8), length),
   lengths: fc.array(length, { minLength: 1, maxLength: 3 }),
 })
 
-test('a file holds what was written in whichever way, and behind it zeros at most, whoever reads it meanwhile', async () => {
+test('preserves file content across mixed direct writes, buffered writes and truncations', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(change, { maxLength: 12, size: 'max' }), async changes => {
       const name = String(++files)
@@ -46,7 +46,7 @@ test('a file holds what was written in whichever way, and behind it zeros at mos
       }
       for (const { how, back, lengths } of changes) {
         const position = Math.max(0, expected.byteLength - back)
-        // No less than is there: a write is not a truncation.
+        // Write at least to the current end, because a write does not truncate.
         const parts = how === 'truncate' ? [] : [...lengths, back].map(next)
         await Promise.all([
           how === 'truncate' ? file.truncate(position) : file[how](parts, position),
@@ -64,7 +64,7 @@ test('a file holds what was written in whichever way, and behind it zeros at mos
   )
 })
 
-test('two files that are written at once, each with more than goes out at a time, get their own bytes', async () => {
+test('concurrent large direct writes to two files do not mix their data', async () => {
   const contents = [NOISE.subarray(0, 11 * MIB + 5), NOISE.subarray(7, 10 * MIB + 7)]
   await Promise.all(
     contents.map(async (bytes, at) => {
@@ -81,7 +81,7 @@ test('two files that are written at once, each with more than goes out at a time
   )
 })
 
-test('memory and positions are such that a file system which has direct writes takes them', async ({ skip }) => {
+test('aligns buffers and offsets for O_DIRECT', async ({ skip }) => {
   const path = join(place.dir, 'direct')
   const probe = await open(path, constants.O_CREAT | constants.O_WRONLY | constants.O_DIRECT).catch(() => undefined)
   skip(lacks({ name: `direct writes in ${place.dir}`, isMet: () => probe !== undefined && 'O_DIRECT' in constants }))
@@ -92,7 +92,7 @@ test('memory and positions are such that a file system which has direct writes t
   await end.close()
 })
 
-test('a file system without them is written through its cache, and asked once', async () => {
+test('falls back to buffered writes without O_DIRECT, and probes for it only once', async () => {
   const file = await disk.create('cached')
   vi.mocked(open).mockRejectedValue(Object.assign(new Error('invalid argument'), { code: 'EINVAL' }))
   await file.writeCold([NOISE.subarray(0, 5_000)], 0)

@@ -2,32 +2,34 @@ import type { Random } from '../../../../protocol/index.ts'
 import { BLOCK } from '../../../../rollout/images/packs/direct-io.ts'
 import type { Disk, DiskFile } from '../../../../rollout/images/packs/disk.ts'
 
-/** What a call asks for, so that a test can have it fail. */
+/** The disk operations that a test can fail. */
 export type Call = 'create' | 'write' | 'truncate' | 'sync' | 'remove'
 
 /**
- * A folder in memory that behaves as the worst of disks: at a crash of the host each write that was not synced is there, is not, or is there in
- * part; a file whose name was not synced may be missing, and a removed one back.
+ * An in-memory directory with worst-case crash behaviour. After a host crash, each unsynced write may be complete,
+ * partial or lost, an unsynced new file may be missing, and a removed file may reappear.
  */
 export interface LossyDisk extends Disk {
-  /** The same folder after the process, or the whole host, has ended without a word. Who has the old one can change nothing any more. */
+  /** Returns the directory after a process or host crash. The old instance can no longer modify it. */
   crash(of: 'process' | 'host', random: Random): LossyDisk
-  /** Asked before each change: an error that it gives is what the change ends in, of a write after a part of it. `halt`: nothing happens any more. */
+  /**
+   * Called before each change. An error fails the call, after a partial write if it is a write. `halt` stops all I/O.
+   */
   onCall: (call: Call) => Error | 'halt' | undefined
   files(): ReadonlyMap<string, Buffer>
 }
 
 interface Content {
   bytes: Buffer
-  /** As it is on the disk. */
+  /** The durable content. */
   synced: Buffer
-  /** Changes that are in memory alone, in order. */
+  /** Unsynced changes, in order. */
   pending: ((bytes: Buffer) => Buffer)[]
 }
 
 const never = new Promise<never>(() => undefined)
 
-/** `syncs` false: a disk, or a store, that does not sync. */
+/** With `syncs: false`, syncing has no effect. */
 export function lossyDisk(
   { syncs = true }: { syncs?: boolean } = {},
   names = new Map<string, Content>(),
@@ -68,7 +70,7 @@ export function lossyDisk(
       change(content, bytes => Buffer.from(bytes.subarray(0, size)))
     },
     async sync() {
-      // It promises nothing of what is written while it goes on.
+      // A sync does not cover concurrent writes.
       const [bytes, changes] = [Buffer.from(content.bytes), content.pending.length]
       const error = await allowed('sync')
       if (error !== undefined) throw error
@@ -112,7 +114,7 @@ export function lossyDisk(
       if (of === 'process') return lossyDisk({ syncs }, names, syncedNames)
       const left = new Map<string, Content>()
       for (const [name, content] of new Map([...syncedNames, ...names])) {
-        // A change of names that was not synced may have reached the disk or not.
+        // An unsynced directory change may or may not survive.
         if (syncedNames.get(name) !== names.get(name) && random.int(2) === 0) continue
         const bytes = survived(content, random)
         left.set(name, { bytes, synced: bytes, pending: [] })
@@ -130,14 +132,14 @@ function overwrite(bytes: Buffer, written: Uint8Array, position: number): Buffer
   return after
 }
 
-/** What was synced, with any of the sectors that came after it. */
+/** The synced content plus a random subset of the unsynced sectors. */
 function survived({ synced, bytes, pending }: Content, random: Random): Buffer {
   if (pending.length === 0) return synced
   const SECTOR = 512
   const size = [synced.byteLength, bytes.byteLength, random.int(bytes.byteLength + 1)][random.int(3)]!
   const left = Buffer.alloc(Math.max(size, synced.byteLength))
   synced.copy(left)
-  // After a truncation that was not synced, what is left is longer than what was in memory.
+  // After an unsynced truncation, the surviving file is longer than the cached one.
   for (let at = 0; at < left.byteLength; at += SECTOR)
     if (random.int(2) === 0) bytes.subarray(at, at + SECTOR).copy(left, at)
   return left

@@ -14,7 +14,7 @@ const all = (packs: Packs, chunks: readonly VerifiedChunk[] = CHUNKS) =>
 const bytesOn = (disk: LossyDisk): number =>
   [...disk.files().values()].reduce((sum, { byteLength }) => sum + byteLength, 0)
 
-test('what is removed frees the disk, also while chunks are read and put', async () => {
+test('reclaims the space of removed chunks during concurrent reads and writes', async () => {
   const { disk, packs, places } = await openOn(lossyDisk())
   await all(packs)
   const full = bytesOn(disk)
@@ -31,7 +31,7 @@ test('what is removed frees the disk, also while chunks are read and put', async
   expect(bytesOn(disk)).toBeLessThan(full / 2)
 })
 
-test('what is said to be waste is what a new start finds beside the chunks that were kept', async () => {
+test('reports the same disk usage before and after reopening', async () => {
   const used = ({ packs, places }: Awaited<ReturnType<typeof openOn>>): number =>
     places.bytes() + places.all.size * HEAD + packs.waste()
   for (const every of [1, 2, 3, 9]) {
@@ -45,7 +45,7 @@ test('what is said to be waste is what a new start finds beside the chunks that 
   }
 })
 
-test('a checksum that a peer has lied about costs no chunk, is told to nobody, and hides no rot', async () => {
+test('a wrong checksum from a peer loses no chunk, is not forwarded and hides no corruption', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   const [moved, other, rotten] = CHUNKS.slice(0, 3).map(({ digest, bytes }) => verifyChunk(digest, bytes, 7)!) as [
     VerifiedChunk,
@@ -70,7 +70,7 @@ test('a checksum that a peer has lied about costs no chunk, is told to nobody, a
   expect(await packs.read(rotten.digest)).toBe('damaged')
 })
 
-test('a chunk leaves the disk only once what is to go before it has gone', async () => {
+test('deletes chunks from disk only after the prerequisite removal has finished', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   let gone!: () => void
@@ -89,12 +89,12 @@ test('a chunk leaves the disk only once what is to go before it has gone', async
   await Promise.race([removing, Promise.resolve()])
 })
 
-test('a rotten head of the newest pack costs its own chunk and none behind it, and a record inside of a chunk is not taken for one', async () => {
+test('skips only the record with a corrupt header, and ignores a record embedded in a chunk', async () => {
   const forged = noise(300, 77)
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put([CHUNKS[0]!])
   const pack = [...disk.files().values()][0]!
-  // A chunk whose content is a record: the same head, and other bytes behind it.
+  // A chunk that looks like a record: a valid header with a different payload.
   const inside = Buffer.concat([pack.subarray(0, HEAD), forged])
   const carrier = verifyChunk(sha256(inside), inside)!
   await packs.put([carrier])
@@ -109,7 +109,7 @@ test('a rotten head of the newest pack costs its own chunk and none behind it, a
   expect(await again.read(digestOf(2))).toEqual(CHUNKS[2]!.bytes)
 })
 
-test('a pack with a gap in it is given its table, and is not walked a second time', async () => {
+test('writes an index table for a damaged pack so that it is scanned only once', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(0, 3))
   for (const bytes of disk.files().values()) bytes[bytes.indexOf(CHUNKS[1]!.bytes)]! ^= 1
@@ -119,7 +119,7 @@ test('a pack with a gap in it is given its table, and is not walked a second tim
   expect(await Promise.all([0, 1, 2].map(at => given(last.packs, at)))).toEqual(['right', undefined, 'right'])
 })
 
-test('a full pack ends in its table, though zeros were behind its last record', async () => {
+test('a full pack ends with its index table despite earlier zero padding', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(7), true)
   const [name, before] = [...disk.files()][0]!
@@ -128,7 +128,7 @@ test('a full pack ends in its table, though zeros were behind its last record', 
   expect(disk.files().get(name)!.subarray(-8).toString()).toBe('FLCTABLE')
 })
 
-test('a chunk that could not be read at one start is there at the next', async () => {
+test('recovers a chunk at the next startup after a transient read error', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(0, 3))
   const after = disk.crash('process', seededRandom(1))
@@ -145,7 +145,7 @@ test('a chunk that could not be read at one start is there at the next', async (
   expect(await given((await openOn(after.crash('process', seededRandom(2)))).packs, 1)).toBe('right')
 })
 
-test('a table that does not match is not believed: the pack is walked', async () => {
+test('scans a pack whose index table is corrupt', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   const extra = noise(100, 99)
@@ -157,7 +157,7 @@ test('a table that does not match is not believed: the pack is walked', async ()
   for (const { digest, bytes } of CHUNKS) expect(await again.read(digest)).toEqual(bytes)
 })
 
-test('what rots is dropped when it is read, or when its pack is written anew, and gone from the disk then', async () => {
+test('permanently drops corrupt chunks found by a read or by compaction', async () => {
   const { disk, packs, damaged } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 6))
   for (const bytes of disk.files().values())
@@ -175,10 +175,10 @@ test('what rots is dropped when it is read, or when its pack is written anew, an
   expect([...again.places.all.keys()].sort()).toEqual([0, 2, 4, 5].map(digestOf).sort())
 })
 
-test('the bytes of a chunk do not pass for the table of their pack', async () => {
+test("does not mistake chunk content for the pack's index table", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 4))
-  // Whoever may push content may push this: a table that has all the others begin where it does.
+  // Any client that can push could upload this: a table that puts every chunk at offset 0.
   const table = encodeTable(CHUNKS.slice(0, 4).map(({ digest }) => ({ digest, offset: 0, length: 10 })))
   const crafted = verifyChunk(sha256(table), table)!
   await packs.put([crafted])
@@ -187,7 +187,7 @@ test('the bytes of a chunk do not pass for the table of their pack', async () =>
   for (const { digest, bytes } of [...CHUNKS.slice(0, 4), crafted]) expect(await again.read(digest)).toEqual(bytes)
 })
 
-test('nor where a host dies when they have taken the place of the zeros behind the last record', async () => {
+test('does not mistake a torn write over the zero padding for the index table', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(0, 3), true)
   const [pack] = [...disk.files().values()] as [Buffer]
@@ -197,7 +197,7 @@ test('nor where a host dies when they have taken the place of the zeros behind t
   expect(await Promise.all([0, 1, 2].map(at => given(again, at)))).toEqual(['right', 'right', 'right'])
 })
 
-test('a disk that is nearly full has room enough for what is collected to leave it', async () => {
+test('compacts packs on a nearly full disk', async () => {
   const SIZE = CHUNK.max
   const large = Array.from({ length: 48 }, (_, at) => {
     const bytes = noise(SIZE, 1_000 + at)
@@ -220,7 +220,7 @@ test('a disk that is nearly full has room enough for what is collected to leave 
   for (const { digest, bytes } of staying) expect(Buffer.compare((await packs.read(digest)) as Buffer, bytes)).toBe(0)
 })
 
-test('a sector that cannot be read costs what was in it, and not the start', async () => {
+test('opens despite an unreadable sector, and keeps the other chunks', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 8))
   await packs.close()
@@ -247,7 +247,7 @@ test('a sector that cannot be read costs what was in it, and not the start', asy
   expect(found.filter(each => each === 'right').length).toBeGreaterThanOrEqual(6)
 })
 
-test('a chunk that rots among the last that were written costs none behind it', async () => {
+test('a corrupt chunk in the active pack does not affect later chunks', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 4))
   for (const bytes of disk.files().values()) bytes[bytes.indexOf(CHUNKS[1]!.bytes)]! ^= 1
@@ -260,12 +260,12 @@ test('a chunk that rots among the last that were written costs none behind it', 
   ])
 })
 
-test('what was written while a sync failed is refused with it', async () => {
+test('rejects the writes that overlap a failed sync', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put([CHUNKS[0]!])
   let syncs = 0
   disk.onCall = call => (call === 'sync' && syncs++ === 0 ? new Error('EIO') : undefined)
-  // Each of them is a batch.
+  // Each put is a separate batch.
   const results = await Promise.allSettled(CHUNKS.slice(4, 7).map(chunk => packs.put([chunk])))
   expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled'])
   expect(await given(packs, 6)).toBe('right')

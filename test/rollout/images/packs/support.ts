@@ -12,7 +12,7 @@ export const CHUNKS: readonly VerifiedChunk[] = Array.from({ length: 12 }, (_, a
 })
 export const digestOf = (at: number): Digest => CHUNKS[at]!.digest
 
-/** What reading a chunk gives. */
+/** Reads a chunk and classifies the result. */
 export async function given(packs: Packs, at: number): Promise<'right' | 'wrong' | undefined> {
   const bytes = await packs.read(digestOf(at))
   if (bytes === undefined) return undefined

@@ -42,7 +42,7 @@ async function patchOf(before: Uint8Array, after: Uint8Array, similarOnly = true
   return { windows, apply, receiver, pair, bytes: Buffer.concat(encoded).length }
 }
 
-test('content that moved and changed throughout is found, across several windows', async () => {
+test('produces a small patch for moved and edited content across several windows', async () => {
   const [first, second] = [noise(WINDOW_BYTES.targets, 1), noise(300 * KIB, 2)]
   const after = edited(Buffer.concat([second, first]))
   const patch = await patchOf(Buffer.concat([first, second]), after)
@@ -64,7 +64,7 @@ test('new content that recurs in a later window is sent once', async () => {
   expect((await patch.apply()).equals(after)).toBe(true)
 })
 
-test('unrelated content is left out, unless all of it is wanted', async () => {
+test('omits content that is unrelated to the base, unless a full patch is requested', async () => {
   const [before, after] = [text(128 * KIB, 4), text(128 * KIB, 5)]
   expect((await patchOf(before, after)).windows).toEqual([])
   const whole = await patchOf(before, after, false)
@@ -77,7 +77,7 @@ test.each([1, 255, 256, 65_791, 65_792])('content of %i bytes passes the check o
   expect((await (await patchOf(new Uint8Array(), after, false)).apply()).equals(after)).toBe(true)
 })
 
-test('a base that begins like a trained zstd dictionary is still plain content', async () => {
+test('treats a base that starts with the zstd dictionary magic as raw content', async () => {
   const before = Buffer.concat([Buffer.from('37a430ec', 'hex'), noise(32 * KIB, 7)])
   const after = Buffer.concat([before, Buffer.from('more')])
   expect((await (await patchOf(before, after)).apply()).equals(after)).toBe(true)
@@ -103,6 +103,6 @@ test('an invalid window stores nothing', async () => {
   expect(receiver.size).toBe(2)
 })
 
-test.each([[[0, 2 ** 40]], [[0]], [[-1, 1]], [[0, 1.5]], ['runs']])('the list of chunks %j is refused', runs => {
+test.each([[[0, 2 ** 40]], [[0]], [[-1, 1]], [[0, 1.5]], ['runs']])('rejects the invalid chunk list %j', runs => {
   expect(() => decodeWindow(encode([runs, [], new Uint8Array(9)]))).toThrow(/invalid image patch/)
 })

@@ -19,7 +19,7 @@ const DB = { layer: 'db' }
 describe('two apps', () => {
   const rolling = () => group().roll('v1').roll('db1', DB).start('v2').start('db2', DB)
 
-  test('roll at the same time, also on one host, each within its own budget', () => {
+  test('two apps roll out concurrently, even on one host, each within its own budget', () => {
     const ledger = rolling()
       .act(grant(a, { app: 'app' }))
       .act(grant(a, { app: 'db' }))
@@ -29,7 +29,7 @@ describe('two apps', () => {
     expect(() => ledger.start('v3')).toThrow(/generation 3 of app is active/)
   })
 
-  test('fail separately', () => {
+  test("one app's failure does not affect the other app's rollout", () => {
     const ledger = rolling()
       .act(grant(a, { app: 'app' }))
       .release(a, 'app', 'rolledback')
@@ -38,14 +38,14 @@ describe('two apps', () => {
     expect(view(ledger.value).targets).toEqual({ app: image('v1'), db: image('db2') })
   })
 
-  test('take the orders for their own generation', () => {
+  test('a pause affects only the rollout of the generation that it names', () => {
     const ledger = rolling()
       .act({ type: 'pause', reason: '', meant: { generation: 3, wave: 0 } })
       .finish()
     expect([ledger.app().phase, ledger.app('db').phase]).toEqual(['paused', 'done'])
   })
 
-  test('count an unhealthy host only against the app that it fails', () => {
+  test('an unhealthy host counts only against the budget of the failing app', () => {
     const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
     expect(['app', 'db'].map(app => refused(rolling().value, grant(a, { app, unavailable })))).toEqual([
       'allowed',
@@ -53,13 +53,13 @@ describe('two apps', () => {
     ])
   })
 
-  test("share the policy's cap, which counts hosts", () => {
+  test("all apps share the policy's cap on hosts with permits", () => {
     const { value } = rolling().act(grant(a, { app: 'app', cap: 1 }))
     expect([a, b].map(node => refused(value, grant(node, { app: 'db', cap: 1 })))).toEqual(['allowed', 'budget'])
     expect(refused(value, grant(b, { app: 'db', cap: 2 }))).toBe('allowed')
   })
 
-  test('both stop waiting for a host that is written off', () => {
+  test('a write-off unblocks the rollouts of both apps', () => {
     const ledger = rolling()
     for (const app of ['app', 'db']) {
       for (const node of [a, b]) ledger.act(grant(node, { app })).release(node, app)
@@ -83,7 +83,7 @@ test('a drain needs room in the budget of every app on the host', () => {
   expect(ledger.act(drain(b, 'app')).attempt(drain(c, 'app'))).toMatchObject({ refused: 'budget' })
 })
 
-describe('a new system', () => {
+describe('OS rollouts', () => {
   const OS = { layer: 'os', maxUnavailable: 3 }
   const system = (node: NodeId, rest = {}) => grant(node, { app: 'os', apps: ['os', 'db'], ...rest })
   const rolling = (rest = {}) =>
@@ -92,18 +92,18 @@ describe('a new system', () => {
       .roll('db1', DB)
       .start('os2', { ...OS, ...rest })
 
-  test('needs room in the budget of every app on the host', () => {
+  test('an OS update needs room in the budget of every app on the host', () => {
     const ledger = rolling().act(system(a))
     expect(ledger.attempt(system(b))).toMatchObject({ refused: 'budget', reason: expect.stringMatching(/^db: /) })
     expect(refused(ledger.value, system(b, { apps: ['os'] }))).toBe('allowed')
   })
 
-  test('waits for a host on which an app fails', () => {
+  test("an OS update waits while a failing host exhausts an app's budget", () => {
     const unavailable = [{ node: c, zone: 'z', apps: ['db'] }]
     expect(refused(rolling().value, system(a, { unavailable }))).toBe('budget')
   })
 
-  test('takes turns with the rollout of an app', () => {
+  test("an OS rollout and an app rollout share the app's budget and never overlap on a host", () => {
     const ledger = rolling()
       .start('db2', DB)
       .act(grant(a, { app: 'db' }))
@@ -112,7 +112,7 @@ describe('a new system', () => {
     expect([b, c].map(node => refused(ledger.value, grant(node, { app: 'db' })))).toEqual(['turn', 'budget'])
   })
 
-  test("neither fails an app's rollout nor keeps it from ending", () => {
+  test("an OS update neither fails nor blocks an app's rollout", () => {
     const ledger = rolling()
       .start('db2', { ...DB, maxUnavailable: 2 })
       .step(a)
@@ -123,7 +123,7 @@ describe('a new system', () => {
     expect(ledger.step(b).step(c).app('db').phase).toBe('done')
   })
 
-  test('replaces all hosts together with at-once', () => {
+  test("an at-once OS rollout ignores the apps' budgets", () => {
     expect(refused(rolling({ strategy: 'at-once' }).act(system(a)).value, system(b))).toBe('allowed')
   })
 })
@@ -149,8 +149,8 @@ test('onFailure: stop ends a failed first rollout, and a later one still rolls b
   expect(ledger.app()).toMatchObject({ phase: 'rolled-back', stopped: false, target: { image: image('v2') } })
 })
 
-describe('a placement', () => {
-  test('takes effect when its plan is done, and outlasts a plan without one', () => {
+describe('placement', () => {
+  test('applies a placement when its rollout completes, and keeps it if the next plan has none', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b))
     expect(ledger.app().assignment).toEqual([a])
     expect(
@@ -161,7 +161,7 @@ describe('a placement', () => {
     ).toEqual([b])
   })
 
-  test('counts the drain of a new host against the budget before it takes effect, but not its failure', () => {
+  test('counts an incoming host against the budget when drained, but not when unhealthy', () => {
     const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
     const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
     const ledger = moving().act(drain(b))
@@ -170,12 +170,12 @@ describe('a placement', () => {
     expect(refused(moving().value, grant(c, { unavailable: [{ node: b, zone: 'z', apps: ['app'] }] }))).toBe('allowed')
   })
 
-  test('stays if the new host fails, and the image is not denied', () => {
+  test('keeps the old placement and does not deny the image if the new host fails', () => {
     const ledger = group().roll('v1', placedOn(a)).start('v1', placedOn(b)).step(b, 'rolledback')
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', assignment: [a], denied: [] })
   })
 
-  test('ends with an undeploy, and returns when that is undone', () => {
+  test('undeploy clears the placement, and undo restores it', () => {
     const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed')
     expect(ledger.app()).toMatchObject({ placement: null, assignment: null, undeployedFrom: { assignment: [a] } })
     expect(ledger.order('undo').app()).toMatchObject({
@@ -185,12 +185,12 @@ describe('a placement', () => {
     })
   })
 
-  test('returns after an undeploy with a plan that names none, as an older fleetctl signs it', () => {
+  test("restores an undeployed app's placement for a plan without one from an older fleetctl", () => {
     const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed').roll('v1')
     expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
   })
 
-  test('is reassigned only from its current state, and only to hosts in service', () => {
+  test('rejects a reassignment that is stale or names a drained or duplicate host', () => {
     const ledger = group()
       .roll('v1', placedOn(a))
       .act(grant(c, { drain: true }))
@@ -201,7 +201,7 @@ describe('a placement', () => {
     expect(refused(ledger.value, move)).toBe('stale')
   })
 
-  test('survives a recovery, with the budget and the history', () => {
+  test('a ledger recovery preserves the placement, budget and history', () => {
     const ledger = group()
       .roll('v1', placedOn(a, b))
       .start('v2', { roster: [a, b], maxUnavailable: 2 })
@@ -218,7 +218,7 @@ describe('a placement', () => {
   })
 })
 
-test('a recovery that has to cut the histories keeps the releases that completed', () => {
+test('a recovery that truncates history keeps the completed releases', () => {
   const ledger = group()
   for (let app = 0; app < 15; app++) {
     const layer = `app-${app}`
@@ -246,7 +246,7 @@ describe('a move to another host', () => {
     expect(ended().app()).toMatchObject({ phase: 'rolled-back', assignment: [a], reason: { code: 'no-host' } })
   })
 
-  test('is aborted instead if its image is irreversible', () => {
+  test('aborts a failed move if its image is irreversible', () => {
     expect(moving({ maxFailed: 2, reversible: false }).step(b, 'rolledback').app()).toMatchObject({
       phase: 'aborted',
       assignment: [a],

@@ -23,7 +23,7 @@ test('neither other apps nor restarts push a release out of the history', () => 
   expect(versions(ledger, 'app')).toEqual(['v1', ...Array(15).fill('v2')])
 })
 
-test('undeployed apps free their names, and are remembered as removed until they return', () => {
+test('evicts old undeployed apps, and marks them as removed until they are redeployed', () => {
   const ledger = group()
   for (let at = 0; at <= LIMITS.apps; at++) for (const tag of ['1', 'undeployed']) deploy(ledger, `app-${at}`, tag)
   expect(appsOf(ledger.value)).toHaveLength(9)
@@ -52,13 +52,13 @@ test('the 257th app is refused until another is undeployed', () => {
   expect(ledger.app('app-0').isRemoved).toBe(true)
 })
 
-test('many apps give up old history instead of filling the ledger', () => {
+test('trims old history so that many apps fit in the ledger', () => {
   const ledger = group()
   for (let at = 0; at < 40; at++) for (let tag = 1; tag <= 16; tag++) deploy(ledger, `app-${at}`, `${tag}`)
   expect(versions(ledger, 'app-0').slice(-2)).toEqual(['app-0:15', 'app-0:16'])
 })
 
-test('a full ledger takes an undeploy, which makes room', () => {
+test('a full ledger accepts an undeploy, which frees space', () => {
   const ledger = group()
   expect(() => {
     for (let at = 0; ; at++) deploy(ledger, `app-${at}`, '1')

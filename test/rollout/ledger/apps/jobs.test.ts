@@ -37,15 +37,15 @@ function runAt(ledger: Group, due: number, job?: string): string {
   return 'ran'
 }
 
-/** How many runs a voter ends that has seen host b like this for so long. */
+/** How many runs a voter marks as lost after seeing host b in this state for `ms`. */
 function lostAfter({ value }: Group, member: { status: string; group?: string }, ms: number): number {
   const find = (node: NodeId) => (node === b ? member : { status: 'alive' })
   const first = watchRuns(new Map(), value, find, 0)!
   return lostRuns(value, watchRuns(first, value, find, ms)!, ms, NOW).length
 }
 
-describe('a scheduled job', () => {
-  test('is granted once for each time, and not while it runs', () => {
+describe('scheduled jobs', () => {
+  test('grants one run per scheduled time, and none while a run is active', () => {
     const ledger = group().roll('v1').act(claim(a, NOW))
     expect(refused(ledger.value, claim(b, NOW))).toBe('unchanged')
     expect(refused(ledger.value, claim(b, NOW + MINUTE))).toBe('turn')
@@ -54,7 +54,7 @@ describe('a scheduled job', () => {
     expect([NOW, NOW + MINUTE].map(due => refused(ledger.value, claim(b, due)))).toEqual(['unchanged', 'allowed'])
   })
 
-  test('is not granted again for a time whose run has been forgotten', () => {
+  test('does not repeat a run that has been trimmed from the history', () => {
     const ledger = group().roll('v1')
     const times = Array.from({ length: 30 }, (_, at) => NOW + at * MINUTE)
     expect(new Set(times.map(due => runAt(ledger, due)))).toEqual(new Set(['ran']))
@@ -62,7 +62,7 @@ describe('a scheduled job', () => {
     expect(decodeValue(encodeValue(ledger.value))).toEqual(ledger.value)
   })
 
-  test('goes on after a voter has run it with its clock a year ahead', () => {
+  test('keeps scheduling after runs granted by a voter whose clock was a year ahead', () => {
     const ledger = group().roll('v1')
     const ahead = Array.from({ length: 20 }, (_, at) => NOW + 525_600 * MINUTE + at * 120 * MINUTE)
     const present = Array.from({ length: 20 }, (_, at) => NOW + (at + 1) * 120 * MINUTE)
@@ -70,13 +70,13 @@ describe('a scheduled job', () => {
     expect(runAt(ledger, ahead[3]!)).toBe('unchanged')
   })
 
-  test('is refused to a host without a replica, and for a time that is far from the clock', () => {
+  test('rejects a claim from a host without a replica, or for a time far in the future', () => {
     const { value } = group().roll('v1', placedOn(a))
     expect(refused(value, claim(b, NOW))).toBe('turn')
     expect(refused(value, claim(a, NOW + 60 * MINUTE))).toBe('expired')
   })
 
-  test('is claimed and finished by a member only for itself', () => {
+  test('a member can claim and finish only its own runs', () => {
     const asker = { node: b, isInGroup: true } as never
     for (const action of [claim(a, NOW), finish(a, NOW)]) expect(forbidden('web', action, asker)).toBeDefined()
     for (const action of [claim(b, NOW), finish(b, NOW)]) expect(forbidden('web', action, asker)).toBeUndefined()
@@ -84,39 +84,39 @@ describe('a scheduled job', () => {
     expect(decodeProposal(encodeProposal('web', claim(a, NOW)), undefined as never).action).toEqual(claim(a, NOW))
   })
 
-  test('made-up names do not grow the ledger without bound', () => {
+  test('limits the number of job names stored per app', () => {
     const ledger = group().roll('v1')
     for (let at = 0; at < 100; at++) runAt(ledger, NOW, `job${at}`)
     expect(ledger.app().jobs).toHaveLength(33)
   })
 
-  test('is not granted after a recovery for a time that the lost voters may have granted', () => {
+  test('after a recovery, rejects runs that the lost voters may have granted', () => {
     const found = { voters: [a], lost: [], members: [], planned: 1, now: later(MINUTE), chance: 0 }
     const ledger = group().roll('v1')
     ledger.value = recovered(draftRecovery(ledger.value, found))
     expect([NOW, NOW + 7 * MINUTE].map(due => runAt(ledger, due))).toEqual(['stale', 'ran'])
   })
 
-  test('of a host that is gone is given up only after its timeout, or its write-off', () => {
+  test("marks a failed host's run as lost only after its timeout or a write-off", () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'failed' }, ms))).toEqual([0, 1])
     ledger.act({ type: 'write-off', node: b, reason: '' })
     expect(lostAfter(ledger, { status: 'failed' }, 0)).toBe(1)
   })
 
-  test('of a host that is there and never reports is given up after its timeout', () => {
+  test('marks a run as lost after its timeout if its live host never reports', () => {
     const ledger = group().roll('v1').act(claim(b, NOW))
     expect([MINUTE, 2 * MINUTE].map(ms => lostAfter(ledger, { status: 'alive' }, ms))).toEqual([0, 1])
   })
 })
 
-describe('a pre-deploy command', () => {
+describe('pre-deploy commands', () => {
   const deploying = (rest = {}) =>
     group()
       .roll('v1')
       .start('v2', { preDeploy: true, ...rest })
 
-  test('holds back every permit until it has succeeded', () => {
+  test('grants no permit until the command has succeeded', () => {
     const ledger = deploying()
     expect(refused(ledger.value, grant(a, { app: 'app' }))).toBe('turn')
     ledger.act(claim(a, 2, PRE_DEPLOY))
@@ -131,7 +131,7 @@ describe('a pre-deploy command', () => {
     expect(refused(ledger.value, claim(b, 2, PRE_DEPLOY))).toBe('unchanged')
   })
 
-  test('is refused outside the roster, during a pause, and for a plan without one', () => {
+  test('rejects a claim from outside the roster, while paused, or if the plan has no command', () => {
     expect(refused(deploying().value, claim(outsider, 2, PRE_DEPLOY))).toBe('not-in-roster')
     expect(refused(deploying().order('pause').value, claim(a, 2, PRE_DEPLOY))).toBe('phase')
     expect(refused(group().roll('v1').start('v2').value, claim(a, 2, PRE_DEPLOY))).toBe('stale')
@@ -140,7 +140,7 @@ describe('a pre-deploy command', () => {
   test.each([
     ['rolled-back', {}],
     ['aborted', { reversible: false }],
-  ])('that fails leaves the rollout %s, and denies no image', (phase, rest) => {
+  ])('a failed command leaves the rollout %s without denying the image', (phase, rest) => {
     const ledger = deploying(rest)
       .act(claim(a, 2, PRE_DEPLOY))
       .act(finish(a, 2, PRE_DEPLOY, 1))
@@ -148,7 +148,7 @@ describe('a pre-deploy command', () => {
     expect(isDenied(ledger.value, image('v2'))).toBe(false)
   })
 
-  test('whose host returns after it was given up has its result recorded, and the deploy stays failed', () => {
+  test('records the late result of a lost run, but the deploy stays failed', () => {
     const ledger = deploying()
       .act(claim(a, 2, PRE_DEPLOY))
       .act(finish(a, 2, PRE_DEPLOY, null))
@@ -156,7 +156,7 @@ describe('a pre-deploy command', () => {
     expect(ledger.app()).toMatchObject({ phase: 'rolled-back', jobs: [{ runs: [{ end: { code: 0 } }] }] })
   })
 
-  test('of an aborted deploy must end before the next starts, and does not count for it', () => {
+  test("the next deploy waits for an aborted deploy's command, then runs its own", () => {
     const ledger = deploying()
       .act(claim(a, 2, PRE_DEPLOY))
       .order('abort')
@@ -167,7 +167,7 @@ describe('a pre-deploy command', () => {
     expect(refused(ledger.value, claim(b, 3, PRE_DEPLOY))).toBe('allowed')
   })
 
-  test('is given up soon if its host has failed or moved to another group', () => {
+  test('marks the run as lost early if its host has failed or changed groups', () => {
     const ledger = deploying().act(claim(b, 2, PRE_DEPLOY))
     const members = [{ status: 'failed' }, { status: 'alive', group: 'other' }, { status: 'alive' }]
     expect(members.map(member => lostAfter(ledger, member, MINUTE))).toEqual([1, 1, 0])
@@ -176,13 +176,13 @@ describe('a pre-deploy command', () => {
   test.each([
     ['rolled-back', () => deploying({ roster: [b], canary: 0 })],
     ['aborted', () => group().start('v2', { preDeploy: true, roster: [b], canary: 0 })],
-  ])('that no host is left to run leaves the rollout %s', (phase, start) => {
+  ])('the rollout ends as %s if no host is left to run the command', (phase, start) => {
     const app = start().act({ type: 'write-off', node: b, reason: '' }).app()
     expect(app).toMatchObject({ phase, reason: { code: 'no-host' } })
     expect(app.target?.image).not.toBe(image('v2'))
   })
 
-  test('is refused by a ledger of 0.2, which would ignore it', () => {
+  test('a 0.2 ledger rejects a plan with a pre-deploy command', () => {
     expect(() => group('legacy').start('v1', { preDeploy: true })).toThrow(/upgraded/)
   })
 })

@@ -69,7 +69,7 @@ function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<P
   ])
 }
 
-test('every reachable value is sound, and deeply equal after decoding, which is how voters compare', () => {
+test('every reachable ledger value satisfies the invariants and round-trips through encoding', () => {
   const shapes: Partial<Plan>[] = [
     ...SHAPES,
     placedOn(...HOSTS.slice(2)),

@@ -11,17 +11,17 @@ test('fleetd 0.1 may not reinstall during a rollout or after an abort', () => {
   expect(refused(ledger.order('abort').value, grant(node, { renew: true }))).toBe('phase')
 })
 
-test('a paused rollout holds up every layer', () => {
+test('a paused rollout blocks every layer', () => {
   const ledger = group('legacy').start('v1').order('pause')
   expect(refused(ledger.value, grant(node, { converge: 'base' }))).toBe('phase')
   expect(() => ledger.start('os', { layer: 'base' })).toThrow(/is active/)
 })
 
-test('a placement is refused', () => {
+test('a legacy ledger rejects a plan with a placement', () => {
   expect(() => group('legacy').start('v1', placedOn(node))).toThrow(/upgraded/)
 })
 
-test('a failure is stored in the words that older voters compute', () => {
+test('stores the same failure reason text as older voters', () => {
   const { value } = group('legacy').start('v1', { reversible: false, onFailure: 'stop' }).step(node, 'rolledback')
   expect(value).toMatchObject({
     phase: 'paused',

@@ -30,7 +30,7 @@ test('a paused rollout keeps its progress and its permit, and can be completed a
 })
 
 test.each([{ drain: true }, { reboot: 'zincati' }, { converge: 'app' }] as const)(
-  'a permit for %o goes on counting for every app',
+  "a permit for %o counts against every app's budget after conversion",
   kind => {
     const ledger = converted(group('legacy').roll('v1').act(grant(c, kind)))
     expect(refused(ledger.value, grant(a))).toBe('budget')
@@ -63,7 +63,7 @@ test('a voter that lacks a plan starts the rollout in the old format', () => {
   expect(isPerApp(ledger.act(action).value)).toBe(false)
 })
 
-test('a member cannot supply the conversion or the cap', () => {
+test('ignores conversion data and permit caps supplied by a member', () => {
   const ledger = group('legacy').roll('v1')
   const start = { ...startDb(ledger), convert: [] }
   const none: GroupRules = { cap: () => undefined, mayConvert: () => false }

@@ -62,7 +62,7 @@ test('ten years of daily failures and write-offs are all remembered', () => {
   expect(countOverflow(aged)).toEqual({ denied: DAYS - 64, fenced: DAYS - 256 })
 })
 
-test('the lists hold what fleetd 0.1 would compute, and a young ledger has no new field', () => {
+test('the denied and fenced lists match fleetd 0.1, with no overflow field until needed', () => {
   expect(aged.denied).toEqual(Array.from({ length: 64 }, (_, at) => image(`bad ${DAYS - 64 + at}`)))
   expect(aged.fenced).toEqual(Array.from({ length: 256 }, (_, at) => host(DAYS - 256 + at)))
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')
@@ -79,7 +79,7 @@ test('the oldest denied image still needs force, and the oldest written-off host
   })
 })
 
-test('a recovery carries them all, also through JSON', () => {
+test('a recovery preserves all denials and write-offs through a JSON round trip', () => {
   const lost = NODES.slice(1, 3)
   const draft = draftRecovery(aged, { voters: [NODES[0]!], lost, members: [], planned: 0, now: NOW, chance: 1 })
   expectNothingForgotten(recovered(recoverySchema.parse(JSON.parse(JSON.stringify(draft)))))
@@ -104,7 +104,7 @@ test('a full ledger refuses write-offs, plans and permits, and can still end its
   expectNothingForgotten(decodeValue(encodeValue(applied(value, { type: 'reconfigure', voters: NODES }))))
 })
 
-test('a plan for one layer more than a value can hold is refused', () => {
+test('rejects a plan for a 257th layer', () => {
   const targets = Object.fromEntries(Array.from({ length: 256 }, (_, at) => [`layer-${at}`, image('v1')]))
   const run = (signed: ReturnType<typeof plan>) => attempt({ ...empty, targets }, start(signed))
   expect(run(plan({ layer: 'another' }))).toMatchObject({ reason: expect.stringContaining('256 layers') })

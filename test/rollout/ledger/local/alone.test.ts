@@ -3,7 +3,7 @@ import { millis } from '../../../../protocol/index.ts'
 import { createWorld, image, planFor } from '../../replacement/world.ts'
 import { invariants } from '../invariants.ts'
 
-// The replacement machine of a host that goes by its own ledger, with a disk that refuses, a daemon that is killed and flips that fail.
+// Runs the replacement machine on a local ledger, with disk errors, daemon crashes and failed flips.
 
 const V1 = image('v1')
 const V2 = image('v2')
@@ -15,7 +15,7 @@ const LOCAL = { coordination: 'local', strategy: 'at-once', maxUnavailable: 1 } 
 const alone = (seed: number) =>
   createWorld(1, seed, { healthy: one => one !== BAD, faults: CALM, initial: V1, alone: true })
 
-test('it goes by every plan it gets, one permit at a time, and is back in service at the end of each', () => {
+test('a standalone host finishes each local plan despite faults and returns to service', () => {
   for (let seed = 1; seed <= 60; seed++) {
     const world = alone(seed)
     const [host] = world.hosts
@@ -39,7 +39,7 @@ test('it goes by every plan it gets, one permit at a time, and is back in servic
   }
 })
 
-test('a newer plan takes the place of one that is under way', () => {
+test('a newer local plan supersedes the active plan', () => {
   for (let seed = 1; seed <= 40; seed++) {
     const world = alone(seed)
     world.submit(planFor(world, { ...LOCAL, image: V2 }))
@@ -53,10 +53,10 @@ test('a newer plan takes the place of one that is under way', () => {
   }
 })
 
-test('it waits for its maintenance window, and does nothing once the time of its plan is over', () => {
+test('waits for the maintenance window, and does not act on an expired plan', () => {
   const world = alone(1)
   const [host] = world.hosts
-  // 22:13 UTC when it begins.
+  // The simulation starts at 22:13 UTC.
   const at = (cron: string) => [{ cron, duration: 300_000, zone: 'UTC' }]
   world.submit(planFor(world, { ...LOCAL, image: V2, windows: at('30 22 * * *') }))
   expect(world.run(() => host!.flips > 0, 3_600)).toBe(true)

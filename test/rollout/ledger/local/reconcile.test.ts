@@ -33,7 +33,7 @@ const events = fc.oneof(
   fc.record({ do: fc.constant('pass'), ms: fc.nat(800) }),
 )
 
-test("a device never takes an app's older plan or reuses a token, and agrees with its group once connected", () => {
+test('a device never starts an older plan or reuses a token, and converges once connected', () => {
   fc.assert(
     fc.property(fc.array(events, { maxLength: 60, size: 'max' }), steps => {
       const world = deviceAndGroup()
@@ -131,7 +131,7 @@ test("a plan that is resumed starts after another app's newer plan", () => {
   expect(world.began()).toEqual([2, 1])
 })
 
-test('a plan with permits takes over its own app only, and still does after a restart offline', () => {
+test('a coordinated plan ends local mode for its app only, also after an offline restart', () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, 'v1', name)
   connected(world)
@@ -152,7 +152,7 @@ test.each(['abort', 'undo'] as const)('a device that restarts offline remembers 
   expect(world.began()).not.toContain(2)
 })
 
-test('a device that missed a release, and a later one that was rolled back, takes the first', () => {
+test('a device that missed two releases starts the first if the second was rolled back', () => {
   const world = deviceAndGroup()
   for (const version of ['v1', 'v2']) world.start(true, version)
   world.order('undo')
@@ -160,7 +160,7 @@ test('a device that missed a release, and a later one that was rolled back, take
   expect(world.began()).toEqual([1])
 })
 
-test("other apps' plans do not take a device back from a plan that the voters never saw", () => {
+test('a device keeps following a plan imported offline when other apps get new plans', () => {
   const world = deviceAndGroup()
   world.start(true, 'v1')
   const changes = { generation: 2, image: image('v2'), previous: image('v1'), roster: [DEVICE] }
@@ -200,7 +200,7 @@ test.each([
   ['selects other hosts', true, [['hull', 'steel']], []],
   ['has no selector', true, undefined, []],
   ['selects it, but it is not intermittent', false, [], []],
-])('a host that is not in the roster of a local plan that %s', (_, isIntermittent, select, began) => {
+])('decides whether a host outside the roster starts a local plan that %s', (_, isIntermittent, select, began) => {
   const world = perApp()
   world.device.isIntermittent = isIntermittent
   world.start(true, 'v1', 'app', { ...OTHERS_ONLY, ...(select && { select }) })
@@ -208,7 +208,7 @@ test.each([
   expect(world.began()).toEqual(began)
 })
 
-test("a device finishes its plan, and returns to the group's ledger if the app's next one does not bind it", () => {
+test("a device finishes its plan, then follows the group's ledger if the next plan excludes it", () => {
   const world = perApp()
   world.start(true, 'v1')
   world.start(true, 'v2', 'app', OTHERS_ONLY)
@@ -239,7 +239,7 @@ test("a device that is in no roster follows an undo, and then the group's ledger
 test.each([
   ['rolled-back', ['v1', 'v2']],
   ['paused', ['v2']],
-])('a plan that fails on a cut-off device is %s until it is in contact, where a failure counts', (phase, versions) => {
+])('a plan that fails offline stays %s, and is retried when the device reconnects', (phase, versions) => {
   const world = perApp()
   for (const version of versions) world.start(true, version, 'app', { maxFailed: 1 })
   connected(world)
@@ -253,7 +253,7 @@ test.each([
   expect(world.app().denied).toEqual([image('v2')])
 })
 
-test('a device that becomes unhealthy during the analysis while cut off goes back, and tries again in contact', () => {
+test('an offline device that fails during analysis rolls back, and retries after reconnecting', () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { analysis: 60_000 })
   connected(world)
@@ -282,7 +282,7 @@ test.each([
   [2, 10, 'rolling'],
   [3, 39, 'rolled-back'],
   [20, 24 * 60, 'rolling'],
-])('after %i retries without a verdict, a restart and %i minutes, the plan is %s', (count, minutes, phase) => {
+])('after %i inconclusive retries, a restart and %i minutes, the plan is %s', (count, minutes, phase) => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { notAfter: later(30 * 86_400_000) })
   connected(world)

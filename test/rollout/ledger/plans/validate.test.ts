@@ -31,8 +31,8 @@ const later2 = applied(applied(aborted, { type: 'start', plan: second, now: NOW 
 const judge = (p: Statement<Plan>, value: LedgerValue | undefined, budget?: number | string, now = NOW) =>
   validatePlan(p, { now, policy: policy(budget), members, value })?.refused
 
-describe('a plan that operators have signed', () => {
-  test('is taken where nothing speaks against it, also by who has heard nothing of the ledger', () => {
+describe('signed plan validation', () => {
+  test('accepts a valid plan, with or without a known ledger value', () => {
     expect(judge(plan(), fresh)).toBeUndefined()
     expect(judge(plan(), undefined)).toBeUndefined()
   })
@@ -45,26 +45,26 @@ describe('a plan that operators have signed', () => {
     ['stale', plan({ generation: 2, reason: 'another' }), later2, 0],
     ['wrong-group', plan({ roster: [NODES[0]!, NODES[6]!] }), fresh, 0],
     ['over-budget', plan({ maxUnavailable: 3 }), fresh, 2],
-  ])('is refused as %s', (refused, p, value, budget) => {
+  ])('rejects an invalid plan with the code %s', (refused, p, value, budget) => {
     const found = validatePlan(p, { now: NOW, policy: policy(budget === 0 ? undefined : budget), members, value })
     expect(found?.refused).toBe(refused)
     expect(found?.reason).toMatch(/(plan|generation) [12] /)
   })
 
-  test('is refused when the policy has changed since and demands other signatures', () => {
+  test('rejects a plan whose signatures no longer satisfy the policy, unless it has started', () => {
     const changed = { ...policy(), operators: [...policy().operators, 'b' as never], threshold: 2 }
     const judged = (value: LedgerValue) => validatePlan(plan(), { now: NOW, policy: changed, members, value })?.refused
     expect(judged(fresh)).toBe('unsigned')
-    // The ledger is at work on it, and whoever stopped that would leave its hosts half way.
+    // Rejecting an active plan would leave its rollout half finished.
     expect(judged(started)).toBeUndefined()
   })
 
-  test('is not objected to while the ledger is at work on it: whoever returns late has to be able to undo it', () => {
+  test('accepts the active plan even if it has expired or exceeds the budget', () => {
     expect(judge(plan(), started, 1, later(30 * 86_400_000))).toBeUndefined()
   })
 })
 
-test('a share is one of all members of the group that are known, and of the roster where fewer are', () => {
+test('computes a percentage budget from the known members, or the roster if that is larger', () => {
   expect(judge(plan({ maxUnavailable: 3 }), fresh, '50%')).toBeUndefined() // of six
   expect(judge(plan({ maxUnavailable: 4 }), fresh, '50%')).toBe('over-budget')
   expect(overPolicy(plan({ maxUnavailable: 2 }).body, { policy: policy('50%'), members: [] })).toBeUndefined() // of five
@@ -73,7 +73,7 @@ test('a share is one of all members of the group that are known, and of the rost
   )
 })
 
-test('no plan with more down than the budget is let through, and none within it is stopped', () => {
+test("rejects a plan if and only if maxUnavailable exceeds the policy's budget", () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (wanted, allowed) => {
       expect(judge(plan({ maxUnavailable: wanted }), fresh, allowed) === 'over-budget').toBe(wanted > allowed)

@@ -17,7 +17,7 @@ const places: fc.Arbitrary<ZonedNode[]> = fc.uniqueArray(
 const count = fc.integer({ min: 1, max: 6 })
 const image = sha256(Buffer.from('image'))
 
-test('as many keep an image as are to, the same ones in whatever order members are known', () => {
+test('picks the requested number of replica holders, independent of member order', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
@@ -27,7 +27,7 @@ test('as many keep an image as are to, the same ones in whatever order members a
   )
 })
 
-test('who comes or goes moves one copy at most', () => {
+test('moves at most one replica when a member joins or leaves', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
@@ -46,7 +46,7 @@ test('who comes or goes moves one copy at most', () => {
   )
 })
 
-test('copies are in as many zones as there can be, and no zone has two more than another that could have more', () => {
+test('spreads replicas evenly across zones', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
@@ -62,7 +62,7 @@ test('copies are in as many zones as there can be, and no zone has two more than
   )
 })
 
-test('names are spread over the members', () => {
+test('distributes image names evenly across members', () => {
   const nodes = Array.from({ length: 20 }, (_, at) => ({ id: `node-${at}` as NodeId, zone: 'z' }))
   const load = new Map<NodeId, number>()
   for (let at = 0; at < 2_000; at++)
@@ -72,7 +72,7 @@ test('names are spread over the members', () => {
   expect(Math.max(...load.values())).toBeLessThan(400)
 })
 
-test('who has no room is passed over for the next in line, but keeps what it has', () => {
+test('skips a member with a full store unless it already holds the image', () => {
   const candidates = fc.array(fc.record({ full: fc.boolean(), has: fc.boolean() }), { minLength: 14, maxLength: 14 })
   fc.assert(
     fc.property(places, candidates, count, (all, states, copies) => {
@@ -89,7 +89,7 @@ test('who has no room is passed over for the next in line, but keeps what it has
   )
 })
 
-test('of what was said of an image the newest counts, in whatever order it comes', () => {
+test('the newest replica count for an image wins, in any arrival order', () => {
   const order = fc.record({
     image: fc.constantFrom('x', 'y').map(name => sha256(Buffer.from(name))),
     copies: fc.nat(5),

@@ -5,7 +5,7 @@ import { createTagRegister, type TagRegister } from '../../../../rollout/index.t
 
 const NO_LIMITS = { pushes: 1_000, ofNode: 1_000 }
 
-/** A push as it is after its signature was checked; what it says is all that a register looks at. */
+/** A stub of a verified push. The register does not check signatures. */
 function push(serial: number, of: Pick<Push, 'repository' | 'reference' | 'node' | 'at'>, deleted = false) {
   const manifest = sha256(Buffer.from(`manifest ${serial}`))
   const pushed = deleted ? null : { manifest, image: sha256(Buffer.from(`image ${serial}`)), subject: null }
@@ -38,7 +38,7 @@ function filled(all: readonly Statement<Push>[], limits = NO_LIMITS): TagRegiste
   return register
 }
 
-test('the same pushes in another order, and some of them twice, leave the same', () => {
+test('reaches the same state when pushes are reordered or duplicated', () => {
   fc.assert(
     fc.property(
       pushes.chain(all =>
@@ -51,7 +51,7 @@ test('the same pushes in another order, and some of them twice, leave the same',
   )
 })
 
-test('of each reference the latest push is kept, and found by all that it can be asked for by', () => {
+test('keeps the latest push of each reference, and finds it by every lookup key', () => {
   fc.assert(
     fc.property(pushes, all => {
       const register = filled(all)
@@ -77,7 +77,7 @@ test('of each reference the latest push is kept, and found by all that it can be
   )
 })
 
-test('what take says is what happened', () => {
+test('take() reports exactly which pushes it added and dropped', () => {
   fc.assert(
     fc.property(pushes, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (all, most, ofNode) => {
       const register = createTagRegister({ pushes: most, ofNode })
@@ -96,7 +96,7 @@ test('what take says is what happened', () => {
   )
 })
 
-test('one node can have no more than its share, and all together no more than all', () => {
+test('enforces the per-node and total limits on stored pushes', () => {
   fc.assert(
     fc.property(pushes, all => {
       const register = filled(all, { pushes: 4, ofNode: 2 })
