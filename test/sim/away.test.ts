@@ -14,7 +14,7 @@ import { inFormat } from '../rollout/ledger/formats.ts'
 import { createAgenda } from './heap.ts'
 import { EPOCH_START, planOf, V1, V2 } from './ledger/fleet.ts'
 
-// The replacement machines of a large group with a ledger that answers at once: how long they wait for each other, and for those that are not there.
+// Measures how long the hosts of a large group wait for each other and for absent hosts, with a fast ledger.
 
 const [ASKING, TELLING, REPLACING] = [20, 30, 3_000]
 
@@ -72,7 +72,7 @@ function lastPermit(hosts: number, away: number, budget: number): number {
   return (last - EPOCH_START) / 1_000
 }
 
-test('hosts that are away at the head of a large group keep nobody waiting for long while there are permits', () => {
+test('absent hosts at the start of a large roster cause little delay while permits are free', () => {
   const present = lastPermit(100, 0, 50)
   expect(present).toBeLessThan(10)
   expect(lastPermit(100, 13, 50)).toBeLessThan(2 * present)

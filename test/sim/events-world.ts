@@ -23,15 +23,15 @@ import {
 } from '../../protocol/index.ts'
 import { nodeNumber, T0, unsigned } from '../membership/support.ts'
 
-/** A way in which nodes are built wrong, for the checks to notice. */
+/** An injected bug that the checks must detect. */
 export type Fault =
   /** A restart forgets what was delivered. */
   | 'forgets'
-  /** Events are delivered without what they name as before them. */
+  /** Events are delivered without waiting for their predecessors. */
   | 'disorder'
-  /** Events go out before the disk has them. */
+  /** Events are sent before they are persisted. */
   | 'hasty'
-  /** What gossip loses is never asked for. */
+  /** Events that gossip loses are never requested. */
   | 'deaf'
 
 export interface Options {
@@ -39,14 +39,14 @@ export interface Options {
   readonly nodes: number
   /** How many events are fired. */
   readonly events: number
-  /** Virtual milliseconds in which they are, and in which faults happen. */
+  /** The period in which events and faults occur, in virtual milliseconds. */
   readonly length: number
-  /** Shares of messages. */
+  /** Fractions of messages that are lost and duplicated. */
   readonly loss: number
   readonly duplication: number
   readonly crashes: number
   readonly cuts: number
-  /** How long a cut lasts at most. */
+  /** The maximum duration of a partition. */
   readonly cutLength: number
   readonly bounds?: BufferBounds
   readonly fault?: Fault
@@ -58,27 +58,26 @@ interface Node {
   up: boolean
   life: number
   wakeAt: number
-  /** In memory, on its way to the disk. */
+  /** Not yet persisted. */
   unwritten: JournaledEffect[]
-  /** What it said that nobody has, and that it goes on without. */
+  /** Events that the node declared unavailable and stopped waiting for. */
   readonly excused: Set<string>
-  /** On the disk. */
   readonly disk: JournaledEffect[]
 }
 
-/** What happened at one node, in its order: what is on its disk, and so in the end what it told. */
+/** One node's persisted journal, in order. */
 export interface Log {
   readonly node: NodeId
   readonly items: readonly JournaledEffect[]
-  /** What others may be delivered before. */
+  /** Events whose successors may be delivered without them. */
   readonly excused: ReadonlySet<string>
 }
 
 const idOf = ({ node, seq }: Pick<FleetEvent, 'node' | 'seq'>): string => `${node}/${seq}`
 
 /**
- * The real machines under a virtual clock, on a network that loses, doubles and reorders, with crashes that lose what is not on disk yet,
- * and cuts. Runs until the faults are over and everybody has had time to catch up. Gives every node's log and what is wrong, in sentences.
+ * Runs the real machines on a virtual clock with message loss, duplication, reordering, partitions and crashes that
+ * lose unsynced state. Lets all nodes catch up after the faults, then returns their logs and any violations.
  */
 export function runEvents(options: Options): { logs: Log[]; fired: number; broken: string[] } {
   const { seed, fault } = options
@@ -90,7 +89,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
     queue.push({ at: now + delay, order: order++, run })
   }
   const broken: string[] = []
-  /** Every event that ever went out, by identity. */
+  /** Every event that was sent, by ID. */
   const outside = new Map<string, Statement<FleetEvent>>()
   let fired = 0
   let calm = false
@@ -198,7 +197,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
     }
   }
 
-  // ---- what happens to nodes ----
+  // ---- node lifecycle ----
 
   const relink = (): void => {
     for (const a of nodes) for (const b of nodes) give(a, { type: linked(a, b) ? 'linkUp' : 'linkDown', peer: b.id })
@@ -237,7 +236,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
     give(node, { type: 'fire', name: `e${fired}`, payload: new Uint8Array(random.int(100)), coalesce: false })
   }
 
-  // The first two are there from the beginning; the others join on the way.
+  // Two nodes start immediately and the others join later.
   for (const [index, node] of nodes.entries())
     later(index < 2 ? 0 : random.int(options.length / 2), () => !node.up && node.life === 0 && start(node))
   for (let count = 0; count < options.events; count++) later(random.int(options.length), fire)
@@ -268,15 +267,15 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
   return { logs, fired, broken: [...broken, ...check(logs, outside)] }
 }
 
-/** What the logs say that must not be so. `outside`: every event that went out, as its author made it. */
+/** Returns the violations in the logs. `outside` holds the original of every event that was sent. */
 export function check(logs: readonly Log[], outside: ReadonlyMap<string, Statement<FleetEvent>>): string[] {
   const broken: string[] = []
   for (const { node, items, excused } of logs) {
     const who = node.slice(-4)
-    /** Up to where each author's events are over, and what was delivered of them. */
+    /** The sequence number up to which each author's events are settled. */
     const floors = new Map<NodeId, number>()
     const delivered = new Set<string>()
-    /** What events that were delivered were to come behind, and that had not come. */
+    /** Predecessors that were still missing when a later event was delivered. */
     const overtaken = new Map<string, string>()
     const gone = new Set<string>()
     for (const item of items) {

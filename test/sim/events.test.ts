@@ -16,25 +16,25 @@ const ROUGH: Options = {
 const lost = (run: ReturnType<typeof runEvents>): number =>
   run.logs.flatMap(({ items }) => items.filter(({ type }) => type === 'lost')).length
 
-test('under loss, doubles, reordering, crashes and cuts each event is delivered once at each node, in order, and none is missed', () => {
+test('delivers every event exactly once and in order despite network faults and crashes', () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed })
       expect(run.broken).toEqual([])
       expect(lost(run)).toBe(0)
     }),
-    // In this one the founder forgets that it is, and for half a minute all wait for somebody who is not new.
+    // With this seed the founder forgets its role, and all nodes wait 30 s for an established peer.
     { numRuns: 25, examples: [[173102728]] },
   )
 }, 120_000)
 
-test('with a buffer that forgets during long cuts, what is missed is said to be lost, and order and single delivery hold', () => {
+test('reports events evicted during a long partition as lost, and delivers the rest once, in order', () => {
   let gone = 0
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed, cuts: 4, cutLength: 30_000, bounds: { count: 12, bytes: 8_192 } })
       gone += lost(run)
-      // What every buffer forgot of an author that fires no more is missed without a word: nobody is left to ask.
+      // If every buffer has evicted an author's last events, no node can detect the gap.
       expect(run.broken.filter(sentence => !sentence.endsWith('never came'))).toEqual([])
     }),
     { numRuns: 25 },
@@ -42,7 +42,7 @@ test('with a buffer that forgets during long cuts, what is missed is said to be 
   expect(gone).toBeGreaterThan(0)
 }, 120_000)
 
-describe('nodes that are built wrong are noticed', () => {
+describe('injected bugs', () => {
   const sentences: Record<Fault, RegExp> = {
     forgets: /delivered (twice|late)/,
     disorder: /which it comes before/,
@@ -50,7 +50,7 @@ describe('nodes that are built wrong are noticed', () => {
     deaf: /never came/,
   }
   for (const [fault, sentence] of Object.entries(sentences) as [Fault, RegExp][])
-    test(`${fault}`, () => {
+    test(`the checker detects the injected bug "${fault}"`, () => {
       const found = [1, 2, 3, 4, 5].flatMap(
         seed => runEvents({ ...ROUGH, events: 400, crashes: 30, seed, fault }).broken,
       )

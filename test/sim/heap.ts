@@ -1,9 +1,9 @@
-/** A queue of events by virtual time; those of one moment come in the order in which they were added. */
+/** An event queue ordered by virtual time, then by insertion. */
 export interface Agenda {
   add(at: number, run: () => void): void
-  /** When the next event is. */
+  /** The time of the next event. */
   peek(): number | undefined
-  /** The next event, taken out. */
+  /** Removes and returns the next event. */
   next(): { readonly at: number; readonly run: () => void } | undefined
 }
 

@@ -12,7 +12,7 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
     return violations.map(violation => `seed ${seed}: ${violation}`)
   }).flat()
 
-test('no schedule of faults, churn, orders and intruders breaks I1 to I12, J1, P1, S2 or agreement', () => {
+test('all ledger invariants hold under random faults, churn, operator commands and attacks', () => {
   expect(violations(500, {}, 201)).toEqual([])
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
@@ -21,20 +21,20 @@ test('no schedule of faults, churn, orders and intruders breaks I1 to I12, J1, P
 }, 300_000)
 
 test.each([3, 5, 7])(
-  'the same with %i voters',
+  'all ledger invariants hold with %i voters',
   voters => {
     expect(violations(50, { voters }, 50_000)).toEqual([])
   },
   60_000,
 )
 
-test('the schedules do something: permits are granted in most of them and every plan ends', () => {
+test('every simulated run finishes, and most grant at least three permits', () => {
   const outcomes = Array.from({ length: 50 }, (_, index) => runSchedule(1 + index, { churn: false }))
   expect(outcomes.every(outcome => outcome.finished)).toBe(true)
   expect(outcomes.filter(outcome => outcome.grants >= 3).length).toBeGreaterThan(30)
 })
 
-test('a seed is replayed exactly', () => {
+test('the same seed gives the same result', () => {
   expect(runSchedule(77)).toEqual(runSchedule(77))
 })
 
@@ -117,8 +117,8 @@ describe.each([
   { churn: true, rogue: false, jobs: false, caught: CAUGHT_WITH_CHURN },
   { churn: false, rogue: true, jobs: false, caught: CAUGHT_WITH_ROGUE },
   { churn: true, rogue: false, jobs: true, caught: CAUGHT_WITH_JOBS },
-])('churn: $churn, rogue: $rogue, jobs: $jobs', ({ churn, rogue, jobs, caught }) => {
-  test.each(caught)('with %s it reports "%s"', (broken, violation, seed) => {
+])('injected bugs (churn: $churn, rogue: $rogue, jobs: $jobs)', ({ churn, rogue, jobs, caught }) => {
+  test.each(caught)('the checker reports the injected bug %s as "%s"', (broken, violation, seed) => {
     const options = { churn, rogue, jobs, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
     expect(runSchedule(seed, options).violations).toEqual([])
     const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
@@ -126,7 +126,7 @@ describe.each([
   })
 })
 
-test('every planted fault is reported, and each of I1 to I12, J1 and P1 by one of them', () => {
+test('the test cases cover every injected bug and the invariants I1 to I12, J1 and P1', () => {
   const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[IJP]\d+/) ?? [])

@@ -17,7 +17,7 @@ function* atEveryStep(planted?: Schedule['planted']): Generator<Schedule> {
 }
 
 test.each(BEHAVIOURS.filter(name => name !== 'good'))(
-  'a system that is bad (%s) is booted once in a group',
+  'a bad system image (%s) boots only once in the group and is rolled back',
   behaviour => {
     expect(simulate({ seed: 1, behaviour, hosts: 3, faults: [] })).toMatchObject({
       violations: [],
@@ -31,7 +31,7 @@ test.each(BEHAVIOURS.filter(name => name !== 'good'))(
 test.each([
   ['undo', 'installed'],
   ['fallback', 'good'],
-] as const)('a good system and then %s leave every machine on the %s one', (sequel, system) => {
+] as const)('after a successful rollout and %s, every machine runs the %s system', (sequel, system) => {
   expect(simulate({ seed: 1, behaviour: 'good', sequel, hosts: 3, faults: [] })).toMatchObject({
     violations: [],
     phase: 'done',
@@ -39,7 +39,7 @@ test.each([
   })
 })
 
-test('B1 holds whichever step a reset or a kill replaces', () => {
+test('boot safety (B1) holds with a reset or daemon crash at any step', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {
@@ -50,7 +50,7 @@ test('B1 holds whichever step a reset or a kill replaces', () => {
   }
 })
 
-test('B1 holds with many resets on several machines', () => {
+test('boot safety (B1) holds with many resets on several machines', () => {
   for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? 100); seed++) {
     const random = seededRandom(seed)
     const faults = Array.from(
@@ -70,7 +70,7 @@ test.each([
   ['writes-good-slot', /half written/],
   ['trusts-record', /it booted installed, and reports/],
   ['forgets-commit', /went back after the commit|rebooted/],
-] satisfies [keyof typeof PLANTED, RegExp][])('the checks catch the planted fault %s', (planted, violation) => {
+] satisfies [keyof typeof PLANTED, RegExp][])('the checker detects the injected bug %s', (planted, violation) => {
   for (const schedule of atEveryStep(planted))
     if (simulate(schedule).violations.some(text => violation.test(text))) return
   expect.fail(`nothing reports that ${PLANTED[planted]}`)

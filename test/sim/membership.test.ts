@@ -4,9 +4,9 @@ import { millis } from '../../protocol/index.ts'
 import { assemble, createWorld, type Fault, type Host, type World, type WorldOptions } from './membership/index.ts'
 import { runSchedule } from './membership/schedule.ts'
 
-// A slice of what `npm run sim:membership -- --schedules 1000` runs in full, and the situations that operators know by name.
+// A subset of `npm run sim:membership -- --schedules 1000`, plus common operational scenarios.
 
-test('no schedule of crashes, pauses, partitions, moves and restarts breaks M1, M2 or M3', () => {
+test('membership invariants hold under random crashes, pauses, partitions and address changes', () => {
   for (let seed = 1; seed <= 50; seed++) expect(runSchedule({ seed })).toEqual([])
 }, 120_000)
 
@@ -14,14 +14,14 @@ test.each([
   ['lan', lan()],
   ['wan', wan()],
 ])(
-  'nor does one with the longer waits of profile %s',
+  'membership invariants hold with the longer timeouts of the %s profile',
   (_, profile) => {
     for (let seed = 1; seed <= 10; seed++) expect(runSchedule({ seed, profile })).toEqual([])
   },
   120_000,
 )
 
-test('who has just restarted, and first hears of a member after it was pruned, ends with it pruned too', () => {
+test("a restarted node that receives a pruned member's stale record eventually prunes it too", () => {
   const world = fleet(10)
   const [witness, late, victim] = world.hosts.slice(2) as [Host, Host, Host]
   world.run(5_000)
@@ -42,43 +42,37 @@ test('who has just restarted, and first hears of a member after it was pruned, e
   expect([machine.status(victim.id), world.violations]).toEqual([undefined, []])
 })
 
-// Each check of the harness is seen to notice a daemon that is broken on purpose.
+// Each invariant check must detect an injected bug.
 test.each<[Fault, RegExp]>([
   ['epoch-not-persisted', /^M2: /],
   ['forgets-the-dead', /^M2: /],
   ['never-refutes', /^M2: /],
   ['ignores-revocations', /^M3: /],
-])('with %s something is reported', (fault, expected) => {
-  // Of the seeds that the test above finds nothing at.
+])('the checker detects the injected bug %s', (fault, expected) => {
+  // This seed passes without the injected bug.
   expect(runSchedule({ seed: 1, fault }).some(sentence => expected.test(sentence))).toBe(true)
 })
 
-test.each([10, 60])(
-  'with %i members that ignore dismissals there is no one view, and that is reported as M1',
-  nodes => {
-    const world = fleet(nodes, { fault: 'ignores-dismissals', vitals: 'never' })
-    const [victim] = world.hosts.slice(5) as [Host]
-    world.crash(victim)
-    world.until('failed', everywhere(world, victim, 'failed'), 60_000)
-    world.dismiss(world.hosts[2]!, victim, false)
-    expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
-  },
-)
+test.each([10, 60])('the checker detects diverging views among %i members if some ignore force-leave', nodes => {
+  const world = fleet(nodes, { fault: 'ignores-dismissals', vitals: 'never' })
+  const [victim] = world.hosts.slice(5) as [Host]
+  world.crash(victim)
+  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+  world.dismiss(world.hosts[2]!, victim, false)
+  expect(() => agree(world)).toThrow(/seed 1: not of one view after/)
+})
 
-test.each([10, 60])(
-  'with %i members that believe forgeries one that was pruned comes back, and that is reported as M3',
-  nodes => {
-    const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
-    const [victim] = world.hosts.slice(5) as [Host]
-    world.crash(victim)
-    world.until('failed', everywhere(world, victim, 'failed'), 60_000)
-    world.dismiss(world.hosts[2]!, victim, true)
-    world.run(30_000)
-    expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
-  },
-)
+test.each([10, 60])('the checker detects a resurrected pruned member if %i members accept forged records', nodes => {
+  const world = fleet(nodes, { fault: 'believes-forgeries', vitals: 'never' })
+  const [victim] = world.hosts.slice(5) as [Host]
+  world.crash(victim)
+  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+  world.dismiss(world.hosts[2]!, victim, true)
+  world.run(30_000)
+  expect(world.violations.some(sentence => sentence.startsWith('M3: '))).toBe(true)
+})
 
-test('with a fleet that forgets the dead a healed partition stays apart, and that is reported as M1', () => {
+test('the checker detects a lasting split if nodes never redial failed members', () => {
   const world = fleet(10, { fault: 'forgets-the-dead' })
   split(world)
   world.heal()
@@ -101,7 +95,7 @@ const statuses = (world: World, of: Host): (string | undefined)[] =>
     .map(host => world.view(host, of)?.status)
 const everywhere = (world: World, of: Host, status: string | undefined) => (): boolean =>
   statuses(world, of).every(seen => seen === status)
-/** Half and half, until each half holds the other for failed. */
+/** Partitions the fleet in half and waits until each half marks the other as failed. */
 const split = (world: World): void => {
   const half = world.hosts.length / 2
   const sides = [world.hosts.slice(0, half), world.hosts.slice(half)] as const
@@ -111,7 +105,7 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('when a partition heals, nobody is failed on its own side by what the other one said of it', () => {
+test('after a partition heals, stale gossip does not make nodes fail members of their own side', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const wronged: string[] = []
     let healed = false
@@ -133,7 +127,7 @@ test('when a partition heals, nobody is failed on its own side by what the other
   }
 })
 
-test('a killed process is failed at everybody, and at nobody once it is back', () => {
+test('all members mark a killed node as failed, and as alive after it restarts', () => {
   const world = fleet(20)
   const [victim] = world.hosts.slice(7) as [Host]
   world.crash(victim)
@@ -143,10 +137,10 @@ test('a killed process is failed at everybody, and at nobody once it is back', (
   expect(world.violations).toEqual([])
 })
 
-test.each([3, 5, 20])('a host whose power is cut is failed at everybody within seconds, in a fleet of %i', nodes => {
+test.each([3, 5, 20])('all members detect a powered-off host within three seconds in a fleet of %i', nodes => {
   for (let seed = 1; seed <= 5; seed++) {
     const world = fleet(nodes, { seed })
-    // Its observers have to have seen its host answer.
+    // Its observers must first see the host respond.
     world.run(5_000)
     const [victim] = world.hosts.slice(1 + (seed % (nodes - 1))) as [Host]
     world.powerOff(victim)
@@ -155,7 +149,7 @@ test.each([3, 5, 20])('a host whose power is cut is failed at everybody within s
   }
 })
 
-test('where a quarter of a fleet loses power together, those whose observers went with them are found as soon', () => {
+test('detects every failure within six seconds when a quarter of the fleet loses power', () => {
   const world = createWorld({ seed: 1, nodes: 200, profile: lan(), vitals: 'never' })
   world.startTogether()
   world.run(8_000)
@@ -165,7 +159,7 @@ test('where a quarter of a fleet loses power together, those whose observers wen
   expect(world.running().every(({ process }) => dark.every(host => process!.failed.has(host)))).toBe(true)
 })
 
-test('a process that stands still for ten seconds on a host that answers is failed at nobody', () => {
+test('does not mark a process as failed during a ten-second pause if its host responds', () => {
   const world = fleet(20)
   const [sleeper] = world.hosts.slice(7) as [Host]
   world.run(5_000)
@@ -177,7 +171,7 @@ test('a process that stands still for ten seconds on a host that answers is fail
   agree(world)
 })
 
-test('with a fifth of all packets lost nobody is failed at anybody in ten minutes', () => {
+test('marks no member as failed in ten minutes of 20% packet loss', () => {
   const world = fleet(20, { loss: 0.2 })
   for (let seconds = 0; seconds < 600; seconds++) {
     world.run(1_000)
@@ -185,13 +179,13 @@ test('with a fifth of all packets lost nobody is failed at anybody in ten minute
   }
 }, 60_000)
 
-test('with three packets of ten lost a fleet is told of few suspicions, and still finds a host that is gone', () => {
+test('gossips few suspicions at 30% packet loss, and still detects a dead host', () => {
   const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
   world.startTogether()
   world.run(15_000)
   const before = world.sent.statements
   world.run(20_000)
-  // One false suspicion a second and its refutation are aimed at.
+  // The target rate is one false suspicion and one refutation per second.
   expect((world.sent.statements - before) / 20).toBeLessThan(4)
   const victim = world.hosts[7]!
   world.powerOff(victim)
@@ -199,7 +193,7 @@ test('with three packets of ten lost a fleet is told of few suspicions, and stil
   expect(world.violations).toEqual([])
 }, 60_000)
 
-test('a process that stands still for seconds is failed at nobody in the end, and takes nobody for failed itself', () => {
+test('views converge after a four-second process pause, with every member alive', () => {
   const world = fleet(20)
   const [sleeper] = world.hosts.slice(7) as [Host]
   world.pause(sleeper, 4_000)
@@ -218,7 +212,7 @@ test('a partition that has lasted for hours heals by itself', () => {
   expect(world.violations).toEqual([])
 }, 60_000)
 
-test('a restart of everything at once ends in one view', () => {
+test('views converge after all nodes restart at once', () => {
   const world = fleet(20)
   for (const host of world.hosts) world.crash(host)
   world.run(5_000)
@@ -227,7 +221,7 @@ test('a restart of everything at once ends in one view', () => {
   expect(world.violations).toEqual([])
 })
 
-test('one that is restarted while every peer is down finds them when they come back', () => {
+test('a node that restarts while all peers are down rejoins when they return', () => {
   const world = fleet(8)
   for (const host of world.hosts) world.crash(host)
   world.start(world.hosts[3]!)
@@ -237,7 +231,7 @@ test('one that is restarted while every peer is down finds them when they come b
   expect(world.violations).toEqual([])
 })
 
-test('a host that comes back with a new address is found there', () => {
+test('all members learn the new address of a restarted host', () => {
   const world = fleet(12)
   const [mover] = world.hosts.slice(5) as [Host]
   world.crash(mover)
@@ -251,7 +245,7 @@ test('a host that comes back with a new address is found there', () => {
   expect(world.violations).toEqual([])
 })
 
-test('who left is left, to those too who were away meanwhile', () => {
+test('a node that was down during a graceful leave learns that the member has left', () => {
   const world = fleet(10)
   const [leaver, absent] = world.hosts.slice(4) as [Host, Host]
   world.crash(absent)
@@ -264,7 +258,7 @@ test('who left is left, to those too who were away meanwhile', () => {
   expect(world.violations).toEqual([])
 })
 
-test('who was revoked stays out, though somebody comes back who knew it as a member', () => {
+test('a revoked member stays removed when a node that missed the revocation returns', () => {
   const world = fleet(10)
   const [outcast, absent] = world.hosts.slice(4) as [Host, Host]
   world.crash(absent)
@@ -282,7 +276,7 @@ test('who was revoked stays out, though somebody comes back who knew it as a mem
 })
 
 test.each([false, true])(
-  'one that was killed and dismissed is left at everybody, and alive again once it is back (prune: %s)',
+  'force-leave of a failed node reaches all members, and the node can rejoin (prune: %s)',
   prune => {
     const world = fleet(12)
     const [victim, absent] = world.hosts.slice(5) as [Host, Host]
@@ -291,7 +285,7 @@ test.each([false, true])(
     world.crash(absent)
     world.dismiss(world.hosts[2]!, victim, prune)
     world.until('dismissed', everywhere(world, victim, prune ? undefined : 'left'), 10_000)
-    // Somebody who knew it as a member, and was not there, learns it.
+    // A node that was down during the force-leave learns of it too.
     world.start(absent)
     agree(world)
     expect(statuses(world, victim)).toEqual(world.running().map(() => (prune ? undefined : 'left')))
@@ -302,7 +296,7 @@ test.each([false, true])(
   },
 )
 
-test('a dismissal of one that lives takes nobody out, and one of a later failure has to be said anew', () => {
+test('force-leave of a live member has no effect, even if that member fails later', () => {
   const world = fleet(10)
   const [liar, subject] = world.hosts.slice(4) as [Host, Host]
   for (let i = 0; i < 30; i++) {
@@ -318,7 +312,7 @@ test('a dismissal of one that lives takes nobody out, and one of a later failure
   expect(world.violations).toEqual([])
 })
 
-test('two halves that gave each other up find together again when they can', () => {
+test('a partition heals even after each side has force-left the other', () => {
   const world = fleet(10)
   split(world)
   for (const [by, others] of [
@@ -333,7 +327,7 @@ test('two halves that gave each other up find together again when they can', () 
   expect(world.violations).toEqual([])
 }, 60_000)
 
-test('an intermittent member is away and never failed, and alive again when it returns', () => {
+test('an offline intermittent member is marked away, never failed, and alive on its return', () => {
   const world = fleet(10, { intermittent: 2 })
   const device = world.hosts.at(-1)!
   world.powerOff(device)

@@ -3,22 +3,22 @@ import { type Millis, millis, seededRandom } from '../../protocol/index.ts'
 import { type CongestionControl, createCongestionControl } from '../../rollout/index.ts'
 
 /*
- * One link, behind it senders that send what they may at once, in virtual time: bytes wait in front of it in the order in which they
- * come, as in the queue of a router. A shaper lets a burst pass at once after a rest, as tc-tbf(8) does.
+ * Simulates one bottleneck link with a FIFO queue in virtual time. Senders use their credit immediately. A shaper
+ * allows a burst after an idle period, like tc-tbf(8).
  */
 interface Link {
-  /** Bytes a millisecond. */
+  /** Bytes per millisecond. */
   readonly rate: number
-  /** There and back, milliseconds. */
+  /** Milliseconds. */
   readonly roundTrip: number
   /** Bytes. */
   readonly burst: number
 }
 
 interface Run {
-  /** When all was there. Milliseconds. */
+  /** The total transfer time in milliseconds. */
   readonly took: number
-  /** The longest that a byte waited in front of the link once a fifth had passed. Milliseconds. */
+  /** The maximum queueing delay after the first fifth of the transfer, in milliseconds. */
   readonly longest: number
   readonly free: boolean
 }
@@ -26,8 +26,8 @@ interface Run {
 const CHUNK = 80_000
 
 /**
- * Brings in `total` bytes from four senders, chunk by chunk; `mute` of them have accepted a request and never answer. Chunks come packed to
- * `packed` of what they were asked for as; who has sent one is asked for nothing for a second.
+ * Downloads `total` bytes in chunks from four senders, of which `mute` accept a request and never answer. `packed` is
+ * the compression ratio. A sender gets no request for a second after it has sent a compressed chunk.
  */
 function run(
   pace: CongestionControl<number>,
@@ -64,7 +64,7 @@ function run(
     allowed: 0,
   }))
 
-  /** Packet by packet into the queue. */
+  /** Enqueues the bytes as packets. */
   const send = (sender: (typeof senders)[number], bytes: number): void => {
     const sent = Math.min(bytes, sender.unsent)
     sender.unsent -= sent
@@ -121,7 +121,7 @@ function run(
   return { took: now, longest, free: pace.free(clock()) }
 }
 
-/** As without a pace: who is asked sends. */
+/** Disables congestion control: senders reply without waiting for credit. */
 const heedless = (): CongestionControl<number> => ({
   ...createCongestionControl<number>(),
   free: () => true,
@@ -134,14 +134,14 @@ test.each([
   ['10 KB/s', { rate: 10, roundTrip: 2, burst: 0 }],
   ['50 KB/s over a satellite', { rate: 50, roundTrip: 600, burst: 0 }],
   ['100 KB/s', { rate: 100, roundTrip: 40, burst: 32_768 }],
-])('a link of %s is full, and what waits in front of it waits for less than a second', (_, link) => {
+])('saturates a link of %s with at most one second of queueing delay', (_, link) => {
   const total = link.rate * 60_000
   const { took, longest } = run(createCongestionControl(), link, total)
   expect(took).toBeLessThanOrEqual((1.1 * total) / link.rate)
   expect(longest).toBeLessThanOrEqual(1_000)
 })
 
-test('without a pace probes would wait behind chunks for half a minute there', () => {
+test('without congestion control, queueing delay on a slow link exceeds 20 seconds', () => {
   expect(run(heedless(), SLOW, 600_000).longest).toBeGreaterThan(20_000)
 })
 
@@ -149,25 +149,25 @@ test.each([
   ['32 Mbit/s', { rate: 4_000, roundTrip: 2, burst: 0 }],
   ['a gigabit', { rate: 125_000, roundTrip: 1, burst: 0 }],
   ['a gigabit over an ocean', { rate: 125_000, roundTrip: 150, burst: 0 }],
-])('a link of %s is found to be fast before a mebibyte has come', (_, link) => {
+])('classifies a link of %s as fast within the first MiB', (_, link) => {
   const { took, free } = run(createCongestionControl(), link, 2 ** 20)
   expect(free).toBe(true)
   expect(took).toBeLessThanOrEqual(2 ** 20 / link.rate + 16 * link.roundTrip + 50)
 })
 
-test('a sender that never sends what it may costs a slow link some seconds, and not more each time', () => {
+test('an unresponsive sender delays a slow download by at most five seconds', () => {
   const total = 600_000
   expect(run(createCongestionControl(), SLOW, total, { mute: 1 }).took).toBeLessThanOrEqual(total / SLOW.rate + 5_000)
 })
 
-test('chunks that come packed leave nothing of a slow link unused', () => {
+test('saturates a slow link with compressed chunks', () => {
   const total = 600_000
   const { took, longest } = run(createCongestionControl(), SLOW, total, { packed: 0.1 })
   expect(took).toBeLessThanOrEqual((1.15 * total) / SLOW.rate)
   expect(longest).toBeLessThanOrEqual(1_000)
 })
 
-test('a link that was fast and is slow now is found out', () => {
+test('detects that a fast link has become slow', () => {
   const pace = createCongestionControl<number>()
   run(pace, { rate: 125_000, roundTrip: 1, burst: 0 }, 2 ** 20)
   let now = 60_000
@@ -182,11 +182,11 @@ test.each([
   ['five at 100 KB/s', [100, 100, 100, 100, 100]],
   ['one at 10 KB/s beside one at 100', [10, 100]],
   ['three at 5 KB/s beside one at 300', [5, 5, 5, 300]],
-])('senders that are slow themselves add up: %s', (_, rates) => {
+])('combines the bandwidth of slow senders: %s', (_, rates) => {
   const pace = createCongestionControl<number>()
   const senders = rates.map((rate, id) => ({ id, rate, allowed: 0 }))
   let came = 0
-  // Each sends what it may at its rate, over a link that carries much more.
+  // Each sender uses its credit at its own rate. The link is not the bottleneck.
   for (let now = 0; now < 10_000; now += 10) {
     for (const sender of senders) {
       const bytes = Math.min(sender.allowed, 10 * sender.rate)
@@ -204,7 +204,7 @@ test.each([
 test.each([
   [700, false],
   [2_000, true],
-])('a link of %i KB/s is believed early, and after four seconds only if it is fast', (rate, isFast) => {
+])('provisionally treats a link of %i KB/s as fast, and reassesses it after four seconds', (rate, isFast) => {
   const pace = createCongestionControl<number>()
   const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 300_000)
   expect(free).toBe(true)
@@ -212,6 +212,6 @@ test.each([
   expect(pace.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
 })
 
-test('the burst of a shaper does not make a link of 250 KB/s pass for a fast one', () => {
+test("does not classify a 250 KB/s link as fast because of a traffic shaper's burst", () => {
   expect(run(createCongestionControl(), { rate: 250, roundTrip: 2, burst: 32_768 }, 2 ** 22).free).toBe(false)
 })

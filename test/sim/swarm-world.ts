@@ -3,9 +3,9 @@ import { type ChunkRef, type Digest, millis, type NodeId, seededRandom } from '.
 import { createSuperSeeder, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
 
 /*
- * One image from one seed to many receivers, in virtual time: the swarm machine of each, with links that carry `rate` each way.
- * A sender gives its peers a run of chunks by turns, as TCP shares a link; a run takes its time on the sender's link and on the receiver's,
- * both at once. Left out: headers, loss, and whatever a processor needs.
+ * Simulates distributing an image from one seed, with real swarm machines in virtual time. A sender serves batches of
+ * chunks round-robin, as TCP shares a link. A batch occupies the sender's and the receiver's link at the same time.
+ * Headers, packet loss and CPU time are not modelled.
  */
 
 export interface SwarmWorldInit {
@@ -14,36 +14,36 @@ export interface SwarmWorldInit {
   readonly chunks: readonly ChunkRef[]
   /** Bytes per millisecond, each way. */
   readonly rate: number
-  /** The seed's, where its link is another. */
+  /** Overrides `rate` for the seed. */
   readonly seedRate?: number
-  /** The last receiver's, likewise. */
+  /** Overrides `rate` for the last receiver. */
   readonly lastRate?: number
   /** One way, milliseconds. */
   readonly latency: number
-  /** New chunks are told of together this often, milliseconds: daemon/images/transfer/have-messages.ts. */
+  /** Milliseconds between announcements of new chunks, as in daemon/images/transfer/have-messages.ts. */
   readonly tellEvery: number
-  /** So many more say that they want the image, and ask nobody for anything. */
+  /** The number of extra peers that announce interest but never request a chunk. */
   readonly idlers?: number
-  /** The zone of a peer, by its number; the seed is 0. All are of one where it is left out. */
+  /** Maps a peer's index to its zone; the seed is peer 0. By default there is one zone. */
   readonly zoneOf?: (peer: number) => number
   /** Whether a peer's zone is behind NAT. */
   readonly isBehindNat?: (peer: number) => boolean
-  /** Whether a receiver is connected to a peer; each is to all where it is left out. */
+  /** Whether a receiver is connected to a peer. The default is a full mesh. */
   readonly sees?: (receiver: number, peer: number) => boolean
-  /** False: senders know nothing of first copies, as older daemons. */
+  /** False disables super-seeding, as in older daemons. */
   readonly handouts?: boolean
 }
 
 export interface SwarmResult {
-  /** When each receiver had everything, milliseconds, the fastest first. */
+  /** The receivers' completion times in milliseconds, in ascending order. */
   readonly finished: readonly number[]
   /** Bytes that the seed sent. */
   readonly uploaded: number
-  /** When the receivers had all of it between them, and could go on without the seed. Milliseconds. */
+  /** When the receivers collectively held every chunk, in milliseconds. */
   readonly spread: number
-  /** Bytes that arrived at somebody who had them already. */
+  /** Duplicate bytes received. */
   readonly twice: number
-  /** Messages with chunks in them, of all senders. */
+  /** The total number of messages that carried chunks. */
   readonly runs: number
   /** Bytes that came into each zone from others. */
   readonly crossed: ReadonlyMap<number, number>
@@ -53,7 +53,7 @@ interface Peer {
   readonly id: NodeId
   readonly swarm: Swarm | undefined
   readonly has: Uint8Array
-  /** What each other one has asked for and not been given. */
+  /** Outstanding chunk requests, by peer. */
   readonly waiting: Map<number, Set<number>>
   turn: number
   sending: boolean
@@ -90,7 +90,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     const there = agenda.get(when)
     if (there !== undefined) return void there.push(what)
     agenda.set(when, [what])
-    // A binary heap would be faster and longer; few hundred entries are in it.
+    // A sorted array is simpler than a heap, and fast enough for a few hundred entries.
     let low = 0
     let high = times.length
     while (low < high) {
@@ -248,7 +248,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
   }
 }
 
-/** Chunks with lengths as the chunker's: a minimum, and an exponential tail that is cut off. */
+/** Chunks with the chunker's length distribution: a minimum plus a truncated exponential tail. */
 export function someChunks(seed: number, total: number): ChunkRef[] {
   const random = seededRandom(seed)
   const chunks: ChunkRef[] = []

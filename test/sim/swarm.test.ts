@@ -9,7 +9,7 @@ test.each([
   { receivers: 8, mib: 64 },
   { receivers: 16, mib: 32 },
 ])(
-  '$mib MiB reach $receivers receivers in little more than the physical limit, and the seed sends little more than once',
+  'distributes $mib MiB to $receivers receivers in near-optimal time, seeding about one copy',
   ({ receivers, mib }) => {
     const size = mib * 2 ** 20
     const chunks = someChunks(receivers, size)
@@ -33,15 +33,15 @@ test.each([
 
 test.each([
   ['in one zone', () => 0],
-  ['behind the border of a zone', (peer: number) => Math.sign(peer)],
-])('chunks stay together from hop to hop %s: three or more travel in one message', (_, zoneOf) => {
+  ['across a zone boundary', (peer: number) => Math.sign(peer)],
+])('messages average at least three chunks %s', (_, zoneOf) => {
   const chunks = someChunks(1, 64 * 2 ** 20)
   const { runs } = runSwarm({ seed: 1, receivers: 8, chunks, rate: RATE, latency: 1, tellEvery: 100, zoneOf })
   expect((8 * chunks.length) / runs).toBeGreaterThanOrEqual(3)
 })
 
 test.each([250, 1_000])(
-  'receivers whose links carry %i kB/s have all of it between them long before one of them has: a fast seed may go',
+  'receivers at %i kB/s collectively hold every chunk well before the first one finishes',
   rate => {
     const size = 8 * 2 ** 20
     for (const seed of [1, 2, 3]) {
@@ -54,19 +54,19 @@ test.each([250, 1_000])(
   },
 )
 
-test('a receiver behind a slow link holds up nobody, whatever it has already', () => {
+test('a receiver on a 40 times slower link at most doubles the download time of the others', () => {
   const size = 32 * 2 ** 20
   for (const seed of [1, 2, 3]) {
     const { finished } = runSwarm({
       ...{ seed, receivers: 4, chunks: someChunks(4, size), rate: RATE, lastRate: RATE / 40 },
       ...{ latency: 1, tellEvery: 100 },
     })
-    // Twice as long, and not forty times: what it holds and has asked for is brought by others.
+    // Other peers supply the chunks that the slow receiver holds or has requested.
     expect((finished[2]! / size) * RATE).toBeLessThanOrEqual(2)
   }
 })
 
-test('nobody waits for what a receiver that gets nothing was to bring in', () => {
+test('idle receivers do not delay other downloads', () => {
   const size = 32 * 2 ** 20
   for (const seed of [1, 2, 3]) {
     const { finished } = runSwarm({
@@ -77,11 +77,11 @@ test('nobody waits for what a receiver that gets nothing was to bring in', () =>
   }
 })
 
-test('into each zone comes little more than one copy, however many there want it, and no zone waits for its gateways for ever', () => {
+test('transfers about one copy into each zone, and every receiver finishes', () => {
   for (const seed of [1, 2, 3]) {
     const size = 16 * 2 ** 20
     const chunks = someChunks(seed, size)
-    // The seed stands in a zone of its own; six receivers in each of two others.
+    // The seed has its own zone, and two other zones have six receivers each.
     const zoneOf = (peer: number): number => (peer === 0 ? 0 : 1 + (peer % 2))
     const { finished, crossed } = runSwarm({
       seed,
@@ -115,19 +115,19 @@ test('a seed behind NAT sends about one copy, because other sites fetch from the
   }
 })
 
-describe('receivers that each see the seed and six of 23 others', () => {
+describe('a partial mesh of 24 receivers with six neighbours each', () => {
   const size = 32 * 2 ** 20
   const world = {
     ...{ seed: 1, receivers: 24, chunks: someChunks(1, size), rate: RATE, latency: 1, tellEvery: 100 },
     sees: (receiver: number, peer: number) => peer === 0 || [1, 4, 10, 14, 20, 23].includes(Math.abs(receiver - peer)),
   }
-  test('have all of it between them when the seed has sent it once', () => {
+  test('receivers collectively hold every chunk after the seed uploads about one copy', () => {
     const { spread, finished, uploaded } = runSwarm(world)
     expect((spread / size) * RATE).toBeLessThanOrEqual(1.1)
     expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(1.3)
     expect(uploaded / size).toBeLessThanOrEqual(1.3)
   })
-  test('wait longer for a seed that does not say what it has given to others, and get all of it', () => {
+  test('downloads are slower but still finish without super-seeding', () => {
     const { spread, finished } = runSwarm({ ...world, handouts: false })
     expect((spread / size) * RATE).toBeGreaterThan(1.1)
     expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(2)

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createWheel } from './wheel.ts'
 
-test('events come in order of time, those of one millisecond as they were added, however far ahead they were put', () => {
+test('runs events in time order, for both short and long delays', () => {
   const delay = fc.oneof(fc.integer({ min: 0, max: 20 }), fc.integer({ min: 0, max: 100_000 }))
   fc.assert(
     fc.property(fc.array(fc.tuple(delay, fc.array(delay, { maxLength: 3 })), { maxLength: 40 }), plan => {

@@ -1,24 +1,24 @@
 import { createAgenda } from './heap.ts'
 
-/** How far ahead the wheel reaches, milliseconds: nearly all that a membership machine waits for is nearer. A power of two. */
+/** The wheel's horizon in milliseconds, a power of two. It covers nearly all membership timers. */
 const SPAN = 16_384
 
 export interface Wheel {
   add(at: number, run: () => void): void
-  /** The next event that is due by then, taken out. What is added later may still come before it. */
+  /** Removes and returns the next event that is due by `until`. */
   next(until: number): { readonly at: number; readonly run: () => void } | undefined
 }
 
 /**
- * A queue of events by virtual time, for very many of them: one list for each millisecond ahead, so that adding and taking
- * cost the same however long the queue is. What lies further ahead than the wheel reaches waits in a heap. Times are rounded
- * up to whole milliseconds, as timers are; events of one millisecond come in the order in which they were added, those from the heap first.
+ * A timing wheel with one list per virtual millisecond, for constant-time insertion and removal. Events beyond its
+ * horizon wait in a heap. Times are rounded up to whole milliseconds. Events of the same millisecond run in insertion
+ * order, those from the heap first.
  */
 export function createWheel(start: number): Wheel {
   const slots: (() => void)[][] = Array.from({ length: SPAN }, () => [])
   const far = createAgenda()
   let now = start
-  /** Where we are in the list of this millisecond. */
+  /** The position in the current millisecond's list. */
   let taken = 0
   let near = 0
 
@@ -32,13 +32,13 @@ export function createWheel(start: number): Wheel {
     near += 1
     slots[at % SPAN]!.push(run)
   }
-  /** Turns until something is due, or until that time. */
+  /** Advances until an event is due or `until` is reached. */
   const find = (until: number): boolean => {
     while (taken >= slots[now % SPAN]!.length) {
       if (near === 0) {
         const at = far.peek()
         if (at === undefined || at > until) return false
-        // Nothing is due before: straight to where the wheel shows it.
+        // Nothing is due earlier, so skip ahead to where the next event enters the wheel.
         slots[now % SPAN] = []
         now = at - 1
       }

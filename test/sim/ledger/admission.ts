@@ -4,7 +4,7 @@ import { AUTHORITY } from './fleet.ts'
 import type { Host, World } from './types.ts'
 import { seesAlive } from './world.ts'
 
-// Tells the real rules of rollout/ledger/authorize.ts what a voter knows, as daemon/ledger/askers.ts does.
+// Runs the real rules of rollout/ledger/authorize.ts on a voter's state, as daemon/ledger/askers.ts does.
 
 /** Orders are the same objects in every schedule, so each signature is verified once. */
 const opened = new WeakMap<Uint8Array, Statement<Order> | string>()

@@ -6,7 +6,7 @@ import { believedBy, seesAlive, useVotersOf } from './world.ts'
 
 // How hosts learn who the voters are when one member lies, as in daemon/ledger/{group-ledger,news}.ts.
 
-/** A host takes a value for committed. */
+/** Makes a host treat a value as committed. */
 export function adopt(world: World, host: Host, value: LedgerValue): void {
   world.steering.believed(value, 'committed')
   useVotersOf(host, value)

@@ -66,7 +66,7 @@ const policy = sign(
 )
 export const AUTHORITY = authorityFrom([policy.bytes])
 
-/** What differs between the plans of schedules. */
+/** The plan fields that vary between schedules. */
 export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy'> {
   readonly hosts: number
   readonly k: number
@@ -105,7 +105,7 @@ const bodyOf = ({ hosts, k, notAfter, group, reason, minHealthy = 100, ...rest }
 
 const MAX_CACHED_PLANS = 20_000
 const signed = new Map<string, Statement<Plan>>()
-/** A plan by both operators, or by whoever else is named. */
+/** A plan signed by both operators, unless `by` names another signer. */
 export function planOf(shape: Shape, by: 'operators' | 'one-operator' | 'stranger' = 'operators'): Statement<Plan> {
   const name = JSON.stringify([shape, by])
   let plan = signed.get(name)

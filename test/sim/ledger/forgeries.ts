@@ -4,7 +4,7 @@ import { hasApps, type Rollout, rolloutsOf } from './checks/read.ts'
 import { orderOf, V2 } from './fleet.ts'
 import type { World } from './types.ts'
 
-// What the rogue makes up. It knows the newest value and every signed order, but no key except its own.
+// The rogue's forged messages. It knows the newest value and every signed order, but only its own key.
 
 const VERBS = ['pause', 'resume', 'promote', 'abort', 'undo'] as const
 

@@ -172,7 +172,7 @@ function submitPlans(world: World): void {
     )
 }
 
-/** With churn: no host is still on its way out or back, and no app waits for an operator. */
+/** With churn: no host is still leaving or returning, and no app waits for an operator. */
 function isAtRest({ neglected, all, now }: World): boolean {
   const isSettled = (host: Host): boolean =>
     host.gone || (host.alive && Math.max(host.pausedUntil, host.offlineUntil) <= now && host.member.state === 'member')

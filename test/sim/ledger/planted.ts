@@ -18,7 +18,7 @@ export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Pl
   return plan
 }
 
-/** The plan as a host is told of it. */
+/** The plan as a host receives it. */
 export function asHeard(world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
   const { broken } = world
   if (broken === 'pre-deploy-ignored') return plan && asJudged(world, plan)
@@ -29,7 +29,7 @@ export function asHeard(world: World, plan: Statement<Plan> | undefined): Statem
 export const waitsForOtherApp = ({ broken }: World, { heard }: Host): boolean =>
   broken === 'pause-shared' && heard !== undefined && rolloutsOf(heard).some(({ phase }) => phase === 'paused')
 
-/** A permit that a host gives to itself; undefined where it asks the register as it should. */
+/** A permit that a faulty host grants itself, or undefined if it uses the ledger. */
 export function ownPermit(world: World, host: Host, layer: Layer): Permit | undefined {
   const heard = world.broken && host.heard && rolloutOf(host.heard, layer.name)
   if (heard === undefined) return undefined
@@ -46,7 +46,7 @@ export function ownPermit(world: World, host: Host, layer: Layer): Permit | unde
   }
 }
 
-/** Habitat's rule: the one before me, among those that I believe to be alive, runs the new image. */
+/** Habitat's rule: a host updates once the previous live host in the roster runs the new image. */
 function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): boolean {
   if (plan === undefined) return false
   const { roster, image } = plan.body
@@ -55,7 +55,7 @@ function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): bo
   return previous === undefined || world.hosts.get(previous)!.layers.some(({ current }) => current === image)
 }
 
-/** A member that cannot be reached is soon held to be dead. */
+/** An unreachable member counts as dead. */
 function believesAlive(world: World, host: Host, node: NodeId): boolean {
   const other = world.hosts.get(node)
   return other?.alive === true && other.pausedUntil <= world.now && world.reaches(node, host.node)

@@ -181,7 +181,7 @@ export function serve(
     if (action !== undefined && action?.type !== 'batch') proposeFor(world, from, voter, action, () => undefined)
   }
   if (request.type === 'install' || voter.memory?.first.epoch === request.epoch) return decide(false)
-  // A read applies a recovery that the voter has received.
+  // A read applies any recovery that the voter has received.
   answerOnceCaughtUp(world, voter, { type: 'read', group: request.group, epoch: request.epoch }, own =>
     own.type === 'moved' ? reply(own) : decide(false),
   )
@@ -309,7 +309,7 @@ function runProposer(
       }
     }
   }
-  // With churn the voters may be gone for good, and the next proposal must get its turn to find the new ones.
+  // With churn the voters may be gone permanently. Time out so that the next proposal can find the new ones.
   if (world.schedule.churn !== undefined) world.at(host, CHANGE_TIMEOUT_MS, () => over || fail('timed out'))
   input({ type: 'begin' })
 }

@@ -3,16 +3,16 @@ import { draftRecovery, type LedgerValue, recovered } from '../../../rollout/ind
 import { hear } from './hosts.ts'
 import type { Host, World } from './types.ts'
 
-// A majority of the voters is lost for good, and an operator recovers the ledger from what those who are left know.
+// A majority of the voters is lost permanently, and an operator recovers the ledger from the survivors.
 
 const majority = (count: number): number => (count >> 1) + 1
 const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
   a.epoch > b.epoch || (a.epoch === b.epoch && a.version > b.version)
 
-/** So many of the voters are lost for good, with their disks, that the others are no majority. */
+/** Destroys enough voters and their disks to lose the quorum. */
 export function loseMajority(world: World): void {
   const { voters, successors } = world.watch.newest()
-  // In the middle of a change it is not for one set alone to be lost.
+  // Skip this during a voter change, when there are two voter sets.
   if (successors !== null || !world.faulty) return
   const there = voters.filter(node => world.hosts.get(node)!.gone === false)
   const doomed = world.random.shuffle(there).slice(0, there.length - majority(voters.length) + 1)
@@ -31,10 +31,10 @@ export function loseMajority(world: World): void {
   world.agenda.add(world.now + 200 + world.random.int(4_000), () => recover(world, new Set(lost)))
 }
 
-/** An operator at some host gathers what the others know, signs, and all hear of it sooner or later. */
+/** An operator collects the survivors' state and signs a recovery, which eventually reaches every host. */
 function recover(world: World, lost: ReadonlySet<Host['node']>): void {
   const { random, all, watch, tally } = world
-  // Who is gone and was no voter is known as a member that is down.
+  // A lost non-voter is still listed as a failed member.
   const left = all.filter(host => !lost.has(host.node))
   const asked = left.filter(host => !host.gone && host.alive && host.pausedUntil <= world.now)
   if (asked.length === 0) return world.agenda.add(world.now + 500, () => recover(world, lost))
@@ -64,7 +64,7 @@ function recover(world: World, lost: ReadonlySet<Host['node']>): void {
   for (const host of left) tell(world, host, first)
 }
 
-/** Passed on from member to member, and compared from time to time: it comes to everybody in the end. */
+/** Delivers the recovery eventually, as gossip and anti-entropy do. */
 function tell(world: World, host: Host, first: LedgerValue): void {
   world.agenda.add(world.now + world.random.int(3_000), () => {
     if (host.gone) return

@@ -5,7 +5,7 @@ import { proposeFor, serve } from './proposals.ts'
 import type { World } from './types.ts'
 import { believedBy } from './world.ts'
 
-// A member that is no voter sends any ledger message that it likes. claims.ts has its answers about the voters.
+// A compromised non-voter sends arbitrary ledger messages. claims.ts has its false claims about the voters.
 
 const MEAN_PAUSE_MS = 200
 const group = 'web'

@@ -24,7 +24,7 @@ export interface Churn {
 
 export type RarePause = 'pause-after-grant' | 'pause-in-reread' | 'pause-after-offers'
 
-/** What a seed draws before anything happens. */
+/** The parameters of a run, derived from its seed. */
 export interface Schedule {
   readonly voters: number
   readonly hosts: number
@@ -33,7 +33,7 @@ export interface Schedule {
   readonly apps: readonly AppSpec[]
   /** How many hosts the policy allows to hold permits. */
   readonly cap: number | undefined
-  /** From when no host is too old for the per-app format. May be infinite. */
+  /** When all hosts support the per-app format. May be infinite. */
   readonly upgradedAt: number
   readonly canary: number
   readonly maxFailed: number
@@ -43,13 +43,13 @@ export interface Schedule {
   readonly firstEver: boolean
   /** When the first plan expires, in milliseconds from the beginning; undefined: not before the end. */
   readonly notAfter: number | undefined
-  /** One host may be lost for good. */
+  /** One host may be lost permanently. */
   readonly losesOne: boolean
-  /** A majority of the voters may be lost for good, and the ledger recovered. */
+  /** A majority of the voters may be lost permanently, and the ledger recovered. */
   readonly losesMajority: boolean
   /** Operators drain hosts while there are faults. */
   readonly drains: boolean
-  /** Wall clocks are set while there are faults. */
+  /** Wall clocks jump while there are faults. */
   readonly clocksJump: boolean
   /** Hosts forward their proposals to one voter. Otherwise to any, and the voters compete. */
   readonly delegates: boolean
@@ -129,7 +129,7 @@ export function withChurn(schedule: Schedule, random: Random): Schedule {
   return { ...schedule, hosts, k, apps, drains, churn, losesOne: false, losesMajority: false, notAfter: undefined }
 }
 
-/** Adds a compromised member and voters that lose their files. At least one other host is no voter. */
+/** Adds a compromised member and voters that lose their files. At least one other host is a non-voter. */
 export function withRogue(schedule: Schedule, wanted: number | undefined, random: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 3, 3, 3, 5][random.int(8)]!
   const rogue = { posesAsOld: random.int(2) === 0 }

@@ -3,7 +3,7 @@ import { countBits, type LedgerValue } from '../../../rollout/index.ts'
 import { appOf, hasApps, isActive, type Rollout, rolloutsOf } from './checks/read.ts'
 import type { World } from './types.ts'
 
-/** Counts what the committed values say has taken place, when `value` is found to be newer than `before`. */
+/** Counts the events between the committed values `before` and `value`. */
 export function tallyCommitted(world: World, before: LedgerValue, value: LedgerValue): void {
   const { tally, hosts } = world
   const lost = (node: string): boolean => hosts.get(node as NodeId)?.gone === true

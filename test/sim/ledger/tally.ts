@@ -153,7 +153,7 @@ export function addTally(sum: Tally, more: Readonly<Tally>): void {
   for (const kind of Object.keys(more) as EventKind[]) sum[kind] += more[kind]
 }
 
-/** A table: each kind, how often in a thousand schedules, and what it is. */
+/** Formats a table of event kinds, with their rate per 1,000 schedules and their description. */
 export function describeTally(tally: Readonly<Tally>, schedules: number): string {
   const lines = (Object.entries(EVENTS) as [EventKind, string][]).map(([kind, what]) => {
     const often = ((tally[kind] / schedules) * 1_000).toFixed(tally[kind] * 10 < schedules ? 1 : 0)

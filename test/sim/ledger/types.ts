@@ -109,7 +109,7 @@ export interface Recall {
 
 export interface Host {
   readonly recall: Recall
-  /** The value of a later epoch than `first` that it has only from other members' claims. */
+  /** An unverified value of a later epoch than `first`, as claimed by other members. */
   hearsay: LedgerValue | undefined
   readonly node: NodeId
   readonly layers: readonly Layer[]
@@ -144,11 +144,11 @@ export interface Host {
   disk: VoterState | null
   diskFreeAt: number
   silent: boolean
-  /** The ledger as it last heard of it. */
+  /** The last ledger value that it received. */
   heard: LedgerValue | undefined
   /** The first value of a recovered ledger, once the recovery is on this host's disk. */
   recovered: LedgerValue | undefined
-  /** Where this host believes the voters to be. */
+  /** The first value of the newest epoch that this host knows, which names the voters. */
   first: LedgerValue
   round: number
   busy: boolean
@@ -195,18 +195,18 @@ export interface World {
   now: number
   /** The first value after a recovery, if there was one. */
   recovery: LedgerValue | undefined
-  /** Until the last fault is over. */
+  /** True while faults are being injected. */
   faulty: boolean
-  /** Since when there has been neither fault nor order. */
+  /** The time of the last fault or order. */
   calmSince: number
   /** The app that operators neither resume nor repair until the others have settled. */
   neglected: string | undefined
-  /** What has taken place so far. */
+  /** Event counts so far. */
   readonly tally: Tally
-  /** Hosts of another side do not reach each other. */
+  /** Each host's side of the network partition. */
   sides: ReadonlyMap<NodeId, number>
   sideOf(node: NodeId): number
-  /** A host that all others hear, or that hears all others, but not both. */
+  /** A host that can only send or only receive. */
   oneWay: { readonly node: NodeId; readonly is: 'mute' | 'deafened' } | undefined
   /** Whether messages from `from` can arrive at `to`. */
   reaches(from: NodeId, to: NodeId): boolean
@@ -215,7 +215,7 @@ export interface World {
   plan(id: Digest | null): Statement<Plan> | undefined
   /** Schedules an event at a host. It waits while the host is paused, and is dropped by a restart. */
   at(host: Host, delay: number, run: () => void): void
-  /** A message: late, lost, repeated, or cut off. */
+  /** Sends a message, which may be delayed, lost, duplicated or blocked by a partition. */
   deliver(from: Host, to: Host, run: () => void): void
   latency(): number
   /** A value was found to be committed. */
@@ -234,16 +234,16 @@ export interface Watch {
   newest(): LedgerValue
   /** Records a plan that the operators submitted. No other may start. */
   meant(plan: Statement<Plan>): void
-  /** What an operator orders, and of which generation. */
+  /** Records an operator's order for a generation. */
   ordered(verb: string, generation: number): void
   wasOrdered(verb: string, generation: number): boolean
   /** Records a recovery that an operator signed. */
   recovered(first: LedgerValue): void
-  /** Somebody learned that this value is committed. */
+  /** Records that a host saw this value committed. */
   committed(value: LedgerValue, now: number): void
-  /** A host begins to change what it runs, under its permit. */
+  /** A host begins to flip under its permit. */
   flips(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined, now: number): void
-  /** A host begins to go out of service for this. */
+  /** A host begins to drain for this intent. */
   drains(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined): void
   /** After every event. */
   look(world: World): void
@@ -330,7 +330,7 @@ export interface LeaveCheck {
   hasNobodyToTry(rollout: Rollout, plan: Plan): boolean
 }
 
-/** S2: a member that is no voter changes the ledger only for itself, or by an order that an operator signed. */
+/** S2: a non-voter changes the ledger only for itself, or by an order that an operator signed. */
 export interface SteeringCheck {
   /** Marks a value that the rogue made up. */
   forged(value: LedgerValue): LedgerValue
@@ -338,7 +338,7 @@ export interface SteeringCheck {
   proposedForRogue(action: LedgerAction): LedgerAction
   /** A voter's state has changed, by this request if there was one. */
   stored(state: VoterState, request?: VoterRequest): void
-  /** A host takes a value for committed, or asks the voters that it names. */
+  /** A host treats a value as committed, or contacts the voters that it names. */
   believed(value: LedgerValue, as: 'committed' | 'voters'): void
   committed(value: LedgerValue): void
 }
@@ -351,7 +351,10 @@ export interface DenialCheck {
   committed(value: LedgerValue): void
 }
 
-/** J1: a pre-deploy command starts at most once for a deploy and before any flip, and a job once for a time, alone. */
+/**
+ * J1: a pre-deploy command starts at most once per deploy, before any flip. A job starts at most once per scheduled
+ * time, and its runs never overlap.
+ */
 export interface JobCheck {
   started(host: Host, layer: Layer, task: Task): void
   /** A layer begins to flip under its permit. */

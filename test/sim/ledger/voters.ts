@@ -4,7 +4,7 @@ import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
 import type { Host, World } from './types.ts'
 
-/** Statements whose signatures have been found good: they are the same objects in every schedule. */
+/** Caches signature checks, since every schedule uses the same plan objects. */
 const believed = new WeakSet<Statement<Plan>>()
 function isSigned(plan: Statement<Plan>): boolean {
   if (believed.has(plan)) return true
@@ -17,13 +17,13 @@ function isSigned(plan: Statement<Plan>): boolean {
   return true
 }
 
-/** The voter of a host: the real one, on a disk that is slow and may refuse. */
+/** Runs the real acceptor on a slow disk that may fail. */
 export function answer(world: World, voter: Host, request: VoterRequest, reply: (reply: VoterReply) => void): void {
   const { broken, faulty, random, now } = world
   if (voter.silent) return
   const begins =
     request.type === 'accept' && request.change?.action.type === 'start' ? request.change.action : undefined
-  // What `decodeRequest` does to what comes from the network.
+  // Mirrors the signature check in `decodeRequest`.
   if (begins !== undefined && broken !== 'unsigned-path' && !isSigned(begins.plan)) return
   const result = vote(voter.memory, request, {
     self: voter.node,
@@ -37,7 +37,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
     broken === 'permits-expire' && (result.reply.type === 'state' || result.reply.type === 'promised')
       ? { ...result.reply, value: withoutExpired(result.reply.value, now) }
       : result.reply
-  // What it speaks of may still be on its way to the disk: requests are answered one after another.
+  // Requests are answered in order, so the reply waits for pending disk writes.
   if (result.state === voter.memory) return world.at(voter, Math.max(0, voter.diskFreeAt - now), () => reply(said))
   if (broken === 'next-promise-dropped' && request.type === 'accept')
     result.state = { ...result.state!, promised: request.ballot }
@@ -58,7 +58,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
   })
 }
 
-/** What a daemon has against a plan that begins: its own clock, its policy, its members. */
+/** Validates a new plan against the host's clock, policy and member list. */
 function rejectionAt(world: World, host: Host, plan: Statement<Plan>): string | undefined {
   if (world.broken === 'unsigned-path') return undefined
   const members = world.all.map(({ node }, at) => ({ id: node, name: `n${at}`, group: 'web' }))

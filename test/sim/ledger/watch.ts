@@ -181,7 +181,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
     const leftBehind = (past: Rollout): boolean =>
       isSet(past.failed, at) || past.phase === (isSet(past.ok, at) ? 'rolled-back' : 'done')
     if (phase === 'rolled-back' && earlier.some(leftBehind)) return false
-    // It was drained, and too many have failed since, or the plan's time is over: it waits for the next.
+    // A drained host waits for the next plan if this one has expired or reached its failure limit.
     const late = phase === 'done' && !isSet(ok, at) && schedule.drains
     if (late && (isPastFailureLimit(rollout, plan) || world.now > plan.notAfter)) return false
     return (
@@ -200,7 +200,7 @@ function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]
 const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
   a.epoch > b.epoch || (a.epoch === b.epoch && a.version > b.version)
 
-/** The fields of a value that decide anything. */
+/** Serializes the fields that affect decisions. */
 function textOf(value: LedgerValue): string {
   const permits = value.permits.map(({ token, node, kind, app }) => `${token}:${node.slice(-4)}:${kind}:${app}`)
   const rollouts = rolloutsOf(value).map(

@@ -49,7 +49,7 @@ export function fault(world: World): void {
       }
       break
     default: {
-      // One host hears nobody, or is heard by nobody, or both.
+      // One host cannot receive, cannot send, or both.
       const cut = (['isolated', 'mute', 'deafened'] as const)[random.int(3)]!
       tally[cut] += 1
       world.sides = new Map(cut === 'isolated' ? [[host.node, 1]] : [])

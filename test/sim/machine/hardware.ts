@@ -125,7 +125,7 @@ export class Hardware {
     }
   }
 
-  /** Somebody chooses the other system in the boot menu. */
+  /** An operator selects the other system in the boot menu. */
   fallBack(): void {
     this.committed = null
     this.boot(otherSlot(this.booted))

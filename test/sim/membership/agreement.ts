@@ -1,19 +1,19 @@
 import type { MemberSnapshot, Membership } from '../../../membership/index.ts'
 import type { Host, World } from './types.ts'
 
-/** Whether all are of one mind: M1. `loss`: the share that is lost now. */
+/** Checks M1: all views agree. `loss` returns the current loss rate. */
 export function createAgreement(
   hosts: readonly Host[],
   loss: () => number,
 ): Pick<World, 'agreed' | 'disagreements' | 'running' | 'view'> {
   const running = (): Host[] => hosts.filter(host => host.process !== undefined)
   const view = (host: Host, of: Host): MemberSnapshot | undefined => host.process?.machine.member(of.id)
-  /** Where they differed last: most likely they still do, and those before agree still. */
+  /** The position of the last disagreement, where the next check starts. */
   let differed = 0
   const describe = (view: MemberSnapshot | undefined): string => {
     if (view === undefined) return 'unknown'
     const { status, epoch, addresses, tags } = view
-    // While much is lost somebody is always in question somewhere, and refutes it.
+    // Under packet loss some member is always briefly suspect.
     const settled = loss() > 0 && status === 'suspect' ? 'alive' : status
     return `${settled} ${epoch} ${addresses.join()} ${JSON.stringify(tags)}`
   }
@@ -46,7 +46,7 @@ export function createAgreement(
         const { machine } = judged[differed]!.process!
         if (others.some(other => differs(other, first, machine))) return false
       }
-      // All see as the first does; what it sees has to be so.
+      // All views equal the first, so compare only that one with the true state.
       return others.every(other => untrue(judged[0]!, other) === undefined)
     },
     disagreements(most = Number.POSITIVE_INFINITY) {

@@ -4,22 +4,22 @@ import type { Statements } from './statements.ts'
 import type { Host, Process, World } from './types.ts'
 import type { Weather } from './weather.ts'
 
-/** gossipsub remembers for so long what it has seen (seenTTL). Milliseconds. */
+/** gossipsub's seenTTL, in milliseconds. */
 const SEEN_FOR = 120_000
-/** Words of 32 bits that a host has in a convoy, one bit for each message. */
+/** The number of 32-bit words per host in a convoy, with one bit per message. */
 const WORDS = 8
 
-/** By host, WORDS words for each: some of a convoy's messages. */
+/** A bitset of a convoy's messages, with WORDS words per host. */
 type Marks = Int32Array
 
-/** Messages that are carried through the fleet together: what hangs on so many stays in the processor's cache from host to host. */
+/** A batch of messages that are propagated together, for CPU cache locality. */
 interface Convoy {
   readonly messages: {
     readonly bytes: number
     readonly input: { readonly type: 'gossip'; readonly heard: VerifiedStatement }
   }[]
   readonly seen: Marks
-  /** The copies that are on their way, by when they are read. */
+  /** Copies in flight, by delivery time. */
   readonly due: Map<number, Marks>
 }
 
@@ -32,28 +32,27 @@ export interface FloodsInit {
   readonly sent: World['sent']
   readonly now: () => number
   later(at: number, run: () => void): void
-  /** How long something that is sent now is on its way. Milliseconds. */
+  /** The network delay of a message sent now, in milliseconds. */
   delay(): number
   tell(to: Process, input: MembershipInput): void
 }
 
-/** Gossip: every message goes once over every link, until it is no news where it comes. */
+/** Flood gossip: each node forwards a new message once over every link. */
 export interface Floods {
   begin(from: Process, message: Uint8Array): void
-  /** Its daemon is started anew: it has seen nothing, and nothing is on its way to it. */
+  /** Clears a restarted host's seen cache and the messages in flight to it. */
   forget(host: Host): void
 }
 
 /**
- * Each host takes all that has come for it in one go, and passes on together what was news. Each copy is lost or not by itself, and each
- * node decides by itself. A fleet of ten thousand is gigabytes, and waiting for them is what takes the time: so copies are bits, and hosts
- * are visited in the order in which they lie in memory.
+ * Each host reads its pending messages in one batch and forwards the new ones. Each copy is lost independently. A fleet
+ * of 10,000 takes gigabytes and is bound by memory latency, so copies are bits and hosts are visited in memory order.
  */
 export function createFloods(init: FloodsInit): Floods {
   const { hosts, grain, weather, statements, sent } = init
   const known = new Map<string, { readonly convoy: Convoy; readonly place: number }>()
   const convoys = new Set<Convoy>()
-  /** All zero. */
+  /** A pool of zeroed bitsets. */
   const spare: Marks[] = []
   const noMarks = (): Marks => spare.pop() ?? new Int32Array(WORDS * hosts.length)
   let newest: Convoy | undefined
@@ -74,7 +73,7 @@ export function createFloods(init: FloodsInit): Floods {
     for (let left = copies; left !== 0; left &= left - 1) if (weather.dropped(from, to)) kept ^= left & -left
     return kept
   }
-  /** Passes on the messages of one word. `spared`: so many neighbours are not sent them, because they came from there. */
+  /** Forwards the messages of one word. `spared` is 1 if they came from a neighbour, which gets no copy. */
   const send = (from: Process, convoy: Convoy, word: number, bits: number, spared: 0 | 1): void => {
     const copies = Math.max(0, from.peers.length - spared)
     for (let left = bits; left !== 0; left &= left - 1) {
@@ -82,7 +81,7 @@ export function createFloods(init: FloodsInit): Floods {
       sent.gossipBytes += copies * convoy.messages[placementOf(word, left)]!.bytes
     }
     for (const index of from.peers) {
-      // What it has seen would be thrown away on arrival.
+      // The receiver would discard messages that it has seen.
       const unseen = bits & ~convoy.seen[WORDS * index + word]!
       if (unseen === 0 || weather.isBlocked(from.host, hosts[index]!)) continue
       dueAt(convoy, init.now() + init.delay())[WORDS * index + word]! |= survivors(unseen, from.host, hosts[index]!)
@@ -96,7 +95,7 @@ export function createFloods(init: FloodsInit): Floods {
       const bits = due[cell]! & ~convoy.seen[cell]!
       const process = bits === 0 ? undefined : hosts[Math.floor(cell / WORDS)]!.process
       if (process === undefined) continue
-      // Who stands still reads it when he goes on, and passes nothing on before.
+      // A paused process neither reads nor forwards until it resumes.
       if (at < process.pausedUntil) dueAt(convoy, process.pausedUntil)[cell]! |= bits
       else read(process, convoy, cell % WORDS, bits)
     }
@@ -145,5 +144,5 @@ export function createFloods(init: FloodsInit): Floods {
   }
 }
 
-/** In its convoy, of the message that the lowest of these bits stands for. */
+/** The index in the convoy of the message for the lowest set bit. */
 const placementOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)

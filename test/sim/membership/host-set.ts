@@ -2,7 +2,7 @@ interface Indexed {
   readonly index: number
 }
 
-/** A set of hosts in a bit for each: ten thousand nodes hold five thousand others each for failed. */
+/** A bitset of hosts, because each of 10,000 nodes may list 5,000 others as failed. */
 export class HostSet {
   size = 0
   readonly #words: Int32Array
@@ -12,7 +12,7 @@ export class HostSet {
   has({ index }: Indexed): boolean {
     return (this.#words[index >>> 5]! & (1 << (index & 31))) !== 0
   }
-  /** Puts it in or takes it out. */
+  /** Adds or removes a host. */
   set(host: Indexed, isIn: boolean): void {
     if (this.has(host) === isIn) return
     this.#words[host.index >>> 5]! ^= 1 << (host.index & 31)

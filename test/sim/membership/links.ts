@@ -6,7 +6,7 @@ import type { Weather } from './weather.ts'
 const LATENCY = 1
 const JITTER = 4
 const DIAL_TIMEOUT = 5_000
-/** A connection over which nothing comes breaks after this long (TCP's retransmission limit, shortened). */
+/** A blocked connection breaks after this long (TCP's retransmission limit, shortened). */
 const BREAKS_AFTER = 15_000
 
 export interface LinksInit {
@@ -19,19 +19,19 @@ export interface LinksInit {
   tell(to: Process, input: MembershipInput): void
 }
 
-/** Connections between processes: how they are made, what goes over them, and how they end. */
+/** Simulated connections between processes. */
 export interface Links {
   open(from: Process, to: Process): void
   dial(from: Process, effect: Extract<MembershipEffect, { type: 'connect' }>): void
-  /** Of a host that is up the kernel answers, though its process be paused; of several tries one has to get through, both ways. */
+  /** A live host's kernel answers even if the process is paused. One of several tries must succeed both ways. */
   tcpProbe(from: Process, effect: Extract<MembershipEffect, { type: 'tcpProbe' }>): void
   deliver(from: Process, to: NodeId, input: MembershipInput): void
-  /** How long something that is sent now is on its way. Milliseconds. */
+  /** The network delay of a message sent now, in milliseconds. */
   delay(): number
   disconnect(from: Process, peer: NodeId): void
   /** The process is gone. Its host resets its connections where it can; the others time out. */
   abandon(process: Process): void
-  /** Those of its connections that are blocked now break after a while, unless that is over by then. */
+  /** Breaks the host's blocked connections after a timeout, unless they are unblocked by then. */
   strain(host: Host): void
 }
 
@@ -50,7 +50,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
     tell(to, { type: 'linkUp', peer: from.host.id })
     tell(from, { type: 'linkUp', peer: to.host.id })
   }
-  /** Both ends are told: at once, or when word of it has got there. */
+  /** Notifies both ends, immediately or after a network delay. */
   const close = (way: Way | undefined, told: 'at once' | 'soon'): void => {
     if (way?.isOpen !== true) return
     const both = [way, way.to.links.get(way.from.host.id)!]
@@ -65,7 +65,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
       else later(delay(), down)
     }
   }
-  /** When what is sent now gets to the other end: never before what was sent earlier. */
+  /** The arrival time of a frame sent now. Frames stay in order. */
   const arrival = (way: Way): number => {
     way.lastAt = Math.max(now() + delay(), way.lastAt)
     return way.lastAt
@@ -79,7 +79,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
       const fail = (after: number, refused: boolean): void =>
         later(after, () => tell(from, { type: 'dialFailed', peer, addresses, refused }))
       if (fault === 'forgets-the-dead' && target !== undefined) {
-        // The address that it was told to join is not called either, once who lives there has failed.
+        // Even the join address is not dialled once its member has failed.
         const status = from.machine.status(target.id)
         if (status === 'failed' || (status === undefined && peer !== undefined)) return fail(1, false)
       }
@@ -93,7 +93,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
         if ((peer !== undefined && target.id !== peer) || target === from.host) return fail(0, false)
         if (fault !== 'ignores-revocations' && (target.revoked || from.host.revoked)) return fail(0, false)
         if (from.links.get(target.id)?.to === process) return tell(from, { type: 'linkUp', peer: target.id })
-        // A new connection takes the place of one whose other end is gone: that is told before the new one.
+        // Report the stale connection as closed before opening its replacement.
         close(from.links.get(target.id), 'at once')
         close(process.links.get(from.host.id), 'at once')
         open(from, process)

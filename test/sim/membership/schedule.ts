@@ -3,28 +3,28 @@ import { type Random, seededRandom } from '../../../protocol/index.ts'
 import { assemble, createWorld, type Host, type World, type WorldOptions } from './index.ts'
 
 /**
- * How long after the last fault everybody has to agree: a redial, a sync and a suspicion, one after the other; and two
- * beats until an intermittent member that stays away is away to all.
+ * The time allowed for convergence after the last fault: a redial, a sync and a suspicion timeout in sequence, plus two
+ * heartbeats for an intermittent member to be marked away.
  */
 const SETTLES_IN = 240_000
 
-/** From so many members on a fleet is a large one. */
+/** The minimum size of a large fleet. */
 const LARGE = 50
 
-/** What schedules of a size have in common. Lengths of time in milliseconds. */
+/** Schedule parameters for one fleet size. Durations are in milliseconds. */
 interface Plan {
-  /** Shares of all frames, gossip hops and dials that are lost while things happen; one is picked. */
+  /** Loss rates for frames, gossip hops and dials. Each schedule picks one. */
   readonly losses: readonly number[]
-  /** One schedule in so many begins with hosts that know nobody; the others with a fleet that has long been assembled. */
+  /** One in this many schedules bootstraps the fleet. The others start with a converged fleet. */
   readonly assembles: number
-  /** In one schedule in so many the vitals of steady members are gossiped as well. */
+  /** One in this many schedules also gossips the health reports of steady members. */
   readonly vitals: number
-  /** In one schedule in so many frames go through the codec, which then takes a third of the time. */
+  /** One in this many schedules encodes and decodes frames, which takes a third of its run time. */
   readonly coded: number
   readonly steps: number
   /** After a step: up to `brief`, and one time in `seldom` up to `long`. */
   readonly waits: { readonly brief: number; readonly seldom: number; readonly long: number }
-  /** How long everybody has to agree still, once they have. */
+  /** How long to keep running after convergence before checking it again. */
   readonly rest: number
 }
 const SMALL_PLAN: Plan = {
@@ -36,7 +36,7 @@ const SMALL_PLAN: Plan = {
   waits: { brief: 3_000, seldom: 4, long: 60_000 },
   rest: 30_000,
 }
-/** A step costs as the square of the members, and most of what it brings about is over in seconds. */
+/** A step's cost is quadratic in the fleet size, and most of its effects end within seconds. */
 const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
   assembles: 12,
@@ -47,7 +47,7 @@ const LARGE_PLAN: Plan = {
   rest: 5_000,
 }
 
-/** The first numbers of generators with neighbouring seeds are alike: those are passed over. */
+/** Discards the first outputs, which are similar for adjacent seeds. */
 function generatorOf(seed: number): Random {
   const random = seededRandom(seed)
   for (let count = 0; count < 16; count++) random.int(2)
@@ -55,8 +55,8 @@ function generatorOf(seed: number): Random {
 }
 
 /**
- * How many nodes a schedule has: twice as many an eighth as often, because that is about how much more they cost. Of 50 to 200
- * half have up to 67, a fifth more than 100 and a twentieth more than 150.
+ * Picks a fleet size. Doubling the size costs about eight times as much, so it is an eighth as likely. Between 50 and
+ * 200, the median is 67, 20% exceed 100 and 5% exceed 150.
  */
 export function sizeBetween(least: number, most: number, seed: number): number {
   const share = generatorOf(seed).float()
@@ -65,8 +65,8 @@ export function sizeBetween(least: number, most: number, seed: number): number {
 }
 
 /**
- * One seeded schedule: a fleet assembles, things happen to it, all faults end, and then M1 has to hold; M2 and M3 are
- * watched all the way. Returns what did not hold, with the seed.
+ * Runs one seeded schedule: assembles a fleet, injects faults, ends them and checks M1. M2 and M3 are checked
+ * throughout. Returns the violations with the seed.
  */
 export function runSchedule(options: Partial<WorldOptions> & { seed: number }): string[] {
   const random = generatorOf(options.seed ^ 0x5eed)
@@ -92,7 +92,7 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
     for (const host of world.hosts) if (host.process === undefined && !host.left && random.int(3) > 0) world.start(host)
     world.until('agreed', world.agreed, SETTLES_IN)
     world.run(plan.rest)
-    // A loss that lasts makes suspects now and then; when it ends they are all alive again.
+    // Ongoing loss causes occasional suspicions, which clear once it ends.
     world.lose(0)
     world.until('agreed still', world.agreed, SETTLES_IN)
   } catch (error) {
@@ -103,7 +103,7 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
     : [`seed ${options.seed}`, ...new Set(world.violations.slice(0, 20)), log.join(', ')]
 }
 
-/** Lets one thing happen, and says which; what there is nobody for does not happen, and something else does. */
+/** Performs a random action and describes it. Tries another if no host is eligible. */
 function happen(world: World, random: Random): string {
   for (let tries = 0; tries < 20; tries++) {
     const did = attempt(world, random)
@@ -115,7 +115,7 @@ function happen(world: World, random: Random): string {
 function attempt(world: World, random: Random): string | undefined {
   const { hosts } = world
   const some = (filter: (host: Host) => boolean): Host | undefined => random.pick(hosts.filter(filter))
-  /** One of a small fleet; of a large one now and then as many as share a rack. */
+  /** Picks one host in a small fleet, or up to a rack's worth in a large one. */
   const several = (filter: (host: Host) => boolean): Host[] =>
     random.shuffle(hosts.filter(filter)).slice(0, 1 + random.int(Math.max(1, Math.floor(hosts.length / 25))))
   const names = (of: readonly Host[]): string => of.map(host => host.index).join('+')

@@ -16,12 +16,12 @@ import type { Host, WorldOptions } from './types.ts'
 
 const KINDS = ['record', 'vitals', 'suspicion', 'dismissal'] as const
 
-/** What hosts say: as good as signed, because only `signer` can make it. */
+/** Simulated signed statements. Only `signer` can create them, so they need no real signature. */
 export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
-  /** What was said in these bytes. */
+  /** Returns the statement for these bytes. */
   read(kind: GossipKind, bytes: Uint8Array): VerifiedStatement
-  /** False where a planted fault keeps it from a host. */
+  /** False if a planted fault hides the statement from this host. */
   believes(host: Host, heard: VerifiedStatement): boolean
 }
 
@@ -29,16 +29,16 @@ export function createStatements(
   options: Pick<WorldOptions, 'vitals' | 'fault'>,
   byId: ReadonlyMap<NodeId, Host>,
 ): Statements {
-  /** By the number that their bytes begin with, where a signature would be. */
+  /** Indexed by the number that replaces the signature at the start of their bytes. */
   const said: VerifiedStatement[] = []
-  /** The same words by the same host at the same time are the same statement. */
+  /** Deduplicates statements with the same content, host and time. */
   const byWords = new Map<Digest, Statement<unknown>>()
   const signer =
     (host: Host, clock: () => number) =>
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
-      // Of nobody who is a member, so that its own table has no use for them.
+      // A suppressed health report names no member, so the host's own table ignores it.
       const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
-      // Field by field, as a decoder does it: what is made by spreading has a shape of its own each time, and is slow to read.
+      // Copy field by field like a decoder: spreading gives each object its own V8 shape, which slows reads.
       const body = Object.fromEntries(Object.entries(unsaid ? { ...content, node: '' } : (content as object))) as T
       const words = encode([kind.domain, host.id, clock(), body])
       const id = sha256(words)
@@ -62,7 +62,7 @@ export function createStatements(
       if (tag === 'record') host.said = body as NodeRecord
       return statement
     }
-  /** What the subject said last may not have got to who dismisses it: that is news then, and makes the dismissal void. */
+  /** A newer statement by the subject, which the dismissing node had not seen, voids the dismissal. */
   const notePruning = ({ subject, epoch, seq, presence, prune }: Dismissal): void => {
     const host = byId.get(subject)!
     const { said: last, process } = host

@@ -2,19 +2,19 @@ import type { MemberEvent, MemberSnapshot, Membership, MembershipInput, Profile 
 import type { Address, NodeId, NodeRecord } from '../../../protocol/index.ts'
 import type { HostSet } from './host-set.ts'
 
-/** A daemon that does not do its part, to show that the checkers notice. */
+/** An injected bug that the checks must detect. */
 export type Fault =
-  /** Its epoch is the same after every start, and it does not believe what others remember of it. */
+  /** It reuses its epoch after a restart, and ignores its peers' records of it. */
   | 'epoch-not-persisted'
-  /** It never dials a member that it holds for failed, nor anybody it knew in an earlier life. */
+  /** It never dials failed members or peers from before a restart. */
   | 'forgets-the-dead'
-  /** It does not tell its machine of revocations. */
+  /** It ignores revocations. */
   | 'ignores-revocations'
   /** It never hears that it is suspected. */
   | 'never-refutes'
-  /** Every second host does not hear of dismissals. */
+  /** Every second host ignores dismissals. */
   | 'ignores-dismissals'
-  /** Signatures are not looked at, and somebody speaks for a member that was pruned. */
+  /** Signatures are not verified, and a pruned member's record is forged. */
   | 'believes-forgeries'
 
 export interface WorldOptions {
@@ -26,18 +26,18 @@ export interface WorldOptions {
   readonly fault?: Fault
   readonly intermittent?: number
   /**
-   * Vitals of steady members say how a host is, and nothing of whether it is there. `synced`: they go to neighbours by anti-entropy and are
-   * not gossiped; `never`: they are not said.
+   * How the health reports of steady members spread; they do not affect liveness. `synced`: by anti-entropy only.
+   * `never`: they are not published.
    */
   readonly vitals?: 'gossiped' | 'synced' | 'never'
   /**
-   * What is done to a frame on its way. `coded`, unless told: encoded and decoded, as between daemons; `counted`: handed over as it is, and
-   * its bytes are counted; `handed`: not even that.
+   * `coded` (default): frames are encoded and decoded. `counted`: they are passed as objects and their bytes are
+   * counted. `handed`: they are passed as objects without counting.
    */
   readonly frames?: 'coded' | 'counted' | 'handed'
-  /** A node reads the gossip that has come for it so often, which is then what a hop takes. Milliseconds; 1 unless told. */
+  /** How often a node reads gossip, and so the latency per hop. 1 ms by default. */
   readonly gossipGrain?: number
-  /** Called whenever a host tells of a member. */
+  /** Called for each member event that a host emits. */
   readonly onEvent?: (host: Host, of: Host, event: MemberEvent) => void
 }
 
@@ -52,32 +52,32 @@ export interface Host {
   powered: boolean
   revoked: boolean
   left: boolean
-  /** Somebody has pruned it as it was last heard, and it has not been started since: it must not come back to who has dropped it. */
+  /** Pruned at its latest incarnation and not restarted since. It must not reappear on nodes that dropped it. */
   pruned: boolean
   /** Its newest record. */
   said: NodeRecord | undefined
   tags: Record<string, string>
-  /** When it was last tampered with, or a link of it was cut or mended: judged by M2 only once it has had time to recover. */
+  /** When a fault or repair last affected it or its links. M2 applies only after it has had time to recover. */
   disturbedAt: number
-  /** Nothing gets through to it, though what it says gets out. */
+  /** Inbound traffic is blocked, but outbound traffic is not. */
   deaf: boolean
-  /** Share of what it is sent, and of what it sends, that is lost besides what is lost everywhere. */
+  /** Inbound and outbound loss rates, in addition to the global rate. */
   readonly loss: { in: number; out: number }
 }
 
 export interface Process {
   readonly host: Host
   readonly machine: Membership
-  /** By the peer. */
+  /** Keyed by peer ID. */
   readonly links: Map<NodeId, Way>
-  /** The same, as indexes of hosts. */
+  /** The host indexes of the linked peers. */
   readonly peers: number[]
-  /** Whom it holds for failed. */
+  /** The members that it lists as failed. */
   readonly failed: HostSet
   wake: number
   pausedUntil: number
   held: MembershipInput[]
-  /** Those that were pruned and that it lists no more. */
+  /** The pruned members that it no longer lists. */
   readonly dropped: Set<Host>
 }
 
@@ -86,7 +86,7 @@ export interface Way {
   readonly from: Process
   readonly to: Process
   isOpen: boolean
-  /** When the last that was sent arrives: frames keep their order. */
+  /** The arrival time of the last frame, used to keep frames in order. */
   lastAt: number
 }
 
@@ -94,44 +94,44 @@ export interface Way {
 export interface World {
   readonly hosts: readonly Host[]
   readonly now: number
-  /** Sentences about invariants that did not hold at some time: M2, M3 and the machines' own. */
+  /** Violations of M2, M3 and the machines' internal invariants. */
   readonly violations: readonly string[]
-  /** Frames of links with their bytes, statements that were gossiped, and the copies of those with theirs. */
+  /** Traffic counters: link frames and bytes, gossiped statements, and gossip copies and bytes. */
   readonly sent: { frames: number; bytes: number; statements: number; gossip: number; gossipBytes: number }
-  /** Has something done when so much virtual time has passed. */
+  /** Schedules a callback in virtual time. */
   later(milliseconds: number, run: () => void): void
   run(milliseconds: number): void
-  /** Runs until it holds; throws with the seed when it does not in time. Returns how long it took. */
+  /** Runs until the condition holds and returns the elapsed time. Throws with the seed on a timeout. */
   until(what: string, holds: () => boolean, within: number): number
   start(host: Host): void
-  /** Starts hosts, all unless told, as a fleet that has long been assembled. */
+  /** Starts hosts (all by default) as an already converged fleet. */
   startTogether(hosts?: readonly Host[]): void
   /** kill -9. */
   crash(host: Host): void
-  /** The cable is out: no resets, dials time out. */
+  /** Cuts the power: connections are not reset, and dials time out. */
   powerOff(host: Host): void
   /** SIGSTOP and, later, SIGCONT. */
   pause(host: Host, milliseconds: number): void
   leave(host: Host): void
-  /** force-leave, asked of `by`. */
+  /** Runs force-leave on `by`. */
   dismiss(by: Host, host: Host, prune: boolean): void
-  /** A member that keeps no rules dismisses one that lives, and everybody hears it. */
+  /** A malicious member gossips a force-leave of a live member. */
   slander(by: Host, host: Host): void
   move(host: Host): void
   revoke(host: Host): void
   retag(host: Host): void
-  /** Nothing gets from one to the other; the other way stays open. */
+  /** Blocks traffic in one direction. */
   cut(from: Host, to: Host): void
   partition(sides: readonly (readonly Host[])[]): void
   heal(): void
-  /** Nothing gets through to it any more, or does again. What it sends still gets out, until its connections break for want of answers. */
+  /** Blocks or unblocks inbound traffic. Outbound traffic flows until the connections time out. */
   deafen(host: Host, deaf: boolean): void
-  /** From now on this share of frames, gossip hops and dials is lost by chance. */
+  /** Sets the random loss rate of frames, gossip hops and dials. */
   lose(share: number): void
   view(host: Host, of: Host): MemberSnapshot | undefined
   running(): Host[]
-  /** Everybody who runs agrees on everybody, and those who run are alive to all: M1. */
+  /** M1: all running nodes have the same view and list each other as alive. */
   agreed(): boolean
-  /** Says what does not agree, and no more of it than asked for. */
+  /** Describes up to `most` disagreements. */
   disagreements(most?: number): string[]
 }

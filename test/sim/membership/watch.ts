@@ -3,9 +3,9 @@ import { HostSet } from './host-set.ts'
 import type { Host, Process, WorldOptions } from './types.ts'
 import type { Weather } from './weather.ts'
 
-/** Machines whose own invariants are looked at in one inspection; in turn. */
+/** How many machines have their internal invariants checked per inspection, round-robin. */
 const EXAMINED = 16
-/** From one inspection to the next. Milliseconds. */
+/** The inspection interval in milliseconds. */
 const EVERY = 1_000
 
 export interface WatchInit {
@@ -19,16 +19,16 @@ export interface WatchInit {
   readonly onEvent: WorldOptions['onEvent']
 }
 
-/** What is watched all the time, once a second: M2, M3 and the machines' own invariants. Gives back what is to be told of a machine's events. */
+/** Checks M2, M3 and the machines' internal invariants once a second. Returns the listener for member events. */
 export function watch(init: WatchInit): (process: Process, other: Host, event: MemberEvent) => void {
   const { hosts, profile, weather, violations, start, now, later, onEvent } = init
   const recoversIn = 20_000 + profile.redialLast
   let examined = 0
-  /** By host: until when something was done to it that it may not have got over. */
+  /** Per host, the last time that it was down, disturbed or still recovering. */
   const disturbedUntil = new Float64Array(hosts.length)
-  /** Those that somebody may hold for failed. */
+  /** Hosts that some node may list as failed. */
   const accused = new HostSet(hosts.length)
-  /** Of those among them that answer: who does, and since when at the earliest. By this clock, for a machine's own word of it may be wrong. */
+  /** For each responsive host, the nodes that list it as failed and since when, by the simulator's own clock. */
   const wronged = new Map<Host, Map<Process, number>>()
   const told = (process: Process, other: Host, event: MemberEvent): void => {
     const { host, failed } = process
@@ -41,13 +41,13 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
     for (const broken of host.process?.machine.invariants() ?? [])
       violations.push(`at ${now() - start}: ${host.index}: ${broken}`)
   }
-  /** Nothing was done to it, or to its links, that it has not had the time to get over. */
+  /** Whether the host and its links have had time to recover from all faults. */
   const calm = (host: Host): boolean =>
     !weather.isSevered(host) &&
     !host.deaf &&
     host.loss.in + host.loss.out === 0 &&
     now() - host.disturbedAt > recoversIn
-  /** M2, for one that answers. */
+  /** Checks M2 for a responsive host. */
   const acquit = (other: Host): void => {
     const refutedIn = refutationTime(profile, weather.loss())
     const holders = hosts.filter(({ process }) => process?.failed.has(other))
@@ -79,7 +79,7 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
       for (const other of process.dropped) if (!other.pruned) process.dropped.delete(other)
       for (const other of pruned) {
         const status = process.machine.status(other.id)
-        // Who never heard of it may yet: a process that has just started has its address at most, and does not know that it was pruned.
+        // A new process may know only the member's address, and can still get its record before the prune.
         if (status === undefined) {
           if (process.machine.record(other.id) !== undefined) process.dropped.add(other)
         } else if (process.dropped.has(other))
@@ -94,18 +94,18 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   return told
 }
 
-/** Of so many false failures one may last longer than M2 allows: what is bounded where frames are lost is a chance. */
+/** Under packet loss M2 is probabilistic: one in this many false failures may exceed the bound. */
 const ONE_IN = 1_000_000
 /**
- * How long a member that answers may be failed at somebody, milliseconds: M2's bound. Where nothing is lost, gossip brings the
- * refutation, or the first sync does. Where it may be lost, syncs are what is certain: a node takes part in two in each
- * syncInterval, one that it begins and one that another does, and one gets through when its four frames do (digest, keys,
- * want, items), with the chance (1 - loss)^4. So many of them that all fail once in ONE_IN:
+ * M2's bound on how long a responsive member may be listed as failed, in milliseconds. Without loss, gossip or the
+ * first sync delivers the refutation. With loss, the bound relies on syncs alone. A node takes part in two per
+ * syncInterval, and each needs four frames (digest, keys, want, items), so it succeeds with probability (1 - loss)^4.
+ * The bound allows enough syncs that all fail only once in ONE_IN:
  *
  *   10 s + ln(1 / ONE_IN) / ln(1 - (1 - loss)^4) * syncInterval / 2
  *
- * With profile local and a loss of 1, 5, 10 and 30 % that is 48, 78, 108 and 393 s. It is no measure of how long it takes, which is
- * most often well under a second: gossip comes by other ways too, and a new doubt brings a new refutation.
+ * With the local profile and 1, 5, 10 and 30% loss, that is 48, 78, 108 and 393 s. A typical refutation takes well
+ * under a second, because gossip has redundant paths and each new suspicion triggers another refutation.
  */
 export function refutationTime({ syncInterval }: Profile, loss: number): number {
   const through = (1 - loss) ** 4

@@ -1,29 +1,29 @@
 import type { Random } from '../../../protocol/index.ts'
 import type { Host } from './types.ts'
 
-/** What the network between the hosts does not let through. */
+/** Network faults: packet loss, one-way cuts and partitions. */
 export interface Weather {
-  /** Share of frames, gossip hops and dials that are lost by chance. */
+  /** The random loss rate of frames, gossip hops and dials. */
   loss(): number
   isBlocked(from: Host, to: Host): boolean
-  /** Whether anything is lost by chance on this way. */
+  /** Whether this direction has any random loss. */
   isLossy(from: Host, to: Host): boolean
-  /** Lost by chance: ask once for each message. */
+  /** Decides at random whether a message is lost. Call once per message. */
   dropped(from: Host, to: Host): boolean
   /** Blocked or dropped. */
   lost(from: Host, to: Host): boolean
-  /** A cut or a partition is between it and others. */
+  /** Whether a cut or partition affects the host. */
   isSevered(host: Host): boolean
   cut(from: Host, to: Host): void
   part(sides: readonly (readonly Host[])[]): void
-  /** Ends all cuts and partitions, and gives those who were severed. */
+  /** Heals all cuts and partitions, and returns the affected hosts. */
   clear(): Host[]
   lose(share: number): void
 }
 
 export function createWeather(count: number, random: Random, share: number): Weather {
   let loss = share
-  /** Cuts one way, by the ends; and partitions, by the side that each host is on. */
+  /** One-way cuts, keyed by their endpoints. `splits` holds each host's side of each partition. */
   const blocked = new Set<number>()
   const splits: Int32Array[] = []
   const severed = new Set<Host>()

@@ -32,7 +32,7 @@ import type { Host, Process, World, WorldOptions } from './types.ts'
 import { watch } from './watch.ts'
 import { createWeather } from './weather.ts'
 
-/** Small enough that times are integers to V8, which allocates every other number. */
+/** Small enough for V8 to store times as small integers, without heap allocation. */
 const START = 1_000_000_000
 
 export function createWorld(options: WorldOptions): World {
@@ -90,7 +90,7 @@ export function createWorld(options: WorldOptions): World {
     tell,
   })
 
-  /** Throws where a daemon would take it for garbage. */
+  /** Throws if a daemon would reject the frame as malformed. */
   const carried = (frame: Frame): Frame => {
     if (options.frames === 'handed') return frame
     const bytes = encodeFrame(frame)
@@ -136,7 +136,7 @@ export function createWorld(options: WorldOptions): World {
       case 'event':
         return watchEvent(process, byId.get(effect.member.id)!, effect.event)
       case 'duplicateIdentity':
-        // Nobody has a copy of another's key here.
+        // The simulator never clones a key.
         violations.push(`${host.index} took what it had said itself for a twin's`)
         return
       case 'document':
@@ -194,14 +194,14 @@ export function createWorld(options: WorldOptions): World {
     step(process, { type: 'wake', late: 0 })
     if (options.fault !== 'ignores-revocations')
       for (const other of hosts) if (other.revoked) step(process, { type: 'revoked', node: other.id })
-    // Told to join somebody who is there: who remembers nobody finds nobody else.
+    // Join through a running host, since a node without saved peers has no other contact.
     const first =
       hosts.find(other => other !== host && !other.revoked && other.process !== undefined) ??
       hosts.find(other => !other.revoked)
     if (first !== undefined && first !== host && host.disk.peers.length === 0)
       step(process, { type: 'join', peer: undefined, addresses: [first.address] })
   }
-  /** As if they had all found each other: one machine hears of everybody, and the others are made like it and linked. */
+  /** Skips discovery: one machine learns all members, and the others are copied from it and linked. */
   const startTogether = (together: readonly Host[] = hosts): void => {
     for (const host of together) host.disk.epoch += 1
     const first = boot(together[0]!).machine
@@ -209,7 +209,7 @@ export function createWorld(options: WorldOptions): World {
       const statement = boot(host).machine.record(host.id)!
       if (host !== together[0]) first.step(millis(now), { type: 'gossip', heard: { kind: 'record', statement } })
     }
-    // Who has long been there has written down whom it knows; but read now, ten thousand times ten thousand would be looked up for nothing.
+    // Boot with only two saved peers to avoid quadratic lookups, then save the full list for later restarts.
     const known = together.map(host => [host.id, [host.address]] as const)
     for (const host of together) {
       host.disk.peers = known.slice(0, 2)
@@ -221,7 +221,7 @@ export function createWorld(options: WorldOptions): World {
         const other = byId.get(peer)!
         if (other.index > process!.host.index) links.open(process!, other.process!)
       }
-    // Whom nobody is linked to yet finds its peers by itself.
+    // A node without links dials its peers itself.
     for (const { process } of together) if (process!.links.size === 0) step(process!, { type: 'wake', late: 0 })
   }
   const stop = (host: Host): void => {
@@ -353,7 +353,7 @@ export function createWorld(options: WorldOptions): World {
   return world
 }
 
-/** V8 tells names of properties apart by their addresses, and other strings by their characters. */
+/** V8 compares interned property names by address, which is faster than comparing characters. */
 const interned = (id: NodeId): NodeId => Object.keys({ [id]: 0 })[0] as NodeId
 const isVitals = (message: Uint8Array): boolean => decodeGossip(message)[0] === 'vitals'
 

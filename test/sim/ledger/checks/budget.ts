@@ -3,7 +3,7 @@ import { DETECTION_MS } from '../schedule.ts'
 import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 
-/** The others that a host knew not to serve when it asked. An entry is missing where it did not serve itself. */
+/** The hosts that a requester knew to be unavailable. An entry is missing if it was unavailable itself. */
 interface Known {
   /** For the old format, in which all layers share one budget. */
   readonly inGroup: readonly Host[] | undefined

@@ -11,7 +11,7 @@ const appsIn = (value: LedgerValue): readonly App[] => (hasApps(value) ? value.a
 /** An app whose rollout has not ended, or was aborted, may hold more of a host than its target needs. */
 const isSettled = (app: App): boolean => !isActive(app) && app.target?.hold == null && app.phase !== 'aborted'
 
-/** What the targets of `apps` leave of a host. */
+/** The host's free memory after subtracting the targets of `apps`. */
 const left = (world: World, apps: readonly App[], host: Host): number =>
   apps
     .filter(app => includes(app, host))

@@ -3,8 +3,7 @@ import { apply, type LedgerAction, type LedgerValue } from '../../../../rollout/
 import type { SteeringCheck, World } from '../types.ts'
 import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
-// Judges what a change did to the value, by what the simulator knows to be true. It runs the product's code only to
-// split a batch into its steps.
+// Checks each ledger change against the simulator's ground truth. It uses product code only to split batches.
 
 /** The phases that each order can lead to. A rollout may go on or end in the same step. */
 const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
