@@ -49,7 +49,7 @@ test.each([
   ['quota', '1000000', { bytes: 1e6 }],
   ['zone-budget', '1G/1h30m', { bytes: 2 ** 30, window: 5_400_000 }],
   ['zone', '010', '010'],
-])('--%s %j is the same as a flag, a variable and a key', async (flag, text, value) => {
+])('parses --%s %j identically as a flag, an environment variable and a config key', async (flag, text, value) => {
   const key = flag.replace(/-(.)/, (_, letter: string) => letter.toUpperCase())
   const variable = `FLEETD_${flag.replace('-', '_').toUpperCase()}`
   for (const config of [
@@ -60,12 +60,12 @@ test.each([
     expect(config).toHaveProperty(key, value)
 })
 
-test('an advertised host gets the port that the daemon listens on', async () => {
+test('defaults the advertised port to the listen port', async () => {
   expect((await load(['--listen', ':7000', '--advertise', 'gw.example'])).advertise).toEqual(['gw.example:7000'])
   await expect(load(['--listen', ':0', '--advertise', 'gw.example'])).rejects.toThrow('advertise needs HOST:PORT')
 })
 
-test('an API port without a host is on every address, so it needs a token', async () => {
+test('requires a token for an API address without a host, which binds all interfaces', async () => {
   await expect(load(['--api', ':7981'])).rejects.toThrow('0.0.0.0:7981 can be reached from other hosts')
 })
 
@@ -92,7 +92,7 @@ test.each([
   ['UTF-16', Buffer.from(`\ufeff${CLEAN}`, 'utf16le')],
   ['big-endian UTF-16 without a mark', Buffer.from(CLEAN, 'utf16le').swap16()],
   ['Latin-1 in a comment', Buffer.concat([Buffer.from('# café\n', 'latin1'), Buffer.from(CLEAN)])],
-])('a file in %s keeps text as it was typed', async (_, content) => {
+])('preserves string values in a config file saved with %s', async (_, content) => {
   expect(await read(content)).toMatchObject({
     tag: { rack: '1', city: 'Zürich' },
     mdns: false,
@@ -116,11 +116,11 @@ test.each([
   ['quota: 1,5G', 'without a comma'],
   ['uploadLimit: 10Mbit', 'bytes, not bits'],
   ['join: ::1:7946', 'in brackets, such as [::1]:7946'],
-])('%j is refused with its cause', async (content, cause) => {
+])('rejects the config %j and explains why', async (content, cause) => {
   expect(await problemsOf(read(content))).toEqual([expect.stringContaining(cause)])
 })
 
-test('all invalid settings are reported at once, in the order of their lines', async () => {
+test('reports all invalid settings at once, in line order', async () => {
   expect(await problemsOf(read('nmae: a\nhandlerTimeout: 30\nzoen: b\nmdns: maybe\n'))).toEqual([
     expect.stringMatching(/^f.yaml:1: unknown setting "nmae"/),
     'f.yaml:2: handlerTimeout: expected a length of time with its unit, such as 30s, found "30"',
@@ -129,14 +129,14 @@ test('all invalid settings are reported at once, in the order of their lines', a
   ])
 })
 
-test('all conflicts are reported at once', async () => {
+test('reports all conflicting settings at once', async () => {
   expect(await problemsOf(read('api: 0.0.0.0:1\nservices: { web: { port: 80, layer: gone } }'))).toHaveLength(2)
 })
 
 test.each([
   ['serfRpc: 0.0.0.0:7373\nserfRpcAuth: secret', 'unknown setting "serfRpcAuth"'],
   ['releaseUsers:\n#  - shop', 'releaseUsers: expected a list, found an empty value'],
-])('%j is refused, since it would open the host', async (yaml, cause) => {
+])('rejects the insecure config %j', async (yaml, cause) => {
   expect(await problemsOf(read(yaml))).toEqual([expect.stringContaining(cause)])
 })
 
@@ -165,11 +165,11 @@ describe('--check-config', () => {
     ['cannot listen on', ['--listen', '[2001:db8::1]:7946', '--listen', '[2001:db8::2]:7946']],
     ['remove or shorten some tags', Array.from({ length: 15 }, (_, at) => `--tag=t${at}=${'x'.repeat(509)}`)],
     ['bytes long', ['--api', `unix:/${'a'.repeat(200)}`]],
-  ])('says "%s"', async (cause, flags) => {
+  ])('reports the startup error "%s"', async (cause, flags) => {
     expect(await check(...flags)).toEqual([expect.stringContaining(cause)])
   })
 
-  test('names a network interface that does not exist', async () => {
+  test('reports a network interface that does not exist', async () => {
     const config = await load(['--data-dir', dir, '--interface', 'missing0'])
     await expect(assertStartable({ ...config, listen: ['127.0.0.1:0'] })).rejects.toThrow('missing0')
   })

@@ -23,7 +23,7 @@ const file = (name: string, text: string): string => {
 const load = async (argv: string[], env: NodeJS.ProcessEnv = {}): Promise<Config> =>
   (await loadConfig(argv, env, '1.2.3'))!.config
 
-/** The message of the refusal, with the temporary directory left out. Fails when nothing was refused. */
+/** Returns the error message without the temporary directory. Fails if the configuration is accepted. */
 const refusal = async (argv: string[], env: NodeJS.ProcessEnv = {}): Promise<string> => {
   const error = await loadConfig(argv, env, '1.2.3').then(
     () => undefined,
@@ -36,8 +36,8 @@ const refusal = async (argv: string[], env: NodeJS.ProcessEnv = {}): Promise<str
 }
 const refusalOf = (yaml: string): Promise<string> => refusal(['--config', file('f.yaml', yaml)])
 
-describe("Serf's clients", () => {
-  it('are served on loopback with no token, and elsewhere with one alone', async () => {
+describe('Serf RPC address', () => {
+  it('requires a token unless Serf RPC listens on loopback', async () => {
     expect(await load(['--serf-rpc', '127.0.0.1:7373'])).toMatchObject({ serfRpc: '127.0.0.1:7373' })
     expect(await load(['--serf-rpc', '0.0.0.0:7373', '--serf-rpc-auth-file', 'token'])).toMatchObject({
       serfRpc: '0.0.0.0:7373',
@@ -51,20 +51,20 @@ describe("Serf's clients", () => {
 })
 
 describe('the interface setting', () => {
-  it('takes several names', async () => {
+  it('accepts several interface names', async () => {
     expect((await load(['--interface', 'wg0', '--interface', 'eth0'])).interface).toEqual(['wg0', 'eth0'])
   })
 
   it.each([
     ['--advertise', 'set only one'],
     ['--listen', 'interface has no effect'],
-  ])('is refused together with an address in %s', async (flag, message) => {
+  ])('rejects --interface combined with an address in %s', async (flag, message) => {
     await expect(load(['--interface', 'eth0', flag, '10.0.0.1:7946'])).rejects.toThrow(message)
   })
 })
 
-describe('where a setting comes from', () => {
-  it('is a complete configuration with no settings at all', async () => {
+describe('configuration sources', () => {
+  it('returns the defaults when nothing is configured', async () => {
     const config = await load([])
     expect(config).toMatchObject({
       listen: ['0.0.0.0:7946', '[::]:7946'],
@@ -85,14 +85,14 @@ describe('where a setting comes from', () => {
     expect(recordSchema.shape.name.safeParse(config.name).success).toBe(true)
   })
 
-  it('keeps its data where root or the user keeps such things', async () => {
+  it('defaults the data directory to /var/lib for root and ~/.local/share for other users', async () => {
     vi.spyOn(process, 'getuid').mockReturnValue(0)
     expect((await load([])).dataDir).toBe('/var/lib/fleetd')
     vi.spyOn(process, 'getuid').mockReturnValue(1000)
     expect((await load([])).dataDir).toMatch(/^\/.*\/\.local\/share\/fleetd$/)
   })
 
-  it('lets a flag win over a variable, a variable over a file, and a later file over an earlier one', async () => {
+  it('prefers flags to environment variables, variables to files, and later files to earlier', async () => {
     const first = file('a.yaml', 'name: first\nzone: first\ngroup: first\nprofile: wan\n')
     const second = file('b.yaml', 'name: second\nzone: second\ngroup: second\n')
     const config = await load(['--config', first, '--config', second, '--name', 'flag'], {
@@ -102,7 +102,7 @@ describe('where a setting comes from', () => {
     expect(config).toMatchObject({ name: 'flag', zone: 'variable', group: 'second', profile: 'wan' })
   })
 
-  it('takes every setting as a flag, as a variable and as a key, with one meaning', async () => {
+  it('parses settings identically from flags, environment variables and config files', async () => {
     const wanted: Partial<Config> = {
       dataDir: '/srv/fleet',
       name: 'n1',
@@ -210,7 +210,7 @@ describe('where a setting comes from', () => {
     expect(await load(['--config', file('all.yaml', JSON.stringify(written))])).toEqual(expected)
   })
 
-  it('turns mDNS on again with a flag that a file turned off', async () => {
+  it('lets --mdns override mdns: false in a config file', async () => {
     expect((await load(['--config', file('f.yaml', 'mdns: false'), '--mdns'])).mdns).toBe(true)
   })
 
@@ -220,15 +220,15 @@ describe('where a setting comes from', () => {
     expect(await load(['--config', file('c.yaml', 'name: c')], env)).toMatchObject({ name: 'c', zone: 'default' })
   })
 
-  it('lets be what orchestrators put in the environment', async () => {
+  it('ignores FLEETD_* service variables that orchestrators inject', async () => {
     await expect(load([], { FLEETD_PORT: 'tcp://10.0.0.1:80', FLEETD_SERVICE_HOST: '10.0.0.1' })).resolves.toBeDefined()
   })
 
-  it('takes an empty file for no settings', async () => {
+  it('uses the defaults for an empty config file', async () => {
     expect(await load(['--config', file('f.yaml', '# nothing\n')])).toEqual(await load([]))
   })
 
-  it('parses layers, with their defaults and lengths of time', async () => {
+  it('parses layer settings, including durations', async () => {
     const config = await load([
       '--config',
       file(
@@ -246,19 +246,19 @@ describe('where a setting comes from', () => {
     expect(config.layers.app).toMatchObject({ command: ['node', 'server.js'], checks: [{ timeout: 500 }] })
   })
 
-  it('makes paths absolute, so that messages name them whole', async () => {
+  it('resolves a relative data directory to an absolute path', async () => {
     expect((await load(['--data-dir', 'here'])).dataDir).toBe(join(process.cwd(), 'here'))
   })
 })
 
 describe('--check-config, --help and --version', () => {
-  it('says that the configuration was only to be checked', async () => {
+  it('sets checkOnly from --check-config or FLEETD_CHECK_CONFIG', async () => {
     expect((await loadConfig(['--check-config'], {}, '1.2.3'))?.checkOnly).toBe(true)
     expect((await loadConfig([], { FLEETD_CHECK_CONFIG: 'true' }, '1.2.3'))?.checkOnly).toBe(true)
     expect((await loadConfig([], {}, '1.2.3'))?.checkOnly).toBe(false)
   })
 
-  it('prints the version, and help that teaches', async () => {
+  it('prints the version for --version, and usage with examples for --help', async () => {
     const printed: string[] = []
     vi.spyOn(process.stdout, 'write').mockImplementation(text => printed.push(String(text)) > 0)
     expect(await loadConfig(['--version'], {}, '1.2.3')).toBeUndefined()
@@ -271,8 +271,8 @@ describe('--check-config, --help and --version', () => {
   })
 })
 
-describe('what is refused', () => {
-  it('names file and line of an unknown setting, and the one that was meant', async () => {
+describe('validation errors', () => {
+  it('reports the file and line of an unknown setting and suggests a correction', async () => {
     expect(await refusalOf('name: a\n\nlisten_: []\n')).toBe(
       'f.yaml:3: unknown setting "listen_"; did you mean listen?',
     )
@@ -282,7 +282,7 @@ describe('what is refused', () => {
     )
   })
 
-  it('names the line of an unknown setting deep inside a layer', async () => {
+  it('reports the line of an unknown setting nested in a layer', async () => {
     const yaml = `layers:
   app:
     driver: process
@@ -332,11 +332,11 @@ describe('what is refused', () => {
       'layers:\n  app:\n    driver: process',
       'f.yaml:2: layers.app.command: expected a command line, or a list of the program and its arguments, found nothing',
     ],
-  ])('names what was found and what was expected: %j', async (yaml, message) => {
+  ])('reports the expected and actual value for %j', async (yaml, message) => {
     expect(await refusalOf(yaml)).toBe(message)
   })
 
-  it('refuses to end a host with what is on its disks where that is said to matter', async () => {
+  it('rejects the instance driver on a stateful host', async () => {
     const yaml = 'layers:\n  host: { driver: instance, launch: ./launch, terminate: ./terminate }\n'
     expect(Object.keys((await load(['--config', file('g.yaml', yaml)])).layers)).toEqual(['host'])
     expect(await refusalOf(`stateful: true\n${yaml}`)).toMatch(
@@ -344,17 +344,17 @@ describe('what is refused', () => {
     )
   })
 
-  it('refuses what is no word of the host that is replaced', async () => {
+  it('rejects an invalid launch token in --replaces', async () => {
     expect(await refusal(['--replaces', 'launch1.abc'])).toMatch(/^--replaces: invalid launch token: .*FLEET_REPLACES/)
   })
 
-  it('says where YAML is broken', async () => {
+  it('reports the line of a YAML syntax error', async () => {
     expect(await refusalOf('name: a\nzone: [b\n')).toMatch(/^f\.yaml:\d: /)
     expect(await refusalOf('name: a\nname: b\n')).toMatch(/^f\.yaml:2: .*unique/)
     expect(await refusalOf('name: *gone\n')).toMatch(/^f\.yaml:1: /)
   })
 
-  it('does not unfold a document that grows without bound', async () => {
+  it('rejects a YAML alias bomb', async () => {
     const bomb = ['a0: &a0 [x, x, x, x, x, x, x, x, x, x]']
     for (let i = 1; i < 9; i++)
       bomb.push(
@@ -365,17 +365,17 @@ describe('what is refused', () => {
     expect(await refusalOf(bomb.join('\n'))).toMatch(/alias/)
   })
 
-  it('names a file that cannot be read', async () => {
+  it('reports the path of an unreadable config file', async () => {
     expect(await refusal(['--config', join(dir, 'none.yaml')])).toMatch(/^cannot read the configuration none\.yaml: /)
   })
 
-  it('finds a mistake in a file even where a flag hides it', async () => {
+  it('rejects an invalid value in a file even when a flag overrides it', async () => {
     expect(await refusal(['--config', file('f.yaml', 'logLevel: loud'), '--log-level', 'info'])).toMatch(
       /^f\.yaml:1: logLevel/,
     )
   })
 
-  it('names the flag, and the one that was meant', async () => {
+  it('reports an invalid flag by name and suggests a correction for a typo', async () => {
     expect(await refusal(['--lisen', 'x'])).toMatch(/^unknown option '--lisen' \(Did you mean --listen\?\)/)
     expect(await refusal(['--name'])).toMatch(/--name <name>/)
     expect(await refusal(['start'])).toMatch(/too many arguments/)
@@ -386,14 +386,14 @@ describe('what is refused', () => {
     expect(await refusal(['--tag', 'web'])).toBe('--tag: expected key=value, found "web"')
   })
 
-  it('names the variable', async () => {
+  it('reports which environment variable has an invalid value', async () => {
     expect(await refusal([], { FLEETD_PROFILE: 'moon' })).toBe(
       'FLEETD_PROFILE: expected one of lan, wan, local, found "moon"',
     )
     expect(await refusal([], { FLEETD_MDNS: 'maybe' })).toBe('FLEETD_MDNS: expected true or false, found "maybe"')
   })
 
-  it('takes no TCP address that others could reach without a token', async () => {
+  it('rejects a non-loopback API address without a token', async () => {
     for (const api of ['0.0.0.0:8000', '192.0.2.1:8000', 'host.example:8000', '[::]:8000', '127.evil.example:80'])
       expect(await refusal(['--api', api])).toMatch(/can be reached from other hosts.*--api-token-file.*openssl rand/)
     for (const api of ['unix:/run/x.sock', '127.0.0.1:0', 'localhost:8000', '[::1]:8000'])
@@ -401,7 +401,7 @@ describe('what is refused', () => {
     expect(await refusal(['--api', 'unix:'])).toMatch(/expected unix:PATH or HOST:PORT/)
   })
 
-  it('repeats no invite and no secret of a program', async () => {
+  it('omits invite tokens and env values from error messages', async () => {
     expect(await refusal(['--join', 'Fleet1.verysecret'])).not.toContain('verysecret')
     const yaml = 'layers:\n  app: { driver: process, command: ["x"], env: { PIN: "4711\\0" } }'
     const message = await refusalOf(yaml)
@@ -410,7 +410,7 @@ describe('what is refused', () => {
     )
   })
 
-  it('takes no limit that is too low to hold, no budget without a time, and no rate that is none', async () => {
+  it('rejects malformed or too low bandwidth limits and zone budgets', async () => {
     expect(await refusal(['--upload-limit', '9999'])).toMatch(/--upload-limit: .*at least 10000 bytes/)
     expect(await refusal(['--download-limit', 'fast'])).toMatch(/expected bytes per second, such as 4MiB/)
     expect(await refusal(['--zone-upload-limit', 'ship=1'])).toMatch(/at least 10000 bytes/)
@@ -418,14 +418,14 @@ describe('what is refused', () => {
       expect(await refusal(['--zone-budget', wrong])).toMatch(/expected a size and a time of at least a minute/)
   })
 
-  it('takes a TCP address that others can reach with a token, no certificate without its key, and none where there is no token', async () => {
+  it('accepts a public API address with a token, and requires cert, key and token for TLS', async () => {
     expect((await load(['--api', '0.0.0.0:7981', '--api-token-file', 't'])).api).toEqual(['0.0.0.0:7981'])
     expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/must be set together/)
     expect(await refusal(['--api-cert-file', 'c', '--api-key-file', 'k'])).toMatch(/--api-token-file/)
   })
 })
 
-describe('the default name', () => {
+describe('default node name', () => {
   it.each([
     ['host', 'host'],
     ['web-1.example.org', 'web-1.example.org'],
@@ -434,7 +434,7 @@ describe('the default name', () => {
     ['', 'node'],
     ['a'.repeat(300), 'a'.repeat(128)],
     [`${'a'.repeat(127)}-b`, 'a'.repeat(127)],
-  ])('of host %j is %j, which a record may carry', (host, name) => {
+  ])('converts the hostname %j to the valid node name %j', (host, name) => {
     expect(nameFromHost(host)).toBe(name)
     expect(recordSchema.shape.name.safeParse(name).success).toBe(true)
   })

@@ -30,7 +30,7 @@ const SECRET = 'c2VjcmV0c2VjcmV0c2VjcmV0'
 const TAGS_FILE = file('tags', { rack: '4' })
 const sets = (config: object): object => ({ config })
 
-/** Serf's key, a value for it, the same as a flag, and either the result or words from the explanation. */
+/** Columns: Serf key, value, equivalent flag, and the expected config or part of the expected notice. */
 const TABLE: readonly (readonly [string, unknown, string | undefined, object | string])[] = [
   ['node_name', 'web-1', '-node=web-1', sets({ name: 'web-1' })],
   ['role', 'lb', '-role=lb', sets({ tag: { role: 'lb' } })],
@@ -77,7 +77,7 @@ const TABLE: readonly (readonly [string, unknown, string | undefined, object | s
 ]
 
 describe("Serf's keys and flags", () => {
-  test.each(TABLE)('%s is accepted or explained', async (key, value, flag, outcome) => {
+  test.each(TABLE)('applies the Serf setting %s or explains why it is ignored', async (key, value, flag, outcome) => {
     const plain = await load()
     for (const loaded of [await loadJson({ [key]: value }), ...(flag === undefined ? [] : [await load(flag)])]) {
       if (typeof outcome === 'string') {
@@ -92,21 +92,21 @@ describe("Serf's keys and flags", () => {
     expect(agentHelp()).toContain(key)
   })
 
-  test('the table has every flag and key of the installed serf', ({ skip }) => {
+  test('the test table covers every flag and config key of the installed serf binary', ({ skip }) => {
     skip(lacks('serf'))
     const { stdout, stderr } = spawnSync('serf', ['agent', '-h'], { encoding: 'utf8' })
     const flags = (stdout + stderr).match(/(?<=^ {2})-[a-z-]+/gm)!
     expect(flags.length).toBeGreaterThan(20)
     const known = ['-config-file', '-config-dir', ...TABLE.map(([, , flag]) => flag?.split('=')[0])]
     expect(flags.filter(flag => !known.includes(flag))).toEqual([])
-    // A Go program holds the struct tags that name its keys.
+    // A Go binary contains the struct tags that name its config keys.
     const tags = spawnSync('sh', ['-c', `LC_ALL=C grep -ao 'mapstructure:"[a-z_]*"' "$(command -v serf)"`])
     const keys = String(tags.stdout).match(/(?<=")[a-z_]+(?=")/g)!
     expect(keys.length).toBeGreaterThan(30)
     expect(keys.filter(key => !TABLE.some(([name]) => name === key))).toEqual([])
   })
 
-  test("the defaults are Serf's", async () => {
+  test("uses Serf's defaults", async () => {
     expect(await load()).toMatchObject({
       config: { serfRpc: '127.0.0.1:7373', mdns: false },
       leavesOn: { SIGINT: true, SIGTERM: false },
@@ -123,7 +123,7 @@ describe("Serf's keys and flags", () => {
     [['-discover', 'a', '-discover='], { mdns: false }],
     [['-tag', 'a=--', '-event-handler', 'x', '-event-handler', 'x'], { eventHandler: [{ script: 'x' }] }],
     [['-node', 'a', '-join', 'b', '--', '--name', 'c', '--join', 'd:1'], { name: 'c', join: ['d:1'] }],
-  ])('%j is understood', async (argv, config) => {
+  ])('parses the Serf arguments %j', async (argv, config) => {
     expect((await load(...argv)).config).toMatchObject(config)
   })
 
@@ -147,7 +147,7 @@ test('files, directories and flags are merged as in Serf', async () => {
   expect(leavesOn.SIGTERM).toBe(true)
 })
 
-describe('a file as people save it', () => {
+describe('Serf config file parsing', () => {
   const clean = JSON.stringify({ tags: { site: 'Zürich' }, event_handlers: ['./é.sh'], protocol: 5 }, null, 2)
   const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le')
 
@@ -158,7 +158,7 @@ describe('a file as people save it', () => {
     ['UTF-16LE', utf16(`\ufeff${clean}`)],
     ['UTF-16BE', utf16(`\ufeff${clean}`).swap16()],
     ['UTF-16 without a BOM', utf16(clean)],
-  ])('gives the same result with %s', async (_, content) => {
+  ])('parses a config file saved with %s', async (_, content) => {
     const loaded = await loadJson(content)
     expect(loaded.config.tag).toEqual({ site: 'Zürich' })
     expect(loaded).toEqual(await loadJson(clean))
@@ -182,14 +182,14 @@ describe('a file as people save it', () => {
     [`{"rpc_auth": "${SECRET} "}`, '1: rpc_auth: expected at most 512 bytes'],
     [`{"start_join": ["${SECRET} x:y"]}`, '1: start_join: '],
     ['{"tags": {"v": 1.10}}', '1: tags: "v": expected a string in quotes'],
-  ])('is refused with the line and the cause, and no secret: %#', async (content, cause) => {
+  ])('rejects an invalid file with its line and cause, without leaking secrets: case %#', async (content, cause) => {
     const message = await refusal(loadJson(content))
     expect(message).toContain(`serf.json:${cause}`)
     expect(message).not.toContain(SECRET.slice(0, 8))
   })
 })
 
-test('the problems of all flags and files are reported at once', async () => {
+test('reports all errors in flags and files at once', async () => {
   file('bad/a.json', '{\n"node_nme": "a",\n"profile": "fast",\n"start_join": "a",\n"event_handlers": ["usr=x"]\n}')
   file('bad/b.json', '{\n# one\n"a": [1,]}')
   const flags = ['-nod', 'a', '-init', '-encrypt=', SECRET, `-encrypt ${SECRET}`, '-tag', 'x', '-retry-max=x']
@@ -218,7 +218,7 @@ test('the problems of all flags and files are reported at once', async () => {
   )
 })
 
-test('RPC beyond loopback needs rpc_auth, which the daemon moves to a private file', async () => {
+test('requires rpc_auth for non-loopback RPC and stores it in a private file', async () => {
   expect(await refusal(loadJson({ rpc_addr: ':7373' }))).toContain('can be reached from other hosts')
   const { config } = await loadJson({ rpc_addr: ':7373', rpc_auth: SECRET })
   const running = await withSerfTokenFile(config, { path: dir })
