@@ -26,7 +26,7 @@ const ask = (name: string, type: string, members: readonly MemberSnapshot[]) =>
 const data = ({ answers }: { answers: readonly object[] }) =>
   answers.map(each => (each as { data: unknown }).data).sort()
 
-test('only those who are there, well and not about to stop are in the answers', () => {
+test('returns only healthy, non-draining instances on live nodes', () => {
   const fleet = [
     host(1),
     host(2),
@@ -50,7 +50,7 @@ test('only those who are there, well and not about to stop are in the answers', 
   expect(data(ask('id-of-n1.node.fleet', 'A', fleet))).toEqual(['192.0.2.1'])
 })
 
-test('what is not there is NXDOMAIN, what has no such record NODATA, and what is elsewhere refused', () => {
+test('returns NXDOMAIN for unknown names, NODATA for missing types and REFUSED for other zones', () => {
   const fleet = [host(1, { services: [{ ...WEB, health: 'failing' }] })]
   const kinds = (name: string, type: string) => {
     const { rcode, answers, authorities } = ask(name, type, fleet)
@@ -65,7 +65,7 @@ test('what is not there is NXDOMAIN, what has no such record NODATA, and what is
   for (const name of ['example.org', 'notfleet', '']) expect(kinds(name, 'A')).toEqual([5, 0, 0])
 })
 
-test('a name that has children is NODATA, so that a resolver goes on to ask for them', () => {
+test('returns NODATA instead of NXDOMAIN for an empty non-terminal name', () => {
   const fleet = [host(1, { name: 'Web.Rack1.EU' }), host(2, { name: 'db.us', status: 'left' })]
   for (const name of ['_tcp.service', '_UDP.service', 'service', 'node', 'eu.node', 'rack1.eu.node'])
     for (const type of ['A', 'NS', 'SRV'])
@@ -78,7 +78,7 @@ test('a name that has children is NODATA, so that a resolver goes on to ask for 
     expect(ask(`${name}.fleet`, 'A', fleet).rcode, name).toBe(3)
 })
 
-test('over UDP an answer is no longer than the asker takes, and says so when it was cut', () => {
+test("truncates a UDP response to the client's size limit and sets the TC bit", () => {
   const fleet = Array.from({ length: 60 }, (_, n) => host(n + 1))
   const query = (more: Partial<Packet> = {}): Uint8Array =>
     encode({ type: 'query', id: 7, flags: 0x100, questions: [{ name: 'web.service.fleet', type: 'A' }], ...more })
@@ -87,12 +87,12 @@ test('over UDP an answer is no longer than the asker takes, and says so when it 
   const short = over('udp', query())
   expect(short.byteLength).toBeLessThanOrEqual(512)
   expect(decode(Buffer.from(short))).toMatchObject({ id: 7, flag_tc: true, flag_rd: true, flag_aa: true })
-  // Not every client asks again by TCP: it gets as many as there is room for.
+  // Some clients never retry over TCP, so a truncated response carries as many records as fit.
   expect(decode(Buffer.from(short)).answers!.length).toBeGreaterThan(10)
   expect(decode(Buffer.from(over('tcp', query())))).toMatchObject({ flag_tc: false, answers: { length: 60 } })
 })
 
-test('no packet, whatever its bytes, is answered with more than UDP may carry, or throws', () => {
+test('never throws or exceeds the UDP size limit on arbitrary packets', () => {
   const fleet = [host(1), host(2)]
   const good = encode({ type: 'query', id: 1, questions: [{ name: 'web.service.fleet', type: 'SRV' }] })
   const changed = fc.array(fc.tuple(fc.nat(good.byteLength - 1), fc.nat(255)), { maxLength: 6 }).map(changes => {
@@ -124,7 +124,7 @@ beforeAll(async () => {
 })
 afterAll(() => dns.close())
 
-test.skipIf(lacks('dig'))('dig is answered over UDP, and over TCP when UDP is too short', async () => {
+test.skipIf(lacks('dig'))('answers dig over UDP, and over TCP after a truncated response', async () => {
   const dig = async (...args: string[]): Promise<string> => {
     let output = ''
     const port = dns.address.split(':')[1]!
@@ -154,7 +154,7 @@ test.skipIf(lacks('dig'))('dig is answered over UDP, and over TCP when UDP is to
   expect(await dig('example.org')).toContain('status: REFUSED')
 })
 
-test('who claims a longer question than there can be is cut off', async () => {
+test('closes a TCP connection that announces an oversized query', async () => {
   const [address, port] = dns.address.split(':')
   const socket = connect(Number(port), address)
   socket.on('error', () => undefined)

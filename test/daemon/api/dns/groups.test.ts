@@ -10,14 +10,14 @@ const inGroups = (...groups: string[]) => webHosts(groups.length, index => ({ gr
 const ask = (members: readonly MemberSnapshot[], name: string, type = 'A') =>
   read(respond(queryFor(name, type), 'tcp', question => answer(question, members, random)))
 
-test("a name with a group gives only that group's instances, and the name without one gives all", () => {
+test("returns one group's instances for a group-qualified name, and all instances otherwise", () => {
   const fleet = inGroups('prod', 'prod', 'staging')
   expect(ask(fleet, 'web.service.prod.fleet').data.sort()).toEqual([addressOf(0), addressOf(1)])
   expect(ask(fleet, 'WEB.service.Staging.fleet').data).toEqual([addressOf(2)])
   expect(ask(fleet, 'web.service.fleet').data).toHaveLength(3)
 })
 
-test('every form of name takes a group', () => {
+test('accepts a group qualifier in every form of DNS name', () => {
   const fleet = webHosts(2, index => ({
     group: ['prod', 'staging'][index]!,
     addresses: [`/ip6/fd00::${index + 1}/tcp/7946`] as Address[],
@@ -32,7 +32,7 @@ test('every form of name takes a group', () => {
   for (const name of ['n1.node.prod.fleet', '_web._udp.service.staging.fleet']) expect(ask(fleet, name).rcode).toBe(3)
 })
 
-test('a group without an available instance never gets those of another group', () => {
+test('does not fall back to another group when a group has no available instance', () => {
   const services = [[WEB], [{ ...WEB, weight: 0 }], []]
   const fleet = webHosts(3, index => ({ group: ['prod', 'staging', 'lb'][index]!, services: services[index]! }))
   expect(ask(fleet, 'web.service.staging.fleet')).toMatchObject({ rcode: 0, data: [] })
@@ -40,14 +40,14 @@ test('a group without an available instance never gets those of another group', 
   expect(ask(fleet, 'web.service.typo.fleet')).toMatchObject({ rcode: 3, data: [] })
 })
 
-test("the names above a group's services exist and have no records", () => {
+test("returns NODATA for the parent domains of a group's services", () => {
   const fleet = inGroups('prod.eu')
   for (const name of ['eu', 'prod.eu', 'service.prod.eu', '_tcp.service.prod.eu', 'node.prod.eu'])
     expect(ask(fleet, `${name}.fleet`), name).toMatchObject({ rcode: 0, data: [] })
   for (const name of ['prod', 'service.eu', 'web.service.eu']) expect(ask(fleet, `${name}.fleet`).rcode, name).toBe(3)
 })
 
-test('groups with dots, underscores, capitals or the names of branches stay apart', () => {
+test('distinguishes group names with dots, underscores, capitals or reserved labels', () => {
   const groups = ['eu', 'prod.eu', 'my_group', 'node', 'service', 'Prod', 'prod']
   for (const [index, group] of groups.entries())
     expect(ask(inGroups(...groups), `web.service.${group}.fleet`).data, group).toEqual([addressOf(index)])

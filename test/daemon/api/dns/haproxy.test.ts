@@ -17,7 +17,7 @@ const SOON = { timeout: 30_000, interval: 100 }
 const GUIDE = readFileSync(new URL('../../../../docs/load-balancer.md', import.meta.url), 'utf8')
 const RECIPE = fencesOf(GUIDE).find(({ language }) => language === 'haproxy')!.body
 
-/** HAProxy with the guide's configuration, which follows the DNS server of these members. */
+/** Starts HAProxy with the guide's configuration, resolving against a DNS server for these members. */
 async function startHaproxy(
   { onTestFinished }: TestContext,
   name: string,
@@ -53,17 +53,21 @@ test.skipIf(lacks('haproxy')).concurrent.for([
   { count: 4096, name: 'web.service.fleet:8080', size: 8192, used: 256 },
   { count: 35, name: '_web._tcp.service.fleet', size: 8192, used: 35 },
   { count: 4096, name: '_web._tcp.service.fleet', size: 1232, used: 11 },
-])('HAProxy keeps $used of $count instances of $name with size $size', { timeout: 100_000 }, async (row, context) => {
-  const { expect } = context
-  let members = webHosts(row.count)
-  const { servers, queries } = await startHaproxy(context, row.name, row.size, () => members)
-  await expect.poll(servers, SOON).toHaveLength(row.used)
-  const [first, before] = [await servers(), await queries()]
-  await expect.poll(queries, SOON).toBeGreaterThan(before + 4)
-  expect(await servers()).toEqual(first)
+])(
+  'HAProxy discovers $used of $count instances of $name with DNS payload size $size',
+  { timeout: 100_000 },
+  async (row, context) => {
+    const { expect } = context
+    let members = webHosts(row.count)
+    const { servers, queries } = await startHaproxy(context, row.name, row.size, () => members)
+    await expect.poll(servers, SOON).toHaveLength(row.used)
+    const [first, before] = [await servers(), await queries()]
+    await expect.poll(queries, SOON).toBeGreaterThan(before + 4)
+    expect(await servers()).toEqual(first)
 
-  members = members.filter((_, index) => addressOf(index) !== first[0])
-  const gone = () => servers().then(now => first.filter(address => !now.includes(address)))
-  await expect.poll(gone, SOON).toEqual([first[0]])
-  await expect.poll(servers, SOON).toHaveLength(Math.min(row.used, row.count - 1))
-})
+    members = members.filter((_, index) => addressOf(index) !== first[0])
+    const gone = () => servers().then(now => first.filter(address => !now.includes(address)))
+    await expect.poll(gone, SOON).toEqual([first[0]])
+    await expect.poll(servers, SOON).toHaveLength(Math.min(row.used, row.count - 1))
+  },
+)

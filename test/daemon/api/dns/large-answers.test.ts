@@ -28,7 +28,7 @@ test.each([
   expect(read(response)).toMatchObject({ truncated: false, data: { length } })
 })
 
-test('without EDNS, the TC bit comes with a part of what TCP gives', () => {
+test('returns a subset of the TCP answer with the TC bit to a client without EDNS', () => {
   const fleet = webHosts(4096)
   const [short, long] = [read(send(fleet, queryFor(NAME))), read(send(fleet, queryFor(NAME), 'tcp'))]
   expect(short).toMatchObject({ truncated: true, data: { length: 29 } })
@@ -36,7 +36,7 @@ test('without EDNS, the TC bit comes with a part of what TCP gives', () => {
   expect(long.data).toEqual(expect.arrayContaining(short.data))
 })
 
-test('the subset is the same each time, and an instance that leaves changes only its own place', () => {
+test('returns a stable subset of instances, replacing only an instance that leaves', () => {
   const fleet = webHosts(200)
   const ask = (members: readonly MemberSnapshot[]) => read(send(members, queryFor(NAME, 'A', 1232))).data
   const [first, second] = [ask(fleet), ask(fleet.toReversed())]
@@ -46,7 +46,7 @@ test('the subset is the same each time, and an instance that leaves changes only
   expect(first.filter(address => !after.includes(address))).toEqual([first[0]])
 })
 
-test('different hosts give different subsets, which together cover every instance', () => {
+test('different hosts return different subsets, which together cover every instance', () => {
   const fleet = webHosts(200)
   const given = fleet.slice(0, 30).flatMap(({ id }) => read(send(fleet, queryFor(NAME, 'A', 1232), 'udp', id)).data)
   expect(new Set(given).size).toBe(200)

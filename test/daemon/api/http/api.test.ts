@@ -34,7 +34,7 @@ afterEach(async () => {
 
 const socket = (): string => `unix:${join(dir, 'api.sock')}`
 
-test('whoever says how long it waits is told before that what is lacking, though garbage is collected meanwhile', async () => {
+test("returns the handler's error by the Prefer: wait deadline, even under garbage collection", async () => {
   fake.handlers['GET /v1/ledger/:group'] = (_request, signal) =>
     new Promise((_, fail) =>
       signal.addEventListener('abort', () => fail(new FleetError('no-quorum', 'too few voters answer')), {
@@ -46,13 +46,13 @@ test('whoever says how long it waits is told before that what is lacking, though
   expect((await amongCollections(asked)).status).toBe(HTTP_STATUS['no-quorum'])
 })
 
-test('the socket is for its owner alone', async () => {
+test('creates the Unix socket with mode 0600', async () => {
   const address = await api.listen(socket())
   expect((await stat(address.slice(5))).mode & 0o777).toBe(0o600)
   expect((await ask(address, '/v1/info')).status).toBe(200)
 })
 
-test('a socket that a killed daemon left behind is replaced', async () => {
+test('replaces a stale socket left by a killed daemon', async () => {
   const path = join(dir, 'api.sock')
   const server = `require('net').createServer().listen(${JSON.stringify(path)}, () => process.kill(process.pid, 'SIGKILL'))`
   spawnSync(process.execPath, ['-e', server])
@@ -61,7 +61,7 @@ test('a socket that a killed daemon left behind is replaced', async () => {
   expect((await ask(`unix:${path}`, '/v1/info')).status).toBe(200)
 })
 
-test('a socket on which a daemon answers is left alone, and the error says so', async () => {
+test('refuses to take over a socket that another daemon is listening on', async () => {
   await api.listen(socket())
   const second = createApi({ handlers: fake.handlers, log })
   await expect(second.listen(socket())).rejects.toMatchObject({
@@ -72,17 +72,17 @@ test('a socket on which a daemon answers is left alone, and the error says so', 
   expect((await ask(socket(), '/v1/info')).status).toBe(200)
 })
 
-test('a file in the place of the socket is never removed', async () => {
+test('refuses to replace a regular file at the socket path', async () => {
   const path = join(dir, 'api.sock')
   await writeFile(path, 'precious')
   await expect(api.listen(`unix:${path}`)).rejects.toMatchObject({ code: 'conflict' })
 })
 
-test('a path that is too long for a socket is refused by name', async () => {
+test('rejects a socket path that is too long', async () => {
   await expect(api.listen(`unix:${join(dir, 'x'.repeat(120))}`)).rejects.toThrow(/bytes long and the system allows/)
 })
 
-test('a taken port and an address that is not loopback are refused by name', async () => {
+test('refuses to listen on a port in use or on a non-loopback address', async () => {
   const other = createSocketServer()
   await new Promise<void>(done => void other.listen(0, '127.0.0.1', done))
   const { port } = other.address() as { port: number }
@@ -91,7 +91,7 @@ test('a taken port and an address that is not loopback are refused by name', asy
   await expect(api.listen('0.0.0.0:0')).rejects.toMatchObject({ code: 'bad-input' })
 })
 
-test('a page whose name was rebound to loopback gets nothing', async () => {
+test('blocks DNS rebinding by rejecting a non-loopback Host header', async () => {
   const address = await api.listen('127.0.0.1:0')
   for (const host of ['evil.example', 'evil.example:80', '127.0.0.1.evil.example', 'localhost.evil', '192.0.2.1']) {
     const answer = await ask(address, '/v1/info', { headers: { host } })
@@ -102,7 +102,7 @@ test('a page whose name was rebound to loopback gets nothing', async () => {
   expect((await ask(address, '/v1/info', { headers: { host: 'localhost:1' } })).status).toBe(200)
 })
 
-test('a page of another site cannot make the daemon leave', async () => {
+test('rejects cross-origin POST requests', async () => {
   const address = await api.listen('127.0.0.1:0')
   const headers = { origin: 'https://evil.example' }
   expect((await ask(address, '/v1/leave', { method: 'POST', headers })).status).toBe(403)
@@ -116,7 +116,7 @@ test('a page of another site cannot make the daemon leave', async () => {
   expect(text.type).not.toContain('access-control')
 })
 
-test('a body over the limit is refused without being read to its end', async () => {
+test('rejects an oversized request body with 413', async () => {
   const address = await api.listen(socket())
   const answer = await post(address, '/v1/tags', { set: { a: 'x'.repeat(20_000) } })
   expect(answer.status).toBe(413)
@@ -124,25 +124,25 @@ test('a body over the limit is refused without being read to its end', async () 
 })
 
 test.each([
-  ['no JSON', '/v1/tags', '{'],
+  ['invalid JSON', '/v1/tags', '{'],
   ['an unknown field', '/v1/tags', '{"sett":{}}'],
-  ['a statement that is no base64url', '/v1/policy', '{"statement":"***"}'],
+  ['a statement that is not base64url', '/v1/policy', '{"statement":"***"}'],
   ['a relative path', '/v1/images/build', '{"path":"x","name":"a","version":"b","kind":"tree"}'],
-  ['a prototype', '/v1/tags', '{"__proto__":{"set":{}}}'],
-])('%s is refused as bad input, in a problem document', async (_, path, body) => {
+  ['a __proto__ key', '/v1/tags', '{"__proto__":{"set":{}}}'],
+])('rejects %s with a 400 problem+json response', async (_, path, body) => {
   const answer = await post(await api.listen(socket()), path, body)
   expect(answer.status).toBe(400)
   expect(answer.type).toContain('application/problem+json')
   expect(answer.json()).toMatchObject({ type: 'about:blank', code: 'bad-input', status: 400 })
 })
 
-test('what the router refuses is a problem document too', async () => {
+test('returns routing errors as problem+json', async () => {
   const address = await api.listen(socket())
   for (const path of [`/v1/images/${'x'.repeat(400)}`, '/v1/images/%ff', '/v1/images/%zz', '/v1/nothing'])
     expect((await ask(address, path)).json(), path).toMatchObject({ type: 'about:blank', status: expect.any(Number) })
 })
 
-test('an error of the service keeps its code, its sentence and its particulars', async () => {
+test("preserves the code, message and details of a handler's error", async () => {
   const address = await api.listen(socket())
   fake.failNext = new FleetError('conflict', 'generation 8 is active', { detail: { generation: 8 } })
   const answer = await ask(address, '/v1/info')
@@ -156,7 +156,7 @@ test('an error of the service keeps its code, its sentence and its particulars',
   expect((await ask(address, '/v1/policy')).json().code).toBe('unclaimed')
 })
 
-test('a stream that fails before its first word answers with a plain status, and later with an event', async () => {
+test('a streaming route returns an HTTP error on early failure, and server-sent events otherwise', async () => {
   const address = await api.listen(socket())
   const early = await post(address, '/v1/images/nothing/fetch', {})
   expect(early.status).toBe(404)
@@ -171,7 +171,7 @@ test('a stream that fails before its first word answers with a plain status, and
   expect(events).toEqual(['1 update', '2 result'])
 })
 
-test('who goes away in the middle of a stream ends the work behind it', async () => {
+test('aborts the handler when the client disconnects mid-stream', async () => {
   const address = await api.listen(socket())
   const asked = request({ socketPath: address.slice(5), path: '/v1/rollouts/web/watch', agent: false })
   await new Promise<void>(done => {
@@ -204,7 +204,7 @@ test('answers a client that closes its side after the request, as socat does', a
   expect(await text(client)).toContain('{"ok":true}')
 })
 
-test('of updates that nobody takes in only the newest is kept', async () => {
+test('coalesces unsent stream updates to the latest one', async () => {
   const { serveStream } = await import('../../../../daemon/api/http/stream.ts')
   const server = createServer((_request, response) => {
     void serveStream<number>(response, new AbortController().signal, async update => {
@@ -220,7 +220,7 @@ test('of updates that nobody takes in only the newest is kept', async () => {
   await new Promise(done => void server.close(done))
 })
 
-test('a lossless stream tells every update, and cuts off who does not read, saying so', async () => {
+test('a lossless stream sends every update and disconnects a stalled client with an error', async () => {
   const { serveStream } = await import('../../../../daemon/api/http/stream.ts')
   let told = 0
   let cut = false
@@ -260,7 +260,7 @@ test('a lossless stream tells every update, and cuts off who does not read, sayi
   await new Promise(done => void server.close(done))
 })
 
-test('of a lossless stream a caller that is slow gets every update, and holds its source back meanwhile', async () => {
+test('a lossless stream applies backpressure so that a slow client gets every update', async () => {
   const { serveStream } = await import('../../../../daemon/api/http/stream.ts')
   const COUNT = 2_000
   let made = 0
@@ -279,7 +279,7 @@ test('of a lossless stream a caller that is slow gets every update, and holds it
   const { port } = server.address() as { port: number }
   const response = await new Promise<IncomingMessage>(done => request({ port, agent: false }, done).end())
   response.pause()
-  // As far as the buffers of both ends go, and no further: twice the same means that it stands still.
+  // The producer runs until both socket buffers are full. Two equal readings mean that it is blocked.
   let before = -1
   await eventually('the source to be held back', () => {
     const still = made > 0 && made === before
@@ -294,7 +294,7 @@ test('of a lossless stream a caller that is slow gets every update, and holds it
   await new Promise(done => void server.close(done))
 })
 
-test('events go over the API with their payloads as bytes, all of them and then the end', async () => {
+test('fires and streams user events with base64url payloads, and rejects invalid events', async () => {
   const address = await api.listen(socket())
   fake.authority = undefined
   const fired = await post(address, '/v1/events', { name: 'deploy', payload: 'djI', coalesce: true })
@@ -318,7 +318,7 @@ test('events go over the API with their payloads as bytes, all of them and then 
     expect((await post(address, '/v1/events', bad)).status, JSON.stringify(bad).slice(0, 40)).toBe(400)
 })
 
-test('closing ends open streams and frees the socket', async () => {
+test('ends open streams and removes the socket on close', async () => {
   const address = await api.listen(socket())
   const watching = ask(address, '/v1/rollouts/web/watch').catch(error => error as Error)
   await eventually('the stream to be open', async () => (await ask(address, '/healthz')).status === 200)
@@ -328,14 +328,14 @@ test('closing ends open streams and frees the socket', async () => {
   expect(api.addresses()).toEqual([])
 })
 
-test('health, readiness and metrics are where everybody looks for them', async () => {
+test('serves /healthz, /readyz and /metrics', async () => {
   const address = await api.listen(socket())
   expect((await ask(address, '/healthz')).status).toBe(200)
   expect((await ask(address, '/readyz')).status).toBe(503)
   expect((await ask(address, '/metrics')).type).toContain('text/plain')
 })
 
-test('the description names every route, its parameters and its body', async () => {
+test('the OpenAPI document lists every route with its parameters and body', async () => {
   const address = await api.listen(socket())
   const description = JSON.parse((await ask(address, '/v1/openapi.json')).body) as {
     openapi: string

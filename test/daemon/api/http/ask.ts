@@ -1,6 +1,6 @@
 import { type IncomingHttpHeaders, type RequestOptions, request } from 'node:http'
 
-/** What came back on a request. */
+/** An HTTP response. */
 export interface Answer {
   readonly status: number
   readonly type: string
@@ -13,7 +13,7 @@ export interface Ask {
   readonly method?: string
   readonly headers?: Record<string, string>
   readonly body?: string | undefined
-  /** Reads a stream only so far, and then goes away. */
+  /** Disconnects from a stream once this returns true. */
   readonly until?: (body: string) => boolean
 }
 
@@ -23,7 +23,7 @@ export const target = (address: string): Pick<RequestOptions, 'socketPath' | 'ho
     ? { socketPath: address.slice(5) }
     : { host: '127.0.0.1', port: Number(address.split(':').at(-1)) }
 
-/** Asks once, over a connection of its own. Rejects when the connection breaks before the answer is whole. */
+/** Sends one request on a new connection. Rejects if the connection breaks before the response is complete. */
 export function ask(address: string, path: string, options: Ask = {}): Promise<Answer> {
   return new Promise((done, fail) => {
     const { method = 'GET', headers = {} } = options

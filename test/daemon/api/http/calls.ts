@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { damaged, type Schema, valuesOf } from './json-schema.ts'
 
-/** A request as it goes out. */
+/** A generated HTTP request. */
 export interface Call {
   readonly name: string
   readonly method: string
@@ -18,12 +18,12 @@ export interface Description {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
 }
 
-/** What a fuzzer must not do to the machine that it runs on: `name` is `METHOD PATH`. */
+/** Rewrites a fuzzed body so that it cannot harm the test machine. `name` is `METHOD PATH`. */
 export type Tame = (name: string, body: unknown) => unknown
 
 /**
- * Calls made from a description of the API: a third of them as it says, the others with something wrong in the body, the query or the
- * path. Every operation comes equally often. `tame` has the last word on a body.
+ * Generates requests from an OpenAPI document. A third are valid, and the rest have a mutated body, query or path.
+ * All operations are equally likely. `tame` is applied to each body last.
  */
 export function callsOf({ paths }: Description, skip: readonly string[], tame: Tame): fc.Arbitrary<Call> {
   const operations = Object.entries(paths).flatMap(([path, methods]) =>
@@ -45,7 +45,7 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
       ),
       { requiredKeys: parameters.filter(each => each.in === where && each.required).map(each => each.name) },
     )
-  // A route that takes bytes has no schema. It gets JSON all the same, and has to refuse it.
+  // A binary route has no schema. It is sent JSON anyway, and must reject it.
   const schema = requestBody?.content['application/json']?.schema
   const body = schema === undefined ? fc.jsonValue() : perhapsOdd(valuesOf(schema))
   const more = fc.option(fc.tuple(fc.string(), fc.string()), { freq: 8 })
@@ -64,6 +64,6 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
 const perhapsOdd = (values: fc.Arbitrary<unknown>): fc.Arbitrary<unknown> =>
   fc.oneof({ weight: 2, arbitrary: values }, { weight: 1, arbitrary: damaged(values) })
 
-/** Through bytes, because lone surrogates have no encoding. */
+/** Converts to bytes first, because lone surrogates cannot be URL-encoded. */
 const encode = (value: unknown): string =>
   encodeURIComponent(Buffer.from(typeof value === 'string' ? value : (JSON.stringify(value) ?? '')).toString())

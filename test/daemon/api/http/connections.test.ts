@@ -4,7 +4,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { evictBeyond } from '../../../../daemon/api/http/connections.ts'
 
-/** A server of three connections that never finishes a response. */
+/** Starts a server that allows three connections and never finishes a response. */
 async function serve(
   sparesBusy: boolean,
 ): Promise<(method?: string) => Promise<{ socket: Socket; closed: Promise<unknown> }>> {
@@ -21,7 +21,7 @@ async function serve(
   }
 }
 
-test('a full server closes an idle connection for a new one, then a stream, before one that changes something', async () => {
+test('at the connection limit, evicts idle connections first, then reads, before writes', async () => {
   const open = await serve(false)
   const [change, stream, idle] = [await open('POST'), await open('GET'), await open()]
   await open('POST')
@@ -32,7 +32,7 @@ test('a full server closes an idle connection for a new one, then a stream, befo
   expect(change.socket.closed).toBe(false)
 })
 
-test('a stranger cannot end a request in progress', async () => {
+test('with sparesBusy, drops a new connection instead of evicting an active request', async () => {
   const open = await serve(true)
   const busy = [await open('GET'), await open('GET'), await open('GET')]
   await (await open()).closed

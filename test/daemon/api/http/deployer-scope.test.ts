@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { scopeOf } from '../../../../daemon/api/http/deployer-scope.ts'
 
-test("a deployer reads why its own rollout failed, and only the code of another app's failure", () => {
+test('shows a deployer failure details for its own app, and only the error code for other apps', () => {
   const deployers = {
     grantsOf: () => [{ apps: ['shop'], groups: ['web'] }],
     layerOf: (_group, generation) => (generation === 1 ? 'shop' : 'billing'),

@@ -22,10 +22,10 @@ export interface Schema {
   readonly propertyNames?: Schema
 }
 
-/** Longer than any limit is not longer for long: what is generated stays small enough to send thousands of. */
+/** Caps generated lengths, so that a test can send thousands of values. */
 const LONGEST = 400
 
-/** Values that the schema allows, as far as a schema says it; what zod checks beyond that may still refuse them. */
+/** Generates values that match the schema. Zod refinements may still reject them. */
 export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
   if (schema.const !== undefined) return fc.constant(schema.const)
   if (schema.enum !== undefined) return fc.constantFrom(...schema.enum)
@@ -74,7 +74,7 @@ function recordOf({ properties = {}, required = [], additionalProperties, proper
   return fc.tuple(known, more).map(([some, others]) => ({ ...others, ...some }))
 }
 
-/** What people and programs get wrong, and what somebody with bad intent would try. */
+/** Common mistakes and malicious values. */
 const ODD: fc.Arbitrary<unknown> = fc.oneof(
   fc.constantFrom<unknown>(
     null,
@@ -96,7 +96,7 @@ const ODD: fc.Arbitrary<unknown> = fc.oneof(
   fc.string({ unit: 'binary' }),
 )
 
-/** The value with one place of it changed for something odd, left out, or given twice. */
+/** Mutates one part of the value: replaces it with an odd value, omits it or duplicates it. */
 export const damaged = (values: fc.Arbitrary<unknown>): fc.Arbitrary<unknown> =>
   fc.tuple(values, ODD, fc.nat()).map(([value, odd, at]) => damage(value, odd, at))
 

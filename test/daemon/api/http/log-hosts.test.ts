@@ -24,6 +24,6 @@ test('the logs include a permit holder that has not reported the app yet', async
   expect(await hostsFor({})).toEqual(['n0', 'n1'])
 })
 
-test('the logs of a named host can be followed before its turn', async () => {
+test('follows the logs of a named host that the rollout has not reached yet', async () => {
   expect(await hostsFor({ node: 'n2', follow: 'true' })).toEqual(['n2'])
 })

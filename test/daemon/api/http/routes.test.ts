@@ -36,9 +36,9 @@ import { type Fake, fakeService, keptPromise, member, RECOVERED } from './fake/i
 import { UNFAKED_ROUTES } from './fake/unfaked.ts'
 
 type RouteName = Exclude<AnyRoute, keyof typeof UNFAKED_ROUTES>
-/** What a route is asked, of a daemon that belongs to a fleet, unless `before` changes that. */
+/** A request to a route. The daemon belongs to a fleet unless `before` changes that. */
 type Asked<N extends RouteName> = Partial<Call<N>> & { readonly before?: (fake: Fake) => void }
-/** Each route is shown to do its work, and to refuse what it should with the code that callers rely on. */
+/** Each route has one successful request, and one that fails with the error code that callers rely on. */
 type Cases = {
   readonly [N in RouteName]: { readonly works: Asked<N>; readonly refuses: Asked<N> & { readonly code: ErrorCode } }
 }
@@ -60,10 +60,10 @@ const NONE = { ref: 'nothing:v9' }
 const WEB = { group: 'web' }
 const NOWHERE = { group: '../web' }
 const statement = (bytes: Uint8Array) => ({ statement: toDocument(bytes) })
-/** The fake's digest of the image that every case finds. */
+/** The fake's digest for the image that is built before every test. */
 const endorsement = { image: sha256(Buffer.from('/srvshopv1')) }
 const copiesOrder = { ...endorsement, name: 'shop', version: 'v1', copies: 3 }
-/** Of now: a word of the future is refused. */
+/** Signs with the current time, because future-dated statements are rejected. */
 const mark = (by: KeyPair) => {
   const body = { node: NODE, layer: 'app', act: 'taint', until: 0 as Millis, reason: 'ticket 812' } as const
   return statement(sign(MARK_ORDER, AUTHORITY.fleet, Date.now() as Millis, body, [by]).bytes)
@@ -247,14 +247,14 @@ const CASES = {
   },
 } as const satisfies Cases
 
-/** Beside the table: what each of them says, and what is refused there. */
+/** Routes that are served but are not in the route table. */
 const OTHERS = ['GET /healthz', 'GET /readyz', 'GET /metrics', 'GET /v1/openapi.json']
 
 let dir: string
 let fake: Fake
 let api: Api
 let address: string
-/** Whatever is asked next throws this, also where the fake itself does not. */
+/** Makes every handler throw `fake.failNext`, including those that do not check it themselves. */
 const service = new Proxy({} as ApiHandlers, {
   get: (_, name: keyof ApiHandlers) => {
     const error = fake.failNext
@@ -304,8 +304,8 @@ async function put(name: RouteName, { before, ...parts }: Asked<RouteName>, unti
 
 const NAMES = Object.keys(ROUTES).filter(name => !(name in UNFAKED_ROUTES)) as RouteName[]
 
-describe('every route', () => {
-  test.each(NAMES)('%s does its work, and its answer is what the description says', async name => {
+describe('API routes', () => {
+  test.each(NAMES)('%s returns 200 with a response that matches its schema', async name => {
     const route: Route = ROUTES[name]
     const isStream = route.events !== undefined
     const endless = isStream && route.result === undefined
@@ -336,7 +336,7 @@ describe('every route', () => {
     expect(told.at(-1)!.kind).toBe(endless ? 'update' : 'result')
   })
 
-  test.each(NAMES)('%s refuses, in a problem document with its code and status', async name => {
+  test.each(NAMES)('%s returns errors as problem+json with the expected code and status', async name => {
     const { code, ...asked } = CASES[name].refuses
     const answer = await put(name, asked as Asked<RouteName>)
     expect(answer.type).toContain('application/problem+json')
@@ -346,7 +346,7 @@ describe('every route', () => {
   })
 
   test.each(NAMES.filter(name => 'body' in ROUTES[name]))(
-    '%s takes no JSON but its own, and no other type',
+    '%s rejects invalid JSON bodies and other content types',
     async name => {
       const [method, template] = name.split(' ') as [string, string]
       const path = template.replaceAll(/:\w+/g, 'shop')
@@ -364,7 +364,7 @@ describe('every route', () => {
     },
   )
 
-  test('no route is served that is not in the table, described and tested', async () => {
+  test('every served route appears in the OpenAPI document and the test tables', async () => {
     const { createApp } = await import('../../../../daemon/api/http/app.ts')
     const app = await createApp({
       handlers: service,
@@ -380,7 +380,7 @@ describe('every route', () => {
     await app.close()
   })
 
-  test.each(OTHERS)('%s answers, and refuses every other method', async name => {
+  test.each(OTHERS)('%s returns 200, and 404 for other methods', async name => {
     const path = name.slice('GET '.length)
     expect((await ask(address, path)).status).toBe(200)
     for (const method of ['POST', 'PUT', 'DELETE', 'PATCH', 'HEAD', 'OPTIONS'])

@@ -8,7 +8,7 @@ beforeAll(async () => {
 })
 afterAll(() => world.close())
 
-test('the catalog lists the repositories of the whole fleet in pages, without those that were emptied', async () => {
+test('paginates the fleet-wide catalog and omits empty repositories', async () => {
   const [first, second] = world.nodes
   const get = (url: string) => ask(second!, 'GET', url)
   expect((await get('/v2/_catalog')).json()).toEqual({ repositories: [] })

@@ -2,7 +2,7 @@ import { afterEach, expect, test } from 'vitest'
 import { FleetError } from '../../../../protocol/index.ts'
 import { ask, digestOf, pushImage, type RegistryNode, type RegistryWorld, registryWorld, testImage } from './support.ts'
 
-// What a registry answers when its disk has lost something, or has no room.
+// Registry behaviour when the disk has lost data or is full.
 
 let world: RegistryWorld | undefined
 afterEach(() => world?.close())
@@ -10,7 +10,7 @@ afterEach(() => world?.close())
 const wholeAt = ({ store }: RegistryNode): boolean =>
   store.images().every(({ index }) => index.every(({ digest }) => store.has(digest)))
 
-test('an image that lost a chunk for good is whole again once it is pushed again, as a client does that leaves out what is there', async () => {
+test('reports a blob with a lost chunk as missing, so that a second push repairs the image', async () => {
   world = await registryWorld(1)
   const node = world.nodes[0]!
   const image = testImage([700_000])
@@ -26,7 +26,7 @@ test('an image that lost a chunk for good is whole again once it is pushed again
   expect(wholeAt(node)).toBe(true)
 })
 
-test('a push that the disk has no room for is refused with 507, and what came of it is gone', async () => {
+test('returns 507 and discards the upload when the disk is full', async () => {
   world = await registryWorld(1)
   const node = world.nodes[0]!
   const { headers } = await ask(node, 'POST', '/v2/team/shop/blobs/uploads/')

@@ -6,7 +6,7 @@ import { genesis } from '../../../../rollout/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, pushImage, type RegistryWorld, registryWorld, testImage } from './support.ts'
 
-describe('the manifests that expire', () => {
+describe('manifest expiry', () => {
   type More = Partial<HeldManifest> & { lists?: string[]; subject?: string }
   const held = (name: string, at: number, { lists = [], subject, ...more }: More = {}): HeldManifest => ({
     pushed: { manifest: name as Digest, image: name as Digest, subject: (subject ?? null) as Digest | null },
@@ -20,12 +20,12 @@ describe('the manifests that expire', () => {
     expiredOf(all, keep, now).map(({ pushed }) => pushed.manifest)
   const byDigest = { cameByDigest: true }
 
-  test('are the oldest of those that nothing needs', () => {
+  test('expires the oldest unused manifests first', () => {
     const all = [held('used', 1, { isNeeded: true }), held('c', 4), held('a', 2), held('b', 3)]
     expect([0, 1, 3].map(keep => expired(all, keep))).toEqual([['c', 'a', 'b'], ['a', 'b'], []])
   })
 
-  test('take their platforms and signatures along, unless another index lists them', () => {
+  test("expires an index's platform manifests and signatures unless another index lists them", () => {
     const all = [
       ...[held('shared', 1, byDigest), held('arm', 1, byDigest), held('old', 2, { lists: ['shared', 'arm'] })],
       held('new', 3, { lists: ['shared'] }),
@@ -36,19 +36,19 @@ describe('the manifests that expire', () => {
     expect(expired(all, 2)).toEqual([])
   })
 
-  test('do not include one that waits for its index, or that an unreachable index may list', () => {
+  test('keeps a manifest that awaits its index or that an unreachable index may list', () => {
     const waiting = held('amd64', 0, byDigest)
     expect(expired([waiting], 0, INDEX_GRACE_MS - 1)).toEqual([])
     expect(expired([waiting], 0, INDEX_GRACE_MS)).toEqual(['amd64'])
     expect(expired([waiting, held('index', 1, { isNeeded: true, content: undefined })], 0, INDEX_GRACE_MS)).toEqual([])
   })
 
-  test('do not include the newest index because it lists its own subject', () => {
+  test('keeps the newest index even if it lists its own subject', () => {
     expect(expired([held('a', 1), held('index', 2, { lists: ['a'], subject: 'a' })], 1)).toEqual([])
   })
 })
 
-test('an image is in use if a member, a ledger, a plan, an order or this host needs it or its release', async () => {
+test('treats an image as in use if a member, ledger, plan, order, pin or release refers to it', async () => {
   const plan = { group: 'away', image: 'planned', previous: 'previous', lineage: [{ image: 'earlier' }] }
   const reasons: Record<string, string[]> = { pinned: ['copy', 'pinned'], replica: ['copy'] }
   const release = { release: {}, index: 'index of source' }
@@ -78,7 +78,7 @@ describe('a registry that keeps one untagged image', () => {
   let world: RegistryWorld
   afterEach(() => world.close())
 
-  test('counts the age of an image from its last tag', async () => {
+  test("resets an image's age when it is tagged again", async () => {
     world = await registryWorld(1, { expiry: { keep: 1, inUse: async () => () => false } })
     const [node, image] = [world.nodes[0]!, testImage([10])]
     await pushImage(node, 'shop', 'v1', image)
@@ -87,7 +87,7 @@ describe('a registry that keeps one untagged image', () => {
     expect(node.pushes.resolve('shop', image.digest)!.body.at).toBeGreaterThan(at)
   })
 
-  test('keeps what was latest last, what is tagged or in use, and what another node received', async () => {
+  test('keeps the newest untagged image, and images that are tagged, in use or pushed elsewhere', async () => {
     const used = new Set<Digest>()
     world = await registryWorld(2, { copies: false, expiry: { keep: 1, inUse: async () => image => used.has(image) } })
     const [here, there] = world.nodes

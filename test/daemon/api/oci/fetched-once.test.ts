@@ -41,19 +41,19 @@ async function fetch(image: StoredImage): Promise<void> {
 const expectSentOnce = (bytes = layer.length): void =>
   expect(origin.images.traffic().sent).toBeLessThan(bytes + DOCUMENT_BYTES)
 
-test('a layer that is pulled while its image is being fetched is sent once', async () => {
+test('transfers a layer once when a pull overlaps a fetch of its image', async () => {
   const image = await published('shop', [layer])
   await Promise.all([fetch(image), pull('shop'), pull('shop')])
   expectSentOnce()
 })
 
-test('a layer of two images that are fetched at once is sent once', async () => {
+test('transfers a shared layer once when two images are fetched concurrently', async () => {
   const images = [await published('shop', [layer]), await published('blog', [randomBytes(500), layer])]
   await Promise.all(images.map(fetch))
   expectSentOnce()
 })
 
-test('overlapping parts and a repair share their chunks', async () => {
+test('deduplicates chunk transfers between overlapping partial fetches and a repair', async () => {
   const image = await published('shop', [layer])
   const { length } = image.index
   await Promise.all([
@@ -65,7 +65,7 @@ test('overlapping parts and a repair share their chunks', async () => {
   expectSentOnce()
 })
 
-test('a pull takes over what a cancelled fetch had requested', async () => {
+test('a pull takes over the chunk requests of a cancelled fetch', async () => {
   const image = await published('shop', [layer])
   const cancel = new AbortController()
   const onProgress = ({ done }: { done: number }): void => void (done > 0 && cancel.abort())
@@ -73,7 +73,7 @@ test('a pull takes over what a cancelled fetch had requested', async () => {
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('a fetch without providers does not hold up another, and completes with its chunks', async () => {
+test('a fetch without providers does not block another fetch, and completes from its chunks', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

@@ -16,7 +16,7 @@ import {
   testImage,
 } from './support.ts'
 
-// Registries of several nodes: what is pushed to one is pulled from another.
+// Multi-node registry tests: push to one node and pull from another.
 
 let world: RegistryWorld
 afterEach(() => world?.close())
@@ -38,7 +38,7 @@ async function expectPull(node: RegistryNode, repository: string, reference: str
   }
 }
 
-test('what is pushed to one node is pulled from another, and only what is asked for is fetched', async () => {
+test('serves an image pushed to another node, fetching chunks on demand', async () => {
   world = await registryWorld(2, { copies: false })
   const [a, b] = world.nodes as [RegistryNode, RegistryNode]
   const image = testImage([9_000_000, 400_000])
@@ -51,12 +51,12 @@ test('what is pushed to one node is pulled from another, and only what is asked 
   })
   expect(Buffer.compare(range.bytes, image.layers[0]!.subarray(8_999_990))).toBe(0)
   const stored = b.images.list()[0]!
-  // The first 64 chunks of the large layer are a part of their own, which nobody asked for.
+  // The first 64 chunks of the large layer are a separate segment, which was not requested.
   expect(b.images.heldChunks(stored)).toBeLessThanOrEqual(stored.index.length - 64)
   await expectPull(b, 'shop', 'v1', image)
 })
 
-test('the node that took the push may go: others have fetched it by themselves', async () => {
+test('replicates a pushed image, so that pulls succeed after the origin node fails', async () => {
   world = await registryWorld(4)
   const [origin, ...others] = world.nodes as [RegistryNode, ...RegistryNode[]]
   const image = testImage([1_500_000])
@@ -68,7 +68,7 @@ test('the node that took the push may go: others have fetched it by themselves',
   for (const node of others) await expectPull(node, 'shop', 'v1', image)
 })
 
-test('who was not there when it was pushed hears of it later', async () => {
+test('a partitioned node catches up on pushes and deletions when it reconnects', async () => {
   world = await registryWorld(3)
   const [a, b, c] = world.nodes as [RegistryNode, RegistryNode, RegistryNode]
   world.hub.partition(a.id, c.id)
@@ -85,7 +85,7 @@ test('who was not there when it was pushed hears of it later', async () => {
   expect((await ask(c, 'GET', '/v2/shop/manifests/old')).status).toBe(404)
 })
 
-test('the same tag pushed at two nodes is the same everywhere in the end', async () => {
+test('all nodes converge when the same tag is pushed to two nodes concurrently', async () => {
   world = await registryWorld(3)
   const [a, b] = world.nodes as [RegistryNode, RegistryNode, RegistryNode]
   const [one, two] = [testImage([200_000]), testImage([200_000])]
@@ -97,7 +97,7 @@ test('the same tag pushed at two nodes is the same everywhere in the end', async
   expect(new Set(digests).size).toBe(1)
 })
 
-test('a layer of two images is stored once, whichever repository they are in', async () => {
+test('stores a shared layer once across repositories', async () => {
   world = await registryWorld(1)
   const node = world.nodes[0]!
   const first = testImage([500_000])
@@ -114,7 +114,7 @@ test('a layer of two images is stored once, whichever repository they are in', a
   expect(b).toEqual(a)
 })
 
-test('an index whose platforms were pushed at another node', async () => {
+test('accepts an index whose platform manifests were pushed to another node', async () => {
   world = await registryWorld(2, { copies: false })
   const [a, b] = world.nodes as [RegistryNode, RegistryNode]
   const platforms = [testImage([300_000]), testImage([300_000])]
@@ -132,7 +132,7 @@ test('an index whose platforms were pushed at another node', async () => {
   for (const each of platforms) await expectPull(b, 'multi', each.digest, each)
 })
 
-test('a push is refused where the policy keeps pushes to publishers, and counts nowhere once its node was put out', async () => {
+test("ignores a revoked node's pushes, and denies pushes under a publishers-only policy", async () => {
   world = await registryWorld(2)
   const [a, b] = world.nodes as [RegistryNode, RegistryNode]
   const image = testImage([100])
@@ -144,7 +144,7 @@ test('a push is refused where the policy keeps pushes to publishers, and counts 
   expect((await ask(b, 'GET', '/v2/shop/manifests/v1')).status).toBe(404)
   await world.close()
 
-  // A host that is to be retired: its tags are pushed again at another one first.
+  // Before a host is retired, its tags are pushed again to another host.
   world = await registryWorld(2)
   const [old, next] = world.nodes as [RegistryNode, RegistryNode]
   await pushImage(old, 'shop', 'v1', image)
@@ -160,7 +160,7 @@ test('a push is refused where the policy keeps pushes to publishers, and counts 
   expect([refused.status, refused.code()]).toEqual([403, 'DENIED'])
 })
 
-test('a push whose content is not what it says is not handed out as if it were', async () => {
+test('aborts the download of a blob whose content does not match its digest', async () => {
   world = await registryWorld(2, { copies: false })
   const [liar, b] = world.nodes as [RegistryNode, RegistryNode]
   const honest = testImage([300_000])
@@ -187,12 +187,12 @@ test('a push whose content is not what it says is not handed out as if it were',
   await liar.pushes.publish({ repository: 'shop', reference: 'v1', pushed })
   await known(b, 'shop', 'v1')
   expect((await ask(b, 'GET', '/v2/shop/manifests/v1')).status).toBe(200)
-  // The connection breaks off before the end, as a client of HTTP has to notice.
+  // The server aborts the response, which every HTTP client detects.
   await expect(ask(b, 'GET', `/v2/shop/blobs/${digestOf(honest.layers[0]!)}`)).rejects.toThrow()
   expect((await ask(b, 'GET', `/v2/shop/blobs/${digestOf(honest.config)}`)).status).toBe(200)
 })
 
-test('uploads are bounded in number, size and age', async () => {
+test('limits the number and size of uploads', async () => {
   world = await registryWorld(1, { limits: { sessions: 3, blob: 100_000, total: 150_000, staged: 3 } })
   const node = world.nodes[0]!
   const begin = () => ask(node, 'POST', '/v2/a/blobs/uploads/')
@@ -203,7 +203,7 @@ test('uploads are bounded in number, size and age', async () => {
   const [one, two, three] = opened.map(({ headers }) => headers.location!) as [string, string, string]
   const oversize = await ask(node, 'PATCH', one, { body: randomBytes(100_001) })
   expect([oversize.status, oversize.code()]).toEqual([413, 'SIZE_INVALID'])
-  // It is over, and its place is free.
+  // The upload is discarded, which frees its session.
   expect((await ask(node, 'GET', one)).status).toBe(404)
   expect((await ask(node, 'PATCH', two, { body: randomBytes(99_000) })).status).toBe(202)
   expect((await ask(node, 'PATCH', three, { body: randomBytes(60_000) })).code()).toBe('SIZE_INVALID')

@@ -14,7 +14,7 @@ import {
   testImage,
 } from './support.ts'
 
-// Over real connections: clients that break off, say nothing, never end, lie, or do not read.
+// Misbehaving clients on real sockets: they disconnect, stall, send endless or invalid data, or stop reading.
 
 let world: RegistryWorld
 let node: RegistryNode
@@ -34,7 +34,7 @@ const begin = async (): Promise<string> => (await ask(node, 'POST', '/v2/a/blobs
 const received = async (location: string): Promise<string | undefined> =>
   (await ask(node, 'GET', location)).headers.range
 
-/** A connection on which one speaks HTTP by hand. */
+/** Opens a raw socket for writing HTTP directly. */
 function dial(): { socket: Socket; heard: () => string; isClosed: () => boolean } {
   const socket = connect(port, '127.0.0.1')
   open.push(socket)
@@ -52,7 +52,7 @@ function dial(): { socket: Socket; heard: () => string; isClosed: () => boolean 
 const head = (method: string, path: string, ...headers: string[]): string =>
   [`${method} ${path} HTTP/1.1`, 'Host: 127.0.0.1', ...headers, '', ''].join('\r\n')
 
-test('of an upload that breaks off, what came counts, and the rest can follow', async () => {
+test('resumes an interrupted upload from the bytes already received', async () => {
   await start(1)
   const blob = randomBytes(200_000)
   const location = await begin()
@@ -67,7 +67,7 @@ test('of an upload that breaks off, what came counts, and the rest can follow', 
   expect((await ask(node, 'PUT', `${location}?digest=${digestOf(blob)}`)).status).toBe(201)
 })
 
-test('a body that stops coming is not waited for, and the upload can go on', async () => {
+test('times out a stalled request body and keeps the upload resumable', async () => {
   await start(1, { limits: { stall: 100 } })
   const location = await begin()
   const { socket, isClosed } = dial()
@@ -77,7 +77,7 @@ test('a body that stops coming is not waited for, and the upload can go on', asy
   expect(await received(location)).toBe('0-9')
 })
 
-test('a body without end is cut at the most that a blob may have, and its upload is dropped', async () => {
+test('aborts an endless body at the blob size limit and discards the upload', async () => {
   await start(1, { limits: { blob: 5_000_000, sessions: 1 } })
   const location = await begin()
   const { socket, heard, isClosed } = dial()
@@ -98,15 +98,15 @@ test('a body without end is cut at the most that a blob may have, and its upload
     more()
   })
   expect(isClosed()).toBe(true)
-  // What was said of it may be lost with the connection: the client was still sending.
+  // The client was still sending, so a connection reset may discard the response.
   expect(heard()).toMatch(/^$|^HTTP\/1\.1 413 /)
   expect(sent).toBeLessThan(64 * 2 ** 20)
   expect((await ask(node, 'GET', location)).status).toBe(404)
-  // The only place is free again.
+  // The only upload session is free again.
   expect((await ask(node, 'POST', '/v2/a/blobs/uploads/')).status).toBe(202)
 })
 
-test('what is no HTTP, and a head without end, is refused', async () => {
+test('closes the connection on non-HTTP data or oversized headers', async () => {
   await start(1)
   for (const text of ['\x16\x03\x01\x02\x00\x01\x00', `GET /v2/ HTTP/1.1\r\nX: ${'x'.repeat(1_000_000)}`]) {
     const { socket, heard, isClosed } = dial()
@@ -117,14 +117,14 @@ test('what is no HTTP, and a head without end, is refused', async () => {
   expect((await ask(node, 'GET', '/v2/')).status).toBe(200)
 })
 
-test('many uploads at once take no more places than there are', async () => {
+test('returns 429 for concurrent uploads beyond the session limit', async () => {
   await start(1, { limits: { sessions: 8 } })
   const answers = await Promise.all(Array.from({ length: 100 }, () => ask(node, 'POST', '/v2/a/blobs/uploads/')))
   expect(answers.filter(({ status }) => status === 202)).toHaveLength(8)
   expect(answers.filter(({ status }) => status === 429)).toHaveLength(92)
 })
 
-/** The response to a GET, of which nothing is read that is not asked for. */
+/** Sends a GET and returns the response with its body unread. */
 const responseTo = (path: string): Promise<IncomingMessage> =>
   new Promise((done, fail) => {
     const request = httpRequest({ host: '127.0.0.1', port, path }, done)
@@ -133,7 +133,7 @@ const responseTo = (path: string): Promise<IncomingMessage> =>
     request.end()
   })
 
-test('a layer is sent on while it is fetched, and a client that does not read has no more fetched for it', async () => {
+test('streams a layer while fetching it, and pauses the fetch when the client stops reading', async () => {
   await start(2, { copies: false })
   const image = testImage([48_000_000])
   const layer = image.layers[0]!
@@ -149,11 +149,11 @@ test('a layer is sent on while it is fetched, and a client that does not read ha
   expect(held).toBeGreaterThan(0)
   expect(held).toBeLessThan(stored.index.length)
   expect(Buffer.compare(pieces[0]!, layer.subarray(0, pieces[0]!.byteLength))).toBe(0)
-  // Others are served meanwhile, and what nobody takes is not fetched.
+  // Other clients are still served, and the unread part of the layer is not fetched.
   await pushBlob(node, 'other', randomBytes(20_000_000))
   expect(node.images.heldChunks(stored)).toBeLessThan(stored.index.length)
   for await (const piece of response) pieces.push(piece as Buffer)
   expect(digestOf(Buffer.concat(pieces))).toBe(digestOf(layer))
-  // All but the config, which nobody asked for.
+  // Every chunk except the config, which was not requested.
   expect(node.images.heldChunks(stored)).toBe(stored.index.length - 1)
 })

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { parseOciDigest } from '../../../../daemon/api/oci/digests.ts'
 import { isReference, type OciResource, parseResourcePath } from '../../../../daemon/api/oci/names.ts'
 
-// Names of repositories may be made of the words of the API itself.
+// Repository names may contain the API's own path keywords.
 const part = fc.oneof(
   fc.constantFrom('blobs', 'uploads', 'manifests', 'tags', 'list', 'referrers', 'v2', 'docker.io', 'a__b', 'a---b'),
   fc.stringMatching(/^[a-z0-9]{1,10}([._-][a-z0-9]{1,5})?$/),
@@ -43,7 +43,7 @@ function pathOf(to: OciResource): string {
   }
 }
 
-test('a path is read as what it was written for, whatever words the repository is made of', () => {
+test('parses resource paths even when the repository name contains API keywords', () => {
   fc.assert(
     fc.property(place, to => {
       expect(parseResourcePath(pathOf(to))).toEqual(to)
@@ -51,7 +51,7 @@ test('a path is read as what it was written for, whatever words the repository i
   )
 })
 
-test('a mirror reads the same path as that of the other registry', () => {
+test('prefixes the repository with the upstream registry for mirror requests', () => {
   fc.assert(
     fc.property(place, fc.constantFrom('docker.io', 'ghcr.io', 'registry.local:5000'), (to, ns) => {
       fc.pre(to.type !== 'base' && to.repository.length < 100)
@@ -63,7 +63,7 @@ test('a mirror reads the same path as that of the other registry', () => {
   )
 })
 
-test('what can be written into a path encoded is the same', () => {
+test('decodes a percent-encoded digest in a path', () => {
   expect(parseResourcePath(`/v2/team/shop/blobs/sha256%3A${'a'.repeat(64)}`)).toEqual({
     type: 'blob',
     repository: 'team/shop',
@@ -71,7 +71,7 @@ test('what can be written into a path encoded is the same', () => {
   })
 })
 
-test('no path is read as a name that is none', () => {
+test('never parses an arbitrary path into an invalid repository name', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.webPath()), text => {
       try {
@@ -84,7 +84,7 @@ test('no path is read as a name that is none', () => {
   )
 })
 
-test('digests and references', () => {
+test('accepts valid digests and references and rejects malformed ones', () => {
   expect(parseOciDigest(`sha256:${'0'.repeat(64)}`)).toBe(`sha256:${'0'.repeat(64)}`)
   expect(parseOciDigest(`sha512:${'0'.repeat(128)}`)).toBe(`sha512:${'0'.repeat(128)}`)
   expect(parseOciDigest(`blake3:${'0'.repeat(64)}`)).toBeUndefined()

@@ -8,7 +8,7 @@ import { type ErrorCode, EXIT_CODE, FleetError } from '../../../../protocol/inde
 
 const count = fc.nat({ max: 2_000 })
 
-test('a range gives the bytes that it names, of those that are there', () => {
+test('parses a Range header and clamps it to the content size', () => {
   fc.assert(
     fc.property(count, count, count, (size, start, length) => {
       const content = Array.from({ length: size }, (_, at) => at)
@@ -24,7 +24,7 @@ test('a range gives the bytes that it names, of those that are there', () => {
   )
 })
 
-test('whatever a Range header says, it leads nowhere out of the content', () => {
+test('never returns an out-of-bounds range for an arbitrary Range header', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.stringMatching(/^bytes=[0-9,\- ]{0,40}$/)), count, (header, size) => {
       const range = parseRange(header, size)
@@ -37,7 +37,7 @@ test('whatever a Range header says, it leads nowhere out of the content', () => 
   expect(parseRange(undefined, 5)).toBe('whole')
 })
 
-test('the range of a pushed chunk', () => {
+test('parses the Content-Range of an upload chunk and rejects malformed values', () => {
   fc.assert(
     fc.property(count, count, (start, length) => {
       expect(parseContentRange(`${start}-${start + length}`)).toEqual({ start, end: start + length })
@@ -49,7 +49,7 @@ test('the range of a pushed chunk', () => {
   expect([0, 1, 1_000].map(uploadRange)).toEqual(['0-0', '0-0', '0-999'])
 })
 
-test('pages put together are the whole, in order', () => {
+test('pagination returns every tag once, in lexical order', () => {
   const tags = fc.uniqueArray(fc.stringMatching(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,4}$/), { maxLength: 40 })
   fc.assert(
     fc.property(tags, fc.integer({ min: 1, max: 9 }), (all, n) => {
@@ -67,7 +67,7 @@ test('pages put together are the whole, in order', () => {
   )
 })
 
-test('the parts that a blob is fetched in are the same from wherever one looks, and cover it once', () => {
+test('splits a blob into stable fetch segments without gaps or overlaps', () => {
   fc.assert(
     fc.property(count, fc.integer({ min: 1, max: 5_000 }), (from, length) => {
       const blob = { from, to: from + length }
@@ -84,7 +84,7 @@ test('the parts that a blob is fetched in are the same from wherever one looks, 
   )
 })
 
-test('every error of ours is one that clients of a registry understand', () => {
+test('maps every FleetError code to an OCI error response', () => {
   for (const code of Object.keys(EXIT_CODE) as ErrorCode[]) {
     const error = toOciError(new FleetError(code, `what happened: ${code}`))
     expect(error.status).toBeGreaterThanOrEqual(400)

@@ -15,7 +15,7 @@ import {
   testImage,
 } from './support.ts'
 
-// One node's registry, request by request: what docs/oci.md lists of the distribution-spec.
+// Single-node tests for the parts of the OCI distribution spec that docs/oci.md lists.
 
 let world: RegistryWorld
 let node: RegistryNode
@@ -41,7 +41,7 @@ describe('pull', () => {
     expect((await get('/v2')).status).toBe(200)
   })
 
-  test('a manifest comes back to the byte, by tag and by digest, and HEAD says the same of it', async () => {
+  test('serves a manifest byte for byte by tag and by digest, with matching HEAD headers', async () => {
     for (const reference of ['v1', image.digest]) {
       const url = `/v2/team/shop/manifests/${reference}`
       const found = await get(url)
@@ -58,7 +58,7 @@ describe('pull', () => {
     }
   })
 
-  test('blobs come back to the byte, and HEAD says how long they are', async () => {
+  test('serves blobs byte for byte, and their length on HEAD', async () => {
     for (const blob of [image.config, ...image.layers]) {
       const url = `/v2/team/shop/blobs/${digestOf(blob)}`
       const found = await get(url)
@@ -82,7 +82,7 @@ describe('pull', () => {
     ['bytes=-300000', LAYER - 300_000, LAYER],
     ['bytes=-99999999', 0, LAYER],
     ['bytes=0-', 0, LAYER],
-  ])('the range %s', async (range, start, end) => {
+  ])('returns 206 with the requested bytes for Range: %s', async (range, start, end) => {
     const layer = image.layers[0]!
     const { status, headers, bytes } = await get(`/v2/team/shop/blobs/${digestOf(layer)}`, { range })
     expect(status).toBe(206)
@@ -90,7 +90,7 @@ describe('pull', () => {
     expect(Buffer.compare(bytes, layer.subarray(start, end))).toBe(0)
   })
 
-  test('a range behind the end is 416, and says how long the blob is', async () => {
+  test('returns 416 with the blob size for a range past the end', async () => {
     for (const range of [`bytes=${LAYER}-`, 'bytes=-0', `bytes=${LAYER + 5}-${LAYER + 9}`]) {
       const { status, headers } = await get(`/v2/team/shop/blobs/${digestOf(image.layers[0]!)}`, { range })
       expect(status).toBe(416)
@@ -98,7 +98,7 @@ describe('pull', () => {
     }
   })
 
-  test('ranges that make no sense, are several or of a stale version get the whole blob', async () => {
+  test('returns the whole blob for a malformed range, multiple ranges or a stale If-Range', async () => {
     const layer = image.layers[1]!
     const url = `/v2/team/shop/blobs/${digestOf(layer)}`
     for (const headers of [
@@ -116,7 +116,7 @@ describe('pull', () => {
     expect((await get(url, { 'if-none-match': `"${digestOf(layer)}"` })).status).toBe(304)
   })
 
-  test('an empty blob', async () => {
+  test('serves an empty blob', async () => {
     const digest = await pushBlob(node, 'team/shop', new Uint8Array())
     const { status, bytes, headers } = await get(`/v2/team/shop/blobs/${digest}`)
     expect(status).toBe(200)
@@ -130,25 +130,25 @@ describe('pull', () => {
     ['an unknown tag', '/v2/team/shop/manifests/v9', 404, 'MANIFEST_UNKNOWN'],
     ['an unknown digest of a manifest', `/v2/team/shop/manifests/${none}`, 404, 'MANIFEST_UNKNOWN'],
     ['a manifest of an unknown repository', '/v2/nobody/manifests/v1', 404, 'MANIFEST_UNKNOWN'],
-    ['what is no reference', '/v2/team/shop/manifests/.INVALID', 404, 'MANIFEST_UNKNOWN'],
+    ['an invalid reference', '/v2/team/shop/manifests/.INVALID', 404, 'MANIFEST_UNKNOWN'],
     ['an unknown blob', `/v2/team/shop/blobs/${none}`, 404, 'BLOB_UNKNOWN'],
-    ['a blob by another algorithm', `/v2/team/shop/blobs/blake2b:${'0'.repeat(128)}`, 404, 'BLOB_UNKNOWN'],
-    ['a blob by what is no digest', '/v2/team/shop/blobs/sha256:abc', 400, 'DIGEST_INVALID'],
+    ['an unsupported digest algorithm', `/v2/team/shop/blobs/blake2b:${'0'.repeat(128)}`, 404, 'BLOB_UNKNOWN'],
+    ['a malformed blob digest', '/v2/team/shop/blobs/sha256:abc', 400, 'DIGEST_INVALID'],
     ['a name with capitals', '/v2/Team/shop/manifests/v1', 400, 'NAME_INVALID'],
-    ['a path out of the registry', '/v2/../../etc/manifests/passwd', 404, 'UNSUPPORTED'],
-    ['a path out of the registry, encoded', '/v2/%2e%2e%2f%2e%2e%2fetc/manifests/passwd', 400, 'NAME_INVALID'],
-    ['a name that is not well encoded', '/v2/%zz/manifests/v1', 400, 'NAME_INVALID'],
+    ['a path traversal', '/v2/../../etc/manifests/passwd', 404, 'UNSUPPORTED'],
+    ['an encoded path traversal', '/v2/%2e%2e%2f%2e%2e%2fetc/manifests/passwd', 400, 'NAME_INVALID'],
+    ['a name with invalid percent-encoding', '/v2/%zz/manifests/v1', 400, 'NAME_INVALID'],
     ['a name of 300 characters', `/v2/${'a'.repeat(300)}/manifests/v1`, 400, 'NAME_INVALID'],
     ['tags of an unknown repository', '/v2/nobody/tags/list', 404, 'NAME_UNKNOWN'],
-    ['what is not of the API', '/v2/team/shop/layers/v1', 404, 'UNSUPPORTED'],
-    ['what is no registry', '/v1/search', 404, 'UNSUPPORTED'],
-  ])('%s is refused', async (_what, url, status, code) => {
+    ['an unknown endpoint', '/v2/team/shop/layers/v1', 404, 'UNSUPPORTED'],
+    ['a path outside /v2', '/v1/search', 404, 'UNSUPPORTED'],
+  ])('returns an OCI error for %s', async (_what, url, status, code) => {
     const found = await get(url)
     expect([found.status, found.code()]).toEqual([status, code])
     expect(found.headers['content-type']).toBe('application/json')
   })
 
-  test('a layer is no manifest', async () => {
+  test('returns 404 when a layer digest is requested as a manifest', async () => {
     expect((await get(`/v2/team/shop/manifests/${digestOf(image.layers[1]!)}`)).status).toBe(404)
   })
 })
@@ -160,7 +160,7 @@ describe('push', () => {
     return headers.location!
   }
 
-  test('in one POST, and in POST and PUT', async () => {
+  test('accepts a monolithic blob upload by a single POST or by POST and PUT', async () => {
     const blob = randomBytes(300_000)
     const location = await start()
     const digest = digestOf(blob)
@@ -174,7 +174,7 @@ describe('push', () => {
     ).toBe(0)
   })
 
-  test('a staged blob is served in ranges too', async () => {
+  test('serves range requests for a staged blob', async () => {
     const blob = randomBytes(1_000)
     const digest = await pushBlob(node, 'team/up', blob)
     const { status, bytes } = await get(`/v2/team/up/blobs/${digest}`, { range: 'bytes=10-19' })
@@ -182,7 +182,7 @@ describe('push', () => {
     expect(Buffer.compare(bytes, blob.subarray(10, 20))).toBe(0)
   })
 
-  test('in chunks, with the last of them in PUT', async () => {
+  test('accepts a chunked upload whose last chunk is in the PUT', async () => {
     const blob = randomBytes(250_000)
     const location = await start()
     const patch = (from: number, to: number) =>
@@ -201,7 +201,7 @@ describe('push', () => {
     expect((await get(location)).code()).toBe('BLOB_UPLOAD_UNKNOWN')
   })
 
-  test('chunks that overlap, leave a gap, lie of their length or make no sense are 416, and the upload goes on', async () => {
+  test('returns 416 for a chunk with a wrong Content-Range and keeps the upload open', async () => {
     const blob = randomBytes(3_000)
     const location = await start()
     const patch = (body: Uint8Array, range: string) =>
@@ -233,7 +233,7 @@ describe('push', () => {
     expect((await get(location)).headers.range).toBe('0-1999999')
   })
 
-  test('content that is not what its digest says is refused, and the upload is over', async () => {
+  test('rejects a blob that does not match its digest and discards the upload', async () => {
     const location = await start()
     const wrong = await ask(node, 'PUT', `${location}?digest=${digestOf(randomBytes(5))}`, { body: randomBytes(9) })
     expect([wrong.status, wrong.code()]).toEqual([400, 'DIGEST_INVALID'])
@@ -242,16 +242,16 @@ describe('push', () => {
 
   test.each([
     ['no digest', ''],
-    ['what is no digest', '?digest=sha256:12'],
-    ['a digest of another algorithm', `?digest=blake2b:${'0'.repeat(128)}`],
-  ])('an upload that ends with %s is refused, and can be ended better', async (_what, query) => {
+    ['a malformed digest', '?digest=sha256:12'],
+    ['an unsupported digest algorithm', `?digest=blake2b:${'0'.repeat(128)}`],
+  ])('rejects a final PUT with %s and keeps the upload open', async (_what, query) => {
     const location = await start()
     const refused = await ask(node, 'PUT', location + query, { body: 'x' })
     expect([refused.status, refused.code()]).toEqual([400, 'DIGEST_INVALID'])
     expect((await get(location)).status).toBe(204)
   })
 
-  test('a cancelled upload is unknown, and so is that of another repository', async () => {
+  test('returns BLOB_UPLOAD_UNKNOWN for a cancelled upload or the wrong repository', async () => {
     const location = await start()
     expect((await get(location.replace('/team/up/', '/team/other/'))).code()).toBe('BLOB_UPLOAD_UNKNOWN')
     expect((await ask(node, 'DELETE', location)).status).toBe(204)
@@ -260,7 +260,7 @@ describe('push', () => {
     expect((await ask(node, 'DELETE', location)).code()).toBe('BLOB_UPLOAD_UNKNOWN')
   })
 
-  test('a blob is mounted from another repository, or uploaded when it is in none', async () => {
+  test('mounts a blob from another repository, or starts an upload if the blob is unknown', async () => {
     const digest = digestOf(image.layers[0]!)
     const mounted = await ask(node, 'POST', `/v2/other/app/blobs/uploads/?mount=${digest}&from=team/shop`)
     expect([mounted.status, mounted.headers.location]).toEqual([201, `/v2/other/app/blobs/${digest}`])
@@ -274,7 +274,7 @@ describe('push', () => {
     expect(unknown.headers.location).toMatch(/^\/v2\/other\/app\/blobs\/uploads\//)
   })
 
-  test('a manifest whose blobs are not there is refused with their digests', async () => {
+  test('rejects a manifest that references missing blobs', async () => {
     const { manifest, config } = testImage([10])
     await pushBlob(node, 'team/up', config)
     const refused = await putManifest(node, 'team/up', 'v1', manifest)
@@ -284,23 +284,30 @@ describe('push', () => {
 
   const other = testImage([1])
   test.each([
-    ['is no JSON', 'nonsense', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
+    ['is not JSON', 'nonsense', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
     ['is empty', '', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
     ['is a list', '[]', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
-    ['names nothing', '{"schemaVersion":2}', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
-    ['is of schema 1', '{"schemaVersion":1,"config":{},"layers":[]}', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
-    ['is both', '{"schemaVersion":2,"manifests":[],"layers":[]}', OCI_INDEX, 'v1', 400, 'MANIFEST_INVALID'],
-    ['is sent as something else', other.manifest, OCI_INDEX, 'v1', 400, 'MANIFEST_INVALID'],
-    ['has another digest', other.manifest, OCI_MANIFEST, `sha256:${'0'.repeat(64)}`, 400, 'DIGEST_INVALID'],
+    ['has no config or layers', '{"schemaVersion":2}', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
+    ['uses schema 1', '{"schemaVersion":1,"config":{},"layers":[]}', OCI_MANIFEST, 'v1', 400, 'MANIFEST_INVALID'],
+    [
+      'is both image and index',
+      '{"schemaVersion":2,"manifests":[],"layers":[]}',
+      OCI_INDEX,
+      'v1',
+      400,
+      'MANIFEST_INVALID',
+    ],
+    ['has the wrong Content-Type', other.manifest, OCI_INDEX, 'v1', 400, 'MANIFEST_INVALID'],
+    ['has the wrong digest', other.manifest, OCI_MANIFEST, `sha256:${'0'.repeat(64)}`, 400, 'DIGEST_INVALID'],
     ['has a bad tag', other.manifest, OCI_MANIFEST, '-v1', 400, 'MANIFEST_INVALID'],
     ['is too large', `{"x":"${'x'.repeat(4 * 1024 * 1024)}"}`, OCI_MANIFEST, 'v1', 413, 'MANIFEST_INVALID'],
-  ])('a manifest that %s is refused', async (_what, body, type, reference, status, code) => {
+  ])('rejects a manifest that %s', async (_what, body, type, reference, status, code) => {
     const refused = await putManifest(node, 'team/bad', reference, Buffer.from(body as string), type)
     expect([refused.status, refused.code()]).toEqual([status, code])
     expect((await get('/v2/team/bad/tags/list')).status).toBe(404)
   })
 
-  test('a manifest that lies of the size of a layer is refused', async () => {
+  test('rejects a manifest with a wrong layer size', async () => {
     const honest = testImage([500])
     for (const blob of [honest.config, ...honest.layers]) await pushBlob(node, 'team/bad', blob)
     const lying = Buffer.from(Buffer.from(honest.manifest).toString().replace('"size":500', '"size":501'))
@@ -308,7 +315,7 @@ describe('push', () => {
     expect((await putManifest(node, 'team/bad', 'v1', honest.manifest)).status).toBe(201)
   })
 
-  test('a tag moves, and what it stood for is still there by its digest', async () => {
+  test('keeps the old manifest available by digest when a tag is overwritten', async () => {
     const [before, after] = [testImage([2_000]), testImage([2_000])]
     await pushImage(node, 'team/moves', 'latest', before)
     await pushImage(node, 'team/moves', 'latest', after)
@@ -319,7 +326,7 @@ describe('push', () => {
     ).toBe(0)
   })
 
-  test('an index of several platforms, of which one was left out', async () => {
+  test('accepts a multi-platform index with one platform manifest missing', async () => {
     const [a, b, absent] = [testImage([50_000]), testImage([60_000]), testImage([1])]
     for (const each of [a, b]) await pushImage(node, 'team/multi', each.digest, each)
     const index = Buffer.from(
@@ -355,7 +362,7 @@ describe('discovery', () => {
     for (const tag of ['C', 'a', '_x', 'd.1']) await putManifest(node, 'lists', tag, each.manifest)
   })
 
-  test('tags come in lexical order, whole and in pages', async () => {
+  test('lists tags in lexical order, with and without pagination', async () => {
     expect((await get('/v2/lists/tags/list')).json()).toEqual({ name: 'lists', tags: ['_x', 'a', 'b', 'C', 'd.1'] })
     const seen: string[] = []
     for (let url: string | undefined = '/v2/lists/tags/list?n=2'; url !== undefined; ) {
@@ -368,7 +375,7 @@ describe('discovery', () => {
     expect((await get('/v2/lists/tags/list?n=x')).status).toBe(400)
   })
 
-  test('what is about a manifest is listed, by its type where that is asked for', async () => {
+  test("lists a manifest's referrers and filters them by artifactType", async () => {
     const subject = { mediaType: OCI_MANIFEST, digest: image.digest, size: image.manifest.byteLength }
     const signature = testImage([20], { subject, artifactType: 'application/x.signature', annotations: { by: 'a' } })
     const sbom = testImage([30], { subject })
@@ -393,7 +400,7 @@ describe('discovery', () => {
     expect((filtered.json() as { manifests: unknown[] }).manifests).toHaveLength(1)
   })
 
-  test('of what nothing refers to the list is empty, and not an error', async () => {
+  test('returns an empty list for a digest without referrers', async () => {
     const found = await get(`/v2/nobody/referrers/${digestOf(randomBytes(3))}`)
     expect(found.status).toBe(200)
     expect((found.json() as { manifests: unknown[] }).manifests).toEqual([])
@@ -402,7 +409,7 @@ describe('discovery', () => {
 })
 
 describe('management', () => {
-  test('a tag is deleted alone, and a digest with all its tags', async () => {
+  test('deleting a tag removes only that tag, and deleting a digest removes all its tags', async () => {
     const each = testImage([10])
     await pushImage(node, 'gone', 'a', each)
     await putManifest(node, 'gone', 'b', each.manifest)
@@ -418,14 +425,14 @@ describe('management', () => {
     expect((await get('/v2/gone/manifests/a')).status).toBe(200)
   })
 
-  test('blobs are not deleted by themselves', async () => {
+  test('rejects blob deletion with 405', async () => {
     const { status, code } = await ask(node, 'DELETE', `/v2/team/shop/blobs/${digestOf(image.config)}`)
     expect([status, code()]).toEqual([405, 'UNSUPPORTED'])
   })
 })
 
-describe('as a mirror', () => {
-  test('?ns= asks for the repository of another registry', async () => {
+describe('mirror mode', () => {
+  test("selects the upstream registry's repository with ?ns=", async () => {
     const each = testImage([10])
     await pushImage(node, 'docker.io/library/tiny', 'latest', each)
     const found = await get('/v2/library/tiny/manifests/latest?ns=docker.io')
@@ -439,7 +446,7 @@ describe('as a mirror', () => {
   })
 })
 
-test('a web page is not answered', async () => {
+test('rejects a foreign Host or Origin header with 403', async () => {
   for (const headers of [{ host: 'evil.example:5000' }, { origin: 'http://evil.example' }])
     expect((await get('/v2/', headers as unknown as Record<string, string>)).status).toBe(403)
 })

@@ -52,7 +52,7 @@ async function pushBySha512(repository: string, query = '', more: object = {}) {
   return { layer, manifest, digest: sha512(manifest), response }
 }
 
-test('a chunked upload names sha512 only at its end, survives a restart and can be mounted', async () => {
+test('a chunked upload finalized with a sha512 digest survives a restart and can be mounted', async () => {
   const blob = randomBytes(600_000)
   const digest = sha512(blob)
   const location = (await ask(here, 'POST', '/v2/any/blobs/uploads/')).headers.location!
@@ -64,7 +64,7 @@ test('a chunked upload names sha512 only at its end, survives a restart and can 
   expect((await ask(here, 'POST', `/v2/other/blobs/uploads/?mount=${digest}&from=any`)).status).toBe(201)
 })
 
-test('an empty blob is accepted, and a wrong digest or an unknown algorithm is not', async () => {
+test('accepts an empty blob, and rejects a wrong digest or an unknown algorithm', async () => {
   expect((await upload(Buffer.alloc(0))).status).toBe(201)
   const wrong = sha512(Buffer.from('other'))
   expect((await upload(Buffer.from('content'), wrong)).code()).toBe('DIGEST_INVALID')
@@ -97,7 +97,7 @@ test('an index, its manifest and its layer are pulled by sha512 from another nod
   expect(await readFile(join(slot, 'blobs', ...sha512(layer).split(':')))).toEqual(layer)
 })
 
-test('each tag answers with the digest that it was pushed with, and a deletion by sha512 removes them all', async () => {
+test('returns the digest that each tag was pushed with, and deletes all tags by sha512', async () => {
   const { manifest, digest, response } = await pushBySha512('tags', '?tag=a&tag=b')
   expect(response.headers['oci-tag']).toBe('a, b')
   await putManifest(here, 'tags', 'plain', manifest)
@@ -119,7 +119,7 @@ test('referrers of a sha512 subject are listed by their own sha512 digests', asy
   expect(manifests).toMatchObject([{ digest: signature.digest }])
 })
 
-test('a release that is made from a pushed image keeps the sha512 names of its blobs', async () => {
+test('a release made from a pushed image keeps the sha512 digests of its blobs', async () => {
   const { layer } = await pushBySha512('released', '?tag=v1')
   const image = here.images.resolve('released:v1')
   const context = { client: { stream: async () => image } } as unknown as Context
@@ -127,7 +127,7 @@ test('a release that is made from a pushed image keeps the sha512 names of its b
   expect(releaseManifest('shop', '1', fields, {} as Release).labels).toEqual({ [sha256(layer)]: sha512(layer) })
 })
 
-test('an image with the most blobs and aliases fits in a manifest', async () => {
+test('an image with the maximum number of blobs and digest aliases fits in a manifest', async () => {
   const blobs = Array.from({ length: LIMITS.blobs }, (_, at) => {
     const bytes = Buffer.from(String(at))
     return {
@@ -140,7 +140,7 @@ test('an image with the most blobs and aliases fits in a manifest', async () => 
   expect(Object.keys(image.manifest.labels)).toHaveLength(MAX_ALIASES)
 })
 
-test('content that does not match its alias is not served', async () => {
+test('does not serve content that does not match its sha512 digest', async () => {
   const { layer } = await pushBySha512('honest')
   const alias = sha512(Buffer.from('other content'))
   const refs = [{ digest: sha256(layer), length: layer.byteLength }]

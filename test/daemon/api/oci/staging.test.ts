@@ -37,7 +37,7 @@ async function expectServed(blob: Uint8Array): Promise<void> {
 }
 
 test.each([[[]], [[1, 20_000, 20_000, 1_048_576, 1_300_000]]])(
-  'a blob is cut as a build would cut it when it comes after parts of %j bytes',
+  'chunks a blob the same way as a build when it is uploaded in parts of %j bytes',
   async (sizes: number[]) => {
     const blob = Buffer.concat([randomBytes(1_500_000), Buffer.alloc(900_000), randomBytes(300_000)])
     const location = await begin()
@@ -56,13 +56,13 @@ test.each([[[]], [[1, 20_000, 20_000, 1_048_576, 1_300_000]]])(
   },
 )
 
-test('concurrent uploads do not mix, though they reuse the same buffers', async () => {
+test('concurrent uploads do not corrupt each other through reused buffers', async () => {
   const blobs = Array.from({ length: 5 }, () => randomBytes(3_200_000))
   await Promise.all(blobs.map(blob => pushBlob(node, 'a', blob)))
   for (const blob of blobs) await expectServed(blob)
 })
 
-test('a part that is shorter than its Content-Range is undone, though chunks of it were stored', async () => {
+test('rolls back a partly stored upload part that is shorter than its Content-Range', async () => {
   const blob = randomBytes(600_000)
   const location = await begin()
   await ask(node, 'PATCH', location, { body: blob.subarray(0, 300_000) })
@@ -74,7 +74,7 @@ test('a part that is shorter than its Content-Range is undone, though chunks of 
   await expectServed(blob)
 })
 
-test('a request waits for the previous one if that is only waiting for the disk', async () => {
+test('queues an upload request while the previous one is only waiting for disk writes', async () => {
   let resume: (() => void) | undefined
   node.store.guard(async () => {
     if (resume === undefined)
@@ -92,7 +92,7 @@ test('a request waits for the previous one if that is only waiting for the disk'
   expect([(await first).status, (await second).status]).toEqual([202, 202])
 })
 
-test('chunks are protected from collection until their upload is dropped or their image is stored', async () => {
+test('protects chunks from garbage collection until the upload is dropped or the image stored', async () => {
   const location = await begin()
   await ask(node, 'PATCH', location, { body: randomBytes(600_000) })
   const dropped = stored()
@@ -107,7 +107,7 @@ test('chunks are protected from collection until their upload is dropped or thei
   expect(await readdir(join(node.directory, 'oci/staged'))).toEqual([])
 })
 
-test('an acknowledged blob is still served and protected after a restart', async () => {
+test('an acknowledged blob is still served and safe from garbage collection after a restart', async () => {
   const blob = randomBytes(300_000)
   await pushBlob(node, 'a', blob)
   node = await world.restartRegistry(node)
@@ -115,7 +115,7 @@ test('an acknowledged blob is still served and protected after a restart', async
   await expectServed(blob)
 })
 
-test('a blob that lost a chunk or part of its record is unknown until it is pushed again', async () => {
+test('treats a blob with a lost chunk or a truncated record as unknown until it is pushed again', async () => {
   const blob = randomBytes(600_000)
   await pushBlob(node, 'a', blob)
   await node.store.remove({ images: [], chunks: stored().slice(0, 1) })

@@ -26,18 +26,18 @@ import { member } from '../../host/handlers/support.ts'
 import { unthrottled } from '../../images/transfer/support.ts'
 import { admissionOf, quiet } from '../../network/support.ts'
 
-/** Nodes with a registry each, over the network in memory and real directories. */
+/** Nodes that each run a registry, with an in-memory network and real directories. */
 export interface RegistryWorld {
   readonly hub: MemoryHub
   readonly of: TestFleet
   readonly nodes: readonly RegistryNode[]
-  /** Looks again who is to keep what. */
+  /** Recomputes replica placement. */
   settle(): void
-  /** From now on this node is not there any more. */
+  /** Removes the node from the fleet. */
   kill(node: RegistryNode): void
   /** Replaces the node's registry, which loses its holds on the store as in a restart. */
   restartRegistry(node: RegistryNode): Promise<RegistryNode>
-  /** The fleet has other rules, or other members, from now on. */
+  /** Replaces the fleet's policy and revocations. */
   changeAuthority(authority: Authority): void
   close(): Promise<void>
 }
@@ -197,7 +197,7 @@ export async function registryWorld(
         await node.store.close()
         if (alive.has(node.id)) await node.network.stop()
       }
-      // A chunk that came last may still be on its way to the disk.
+      // The last chunk may still be being written.
       await rm(dir, { recursive: true, force: true, maxRetries: 10 })
     },
   }
@@ -205,7 +205,7 @@ export async function registryWorld(
 
 export const digestOf = (bytes: Uint8Array): string => `sha256:${createHash('sha256').update(bytes).digest('hex')}`
 
-/** A request as a client of a registry makes it. */
+/** Sends a request as a registry client would. */
 export async function ask(
   node: Pick<RegistryNode, 'registry'>,
   method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE',

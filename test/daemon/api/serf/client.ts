@@ -8,7 +8,7 @@ export interface RawClient {
   send(command: string, seq: number | bigint, body?: unknown): void
   /** The next value that arrives; undefined when the connection ends first. */
   next(): Promise<unknown>
-  /** `send`, then the header that answers it. */
+  /** Sends a request and returns the response header. */
   ask(command: string, seq: number, body?: unknown): Promise<unknown>
   close(): void
 }
@@ -33,7 +33,7 @@ export async function rawClient(address: string): Promise<RawClient> {
         const { value, done } = await values.next()
         return done ? undefined : plain(value)
       } catch (error) {
-        // The connection was cut.
+        // The connection was closed.
         if ((error as NodeJS.ErrnoException).code !== undefined) return undefined
         throw error
       }
@@ -47,14 +47,14 @@ export async function rawClient(address: string): Promise<RawClient> {
   return client
 }
 
-/** Byte strings are compared as what they are, whatever class the socket gave them. */
+/** Normalizes byte strings, so that comparisons ignore whether they are Buffers. */
 function plain(value: unknown): unknown {
   return Object.fromEntries(
     Object.entries(value as object).map(([key, item]) => [key, Buffer.isBuffer(item) ? new Uint8Array(item) : item]),
   )
 }
 
-/** A client that has greeted. */
+/** A client that has completed the handshake. */
 export async function greeted(address: string): Promise<RawClient> {
   const client = await rawClient(address)
   await client.ask('handshake', 0, { Version: 1 })

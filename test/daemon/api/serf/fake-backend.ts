@@ -11,13 +11,13 @@ import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { FleetError, millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
-/** A fleet in memory, for the protocol to be tried on. */
+/** An in-memory backend for testing the RPC protocol. */
 export interface Fake {
   readonly backend: SerfBackend
   readonly eventBus: EventBus
   readonly members: MemberSnapshot[]
   readonly coordinates: Map<string, SerfCoordinate>
-  /** What it was asked to do, in order. */
+  /** The calls received, in order. */
   readonly calls: unknown[][]
   log(level: SerfLogLevel, message: string): void
   /** How queries are answered. */
@@ -90,7 +90,7 @@ export function fakeBackend(members: MemberSnapshot[] = [memberView('alpha')]): 
   return fake
 }
 
-/** A query that this node was asked; what is responded goes into `responses`. */
+/** An incoming query whose responses are appended to `responses`. */
 export function incoming(
   name: string,
   payload: Uint8Array,

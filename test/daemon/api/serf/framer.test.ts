@@ -7,7 +7,7 @@ import { FleetError } from '../../../../protocol/index.ts'
 
 const LIMIT = 4096
 
-/** What comes out of a framer that is given `bytes` in pieces. */
+/** Feeds `bytes` to a framer in pieces and returns the frames. */
 function cut(bytes: Uint8Array, pieces: readonly number[], limit = LIMIT): Uint8Array[] {
   const framer = createFramer(() => limit)
   const values: Uint8Array[] = []
@@ -41,7 +41,7 @@ const value = fc.oneof(
 )
 const pieces = fc.array(fc.integer({ min: 0, max: 64 }), { maxLength: 200 })
 
-test('values come out whole, in order and as they were put in, wherever the stream is cut', () => {
+test('reassembles values in order wherever the stream is split', () => {
   fc.assert(
     fc.property(fc.array(value, { maxLength: 8 }), pieces, (values, sizes) => {
       const encoded = values.map(one => encode(one))
@@ -51,7 +51,7 @@ test('values come out whole, in order and as they were put in, wherever the stre
   )
 })
 
-test('any bytes at all are cut, waited for or refused with a FleetError, by the framer or the decoder', () => {
+test('the framer and decoder throw only FleetError on arbitrary bytes', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 600 }), pieces, (bytes, sizes) => {
       try {
@@ -67,7 +67,7 @@ test('any bytes at all are cut, waited for or refused with a FleetError, by the 
   )
 })
 
-test('however the pieces are cut, the outcome is the same', () => {
+test('gives the same result however arbitrary input is split', () => {
   const outcome = (bytes: Uint8Array, sizes: readonly number[]): unknown => {
     try {
       return cut(bytes, sizes, 512).map(one => Buffer.from(one).toString('hex'))
@@ -83,19 +83,19 @@ test('however the pieces are cut, the outcome is the same', () => {
   )
 })
 
-test('a value that says it will be too large is refused before it comes', () => {
+test('rejects an oversized value from its length prefix alone', () => {
   for (const announced of ['db7fffffff', 'c6ffffffff', 'ddffffffff', 'dfffffffff', 'da1001']) {
     expect(() => [...createFramer(() => LIMIT)(Buffer.from(announced, 'hex'))]).toThrow('over the limit of 4096 bytes')
   }
 })
 
-test('many small values in one piece do not add up to one that is too large', () => {
+test('applies the size limit per value, not per read', () => {
   const small = encode(['abc'])
   const many = Buffer.concat(Array<Uint8Array>(10_000).fill(small))
   expect(cut(many, [])).toHaveLength(10_000)
 })
 
-test('extension types, the unused tag and deep nesting are refused', () => {
+test('rejects MessagePack extension types, the reserved tag and deep nesting', () => {
   const refused = (hex: string, why: string): void =>
     expect(() => [...createFramer(() => LIMIT)(Buffer.from(hex, 'hex'))]).toThrow(why)
   for (const tag of ['c1', 'c7', 'c8', 'c9', 'd4', 'd5', 'd6', 'd7', 'd8']) refused(`${tag}00000000`, 'extension type')

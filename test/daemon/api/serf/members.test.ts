@@ -10,7 +10,7 @@ const names = (list: { name: string }[]): string[] => list.map(({ name }) => nam
 const node = nodeIdOf(generateKeyPair().publicKey)
 const all = { tags: {}, status: '', name: '' }
 
-test('a member is told with its first numeric address, in 4 or 16 bytes', () => {
+test("encodes a member's first IP address in 4 or 16 bytes", () => {
   const at = (...addresses: string[]) => memberRecord(memberView('a', { addresses: addresses as Address[] }))
   expect(at('/ip4/192.0.2.7/tcp/7946')).toMatchObject({ Addr: Uint8Array.of(192, 0, 2, 7), Port: 7946 })
   expect(at('/dns/a.example/tcp/1', '/ip6/2001:db8::7/tcp/2')).toMatchObject({
@@ -18,7 +18,7 @@ test('a member is told with its first numeric address, in 4 or 16 bytes', () => 
     Port: 2,
   })
   expect(at('/dns/a.example/tcp/1')).toMatchObject({ Addr: new Uint8Array(16), Port: 1 })
-  // What a later version may say of itself breaks nobody's list.
+  // An address format from a newer version must not break the member list.
   expect(at('/x', '/ip4/10.0.0.1/udp/7946/quic-v1')).toMatchObject({ Addr: new Uint8Array(16), Port: 0 })
   expect(at()).toMatchObject({ Addr: new Uint8Array(16), Port: 0 })
   const relayed = `/ip4/192.0.2.1/tcp/7946/p2p/${node}/p2p-circuit`
@@ -26,7 +26,7 @@ test('a member is told with its first numeric address, in 4 or 16 bytes', () => 
   expect(at(relayed)).toMatchObject({ Addr: new Uint8Array(16), Port: 0 })
 })
 
-test('filters match the whole text, in the syntax of RE2', async () => {
+test('matches member filters as anchored RE2 expressions', async () => {
   const fleet = [
     memberView('web-1', { tags: { role: 'web' } }),
     memberView('web-10', { tags: { role: 'webserver' } }),
@@ -43,20 +43,20 @@ test('filters match the whole text, in the syntax of RE2', async () => {
   await expect(filtered(fleet, { ...all, name: '(a{0,30}){0,30}' })).rejects.toThrow('too large together')
 })
 
-test('states are told in the words that Serf has', () => {
+test("maps member statuses to Serf's status names", () => {
   const told = (['alive', 'suspect', 'away', 'overdue', 'left', 'failed'] as const).map(
     status => memberRecord(memberView('a', { status })).Status,
   )
   expect(told).toEqual(['alive', 'alive', 'alive', 'failed', 'left', 'failed'])
 })
 
-test('an expression that would keep a backtracking engine busy for years is answered', async () => {
+test('evaluates a pathological regular expression without catastrophic backtracking', async () => {
   const [found] = await filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b?' })
   expect(found).toBeDefined()
   expect(await filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b' })).toEqual([])
 })
 
-test('a large fleet is told whole and in order, and other work goes on meanwhile', async () => {
+test('lists a large fleet in order without blocking the event loop', async () => {
   const fleet = Array.from({ length: 1_000 }, (_, i) => memberView(`n${i}`))
   let over = false
   let turns = 0

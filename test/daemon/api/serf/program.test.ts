@@ -8,7 +8,7 @@ import { type SerfResult, serf, serfMonitor } from '../../../support/serf.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Fake, fakeBackend, incoming } from './fake-backend.ts'
 
-// The serf program itself, against a fleet in memory: whatever it can ask is asked here, with what it prints as a person sees it.
+// Runs the real serf CLI against an in-memory fleet and checks the output of each command.
 
 let fake: Fake
 let rpc: SerfRpc
@@ -17,17 +17,17 @@ const serve = async (token?: string): Promise<void> => {
   rpc = await createSerfRpc({ host: '127.0.0.1', port: 0, token, backend: fake.backend, log })
 }
 const run = (command: string, ...args: string[]): Promise<SerfResult> => serf(rpc.address, command, ...args)
-/** What it printed; fails unless it exited with 0. */
+/** Returns the output. Fails unless serf exits with 0. */
 const prints = async (command: string, ...args: string[]): Promise<string> => {
   const { code, stdout, stderr } = await run(command, ...args)
   expect(code, stderr + stdout).toBe(0)
   return stdout
 }
-/** What it complained of; fails unless it exited with 1. */
+/** Returns the error output. Fails unless serf exits with 1. */
 const complains = async (command: string, ...args: string[]): Promise<string> => {
   const { code, stdout, stderr } = await run(command, ...args)
   expect(code, stdout).toBe(1)
-  return stdout + stderr // serf complains on its standard output
+  return stdout + stderr // serf prints errors to stdout
 }
 
 beforeEach(async () => {
@@ -40,16 +40,16 @@ beforeEach(async () => {
 })
 afterEach(() => rpc.close())
 
-describe.skipIf(lacks('serf'))('the serf program', () => {
+describe.skipIf(lacks('serf'))('serf CLI', () => {
   const names = (text: string): string[] => text.split('\n').flatMap(line => /^\w+/.exec(line) ?? [])
 
-  test('members: names, addresses, states and tags', async () => {
+  test('serf members prints names, addresses, statuses and tags', async () => {
     expect(await prints('members')).toMatch(
       /^alpha {2}192\.0\.2\.7:7946 +alive +\S+\nbeta +\[2001:db8::7\]:79 +failed +role=db\ngamma +\[::\]:80 +left\s*$/,
     )
   })
 
-  test('members -name, -status, -tag and -role choose', async () => {
+  test('serf members filters by -name, -status, -tag and -role', async () => {
     expect(names(await prints('members', '-name', '(alpha|gamma)'))).toEqual(['alpha', 'gamma'])
     expect(names(await prints('members', '-status', 'failed|left'))).toEqual(['beta', 'gamma'])
     expect(names(await prints('members', '-tag', 'role=w.b', '-tag', 'dc=east'))).toEqual(['alpha'])
@@ -57,7 +57,7 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     expect(await complains('members', '-name', '[')).toContain('missing closing ]')
   })
 
-  test('members -detailed and -format json', async () => {
+  test('serf members supports -detailed and -format json', async () => {
     expect(await prints('members', '-detailed')).toContain('Protocol Version: 5  Available Protocol Range: [2, 5]')
     const { members } = JSON.parse(await prints('members', '-detailed', '-format', 'json'))
     expect(members[0]).toEqual({
@@ -70,7 +70,7 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     })
   })
 
-  test('event, with payload and coalescing', async () => {
+  test('serf event passes on the payload and the coalesce flag', async () => {
     expect(await prints('event', 'deploy', 'v2')).toBe("Event 'deploy' dispatched! Coalescing enabled: true\n")
     expect(await prints('event', '-coalesce=false', 'deploy')).toContain('Coalescing enabled: false')
     expect(await complains('event', 'refused')).toBe('Error sending event: the payload is too large\n')
@@ -80,10 +80,10 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     ])
   })
 
-  test('query, with acks, responses and each of its flags', async () => {
+  test('serf query passes on its flags and prints acks and responses', async () => {
     const lines = (await prints('query', 'load', 'now')).split('\n')
     expect(lines[0]).toBe("Query 'load' dispatched")
-    // serf takes acks and responses from two queues, in no order.
+    // serf reads acks and responses from two queues, so their order varies.
     const answers = ["Ack from 'alpha'", "Ack from 'beta'", "Ack from 'gamma'", "Response from 'alpha': re: now"]
     expect(lines.slice(1, 5).sort()).toEqual(answers)
     expect(lines.slice(5)).toEqual(['Total Acks: 3', 'Total Responses: 1', ''])
@@ -97,13 +97,13 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     expect(await complains('query', '_serf_list-keys')).toContain("cannot contain the '_serf_' prefix")
   })
 
-  test('no answer to a query is lost at its end', async () => {
+  test('serf query receives every ack and response before the query closes', async () => {
     for (let i = 0; i < 100; i++) fake.members.push(memberView(`n${i}`))
     for (let i = 0; i < 10; i++)
       expect(await prints('query', 'load')).toContain('Total Acks: 103\nTotal Responses: 1\n')
   })
 
-  test('tags, join, force-leave', async () => {
+  test('serf tags, join and force-leave pass on their arguments and report errors', async () => {
     expect(await prints('tags', '-set', 'a=1', '-delete', 'b')).toBe('Successfully updated agent tags\n')
     expect(await prints('join', '-replay', '192.0.2.9', 'seed.example:99')).toContain('by contacting 2 nodes')
     expect(await complains('join', '192.0.2.1:1')).toBe('Error joining the cluster: no member answered\n')
@@ -121,18 +121,18 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     ])
   })
 
-  test('info, as text and JSON', async () => {
+  test('serf info prints agent stats as text and as JSON', async () => {
     expect(await prints('info')).toContain('serf:\n\thealth_score = 0\n\tmembers = 3\n')
     expect(JSON.parse(await prints('info', '-format', 'json'))).toMatchObject({ agent: { name: 'alpha' } })
   })
 
-  test('reachability compares acks with the living', async () => {
+  test('serf reachability compares the ack count with the number of live nodes', async () => {
     expect((await run('reachability')).stdout).toContain('more acks than live nodes')
     fake.members.splice(1)
     expect(await prints('reachability', '-verbose')).toContain('Successfully contacted all live nodes')
   })
 
-  test('rtt, from this node and between two', async () => {
+  test('serf rtt estimates the round-trip time from this node or between two nodes', async () => {
     const at = (x: number) => ({ vector: [x, 0, 0, 0, 0, 0, 0, 0], error: 0.1, adjustment: 0, height: 0.0001 })
     fake.coordinates.set('alpha', at(0)).set('beta', at(0.01))
     expect(await prints('rtt', 'beta')).toBe('Estimated beta <-> alpha rtt: 10.200 ms\n')
@@ -140,12 +140,12 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     expect(await complains('rtt', 'gamma')).toContain('Could not find a coordinate for node "gamma"')
   })
 
-  test('keys says that there are none', async () => {
+  test('serf keys reports that the fleet has no symmetric keys', async () => {
     for (const flags of [['-list'], ['-install', 'k'], ['-use', 'k'], ['-remove', 'k']])
       expect(await complains('keys', ...flags)).toContain('this fleet has no symmetric keys')
   })
 
-  test('monitor shows events, queries and log lines, and ends at a signal', async () => {
+  test('serf monitor prints events, queries and log lines, and exits on interrupt', async () => {
     const monitor = serfMonitor(rpc.address, '-log-level', 'debug')
     await eventually('the monitor to listen', () => fake.logListeners() === 1, { everyMs: 10, seen: monitor.text })
     fake.log('warn', 'a disk is nearly full')
@@ -161,12 +161,12 @@ describe.skipIf(lacks('serf'))('the serf program', () => {
     expect(unheard.text()).toContain('Remote side ended the monitor')
   })
 
-  test('leave is told of when it is done', async () => {
+  test('serf leave reports a graceful leave and stops the daemon', async () => {
     expect(await prints('leave')).toBe('Graceful leave complete\n')
     expect(fake.calls).toEqual([['leave'], ['stop']])
   })
 
-  test('-rpc-auth, right, wrong and missing', async () => {
+  test('serf accepts the correct -rpc-auth token and fails with a wrong or missing one', async () => {
     await rpc.close()
     await serve('correct horse')
     expect(await prints('members', '-rpc-auth', 'correct horse')).toContain('alpha')

@@ -32,14 +32,14 @@ afterEach(async () => {
   await rpc.close()
 })
 
-describe('the way in', () => {
-  test('anything before the handshake is refused and ends the connection', async () => {
+describe('handshake and authentication', () => {
+  test('rejects a command before the handshake and closes the connection', async () => {
     const early = await client(rawClient(rpc.address))
     expect(await early.ask('members', 3)).toEqual({ Seq: 3, Error: 'Handshake required' })
     expect(await early.next()).toBeUndefined()
   })
 
-  test('a handshake is made once, and in version 1', async () => {
+  test('rejects an unsupported handshake version and a repeated handshake', async () => {
     const one = await client(rawClient(rpc.address))
     expect(await one.ask('handshake', 1, { Version: 2 })).toEqual({ Seq: 1, Error: 'Unsupported IPC version' })
     expect(await one.ask('handshake', 2, { Version: 1 })).toEqual(OK(2))
@@ -47,7 +47,7 @@ describe('the way in', () => {
     expect(await one.ask('members', 4)).toEqual(OK(4))
   })
 
-  test('with a token nothing is told before it was shown, and the client may still show it', async () => {
+  test('rejects commands until the client authenticates, and keeps the connection open', async () => {
     await rpc.close()
     await serve('correct horse')
     const one = await client()
@@ -60,7 +60,7 @@ describe('the way in', () => {
     expect(fake.calls).toEqual([['fire', 'x', '', false]])
   })
 
-  test('a wrong token ends the connection', async () => {
+  test('closes the connection on a wrong token', async () => {
     await rpc.close()
     await serve('correct horse')
     for (const AuthKey of ['', 'correct', 'correct horsE', 'correct horse ']) {
@@ -81,19 +81,19 @@ describe('the way in', () => {
     const one = await client()
     await one.ask(command, 1, body)
     const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
-    // Another client's handshake takes longer than an end of stream that has been sent.
+    // If the server had closed the connection, the EOF would arrive before another client's handshake completes.
     expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
     vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
     expect(await next).toBeUndefined()
   })
 
-  test('a command that is not known is refused and ends the connection', async () => {
+  test('rejects an unknown command and closes the connection', async () => {
     const one = await client()
     expect(await one.ask('reboot', 9)).toEqual({ Seq: 9, Error: 'Unsupported command' })
     expect(await one.next()).toBeUndefined()
   })
 
-  test('a handshake, a token and a large event in one write are taken', async () => {
+  test('accepts a handshake, auth and a large event in a single write', async () => {
     await rpc.close()
     await serve('secret')
     const one = await client(rawClient(rpc.address))
@@ -107,7 +107,7 @@ describe('the way in', () => {
   })
 })
 
-describe('what makes no sense', () => {
+describe('malformed input', () => {
   const garbage: Record<string, Buffer> = {
     'an HTTP request': Buffer.from('POST /v1/leave HTTP/1.1\r\nHost: localhost\r\n\r\n'),
     'a TLS hello': Buffer.from('16030100c8010000c40303', 'hex'),
@@ -117,7 +117,7 @@ describe('what makes no sense', () => {
     'a header that is a list': Buffer.from('92a568656c6c6f01', 'hex'),
   }
   for (const [what, bytes] of Object.entries(garbage)) {
-    test(`${what} ends the connection, before and after the handshake, and nobody else's`, async () => {
+    test(`closes only the connection that sends ${what}, before or after the handshake`, async () => {
       const other = await client()
       for (const one of [await client(rawClient(rpc.address)), await client()]) {
         one.socket.write(bytes)
@@ -128,7 +128,7 @@ describe('what makes no sense', () => {
     })
   }
 
-  test('a body of the wrong shape ends the connection', async () => {
+  test('closes the connection on a malformed request body', async () => {
     for (const body of [{ Name: 7 }, [], 'text', { Name: 'x', Coalesce: 'yes' }]) {
       const one = await client()
       one.send('event', 1, body)
@@ -137,13 +137,13 @@ describe('what makes no sense', () => {
     expect(fake.calls).toEqual([])
   })
 
-  test('before the handshake a message may be short alone', async () => {
+  test('closes the connection on an oversized handshake', async () => {
     const one = await client(rawClient(rpc.address))
     one.send('handshake', 1, { Version: 1, Padding: 'x'.repeat(SERF_LIMITS.handshakeMessageBytes) })
     expect(await one.next()).toBeUndefined()
   })
 
-  test('a request may come byte by byte', async () => {
+  test('parses a request that arrives one byte at a time', async () => {
     const one = await client()
     one.socket.setNoDelay(true)
     const whole: Buffer[] = []
@@ -160,20 +160,20 @@ describe('what makes no sense', () => {
 })
 
 describe('commands', () => {
-  test('requests that are sent without waiting are answered in order', async () => {
+  test('answers pipelined requests in order', async () => {
     const one = await client()
     for (let seq = 1; seq <= 50; seq++) one.send('event', seq, { Name: `e${seq}`, Payload: null, Coalesce: true })
     for (let seq = 1; seq <= 50; seq++) expect(await one.next()).toEqual(OK(seq))
     expect(fake.calls.map(([, name]) => name)).toEqual(Array.from({ length: 50 }, (_, i) => `e${i + 1}`))
   })
 
-  test('an answer carries the number of its request, to the last of 64 bits', async () => {
+  test('echoes a 64-bit sequence number without losing precision', async () => {
     const one = await client()
     one.send('stop', 0xffff_ffff_ffff_fffen, { Stop: 0 })
     expect(await one.next()).toEqual(OK(0xffff_ffff_ffff_fffen))
   })
 
-  test('payloads of clients that know text alone arrive byte for byte', async () => {
+  test('preserves a binary payload that is encoded as a MessagePack string', async () => {
     const one = await client()
     const bytes = Uint8Array.of(0xff, 0x00, 0xfe)
     const raw = Buffer.concat([
@@ -189,7 +189,7 @@ describe('commands', () => {
     expect(fake.calls).toEqual([['fire', 'x', Buffer.from(bytes).toString('latin1'), false]])
   })
 
-  test('an error still has the body that the client reads after it', async () => {
+  test('sends the response body after an error header, as Serf clients expect', async () => {
     const one = await client()
     expect(await one.ask('join', 1, { Existing: ['192.0.2.1:1'], Replay: false })).toEqual({
       Seq: 1,
@@ -203,7 +203,7 @@ describe('commands', () => {
     expect(await one.ask('members', 4)).toEqual(OK(4))
   })
 
-  test('tags are passed on as they were given', async () => {
+  test('passes tag changes to the backend unchanged', async () => {
     const one = await client()
     expect(await one.ask('tags', 1, { Tags: { a: '1' }, DeleteTags: ['b'] })).toEqual(OK(1))
     expect(await one.ask('tags', 2, { Tags: null, DeleteTags: null })).toEqual(OK(2))
@@ -213,7 +213,7 @@ describe('commands', () => {
     ])
   })
 
-  test('who leaves hears of it before the daemon ends', async () => {
+  test('replies to leave before the daemon stops', async () => {
     const one = await client()
     expect(await one.ask('leave', 1)).toEqual(OK(1))
     expect(fake.calls).toEqual([['leave'], ['stop']])
@@ -245,7 +245,7 @@ describe('streams', () => {
     Coalesce: true,
   })
 
-  test('a stream tells what its filter lets through, under its own number, until it is stopped', async () => {
+  test("streams matching events under the request's sequence number until stopped", async () => {
     const one = await client()
     expect(await one.ask('stream', 10, { Type: 'user:a' })).toEqual(OK(10))
     expect(await one.ask('stream', 11, { Type: 'user' })).toEqual(OK(11))
@@ -262,14 +262,14 @@ describe('streams', () => {
     expect(await one.ask('stop', 15, { Stop: 99 })).toEqual(OK(15))
   })
 
-  test('a client has a limited number of streams', async () => {
+  test('limits the number of streams per client', async () => {
     const one = await client()
     for (let seq = 1; seq <= SERF_LIMITS.streams; seq++)
       expect(await one.ask('stream', seq, { Type: '*' })).toEqual(OK(seq))
     expect(await one.ask('stream', 1000, { Type: '*' })).toMatchObject({ Error: expect.stringContaining('stop one') })
   })
 
-  test('a query can be responded to once, by the number that the stream gave it', async () => {
+  test('accepts only one response to a streamed query ID', async () => {
     const one = await client()
     await one.ask('stream', 1, { Type: 'query:load' })
     const responses: string[] = []
@@ -287,7 +287,7 @@ describe('streams', () => {
     })
   })
 
-  test('a query whose time is over cannot be responded to', async () => {
+  test('rejects a response to an expired query', async () => {
     const one = await client()
     await one.ask('stream', 1, { Type: 'query' })
     fake.eventBus.publish({ type: 'query', query: incoming('load', Buffer.from(''), [], Date.now() - 1) })
@@ -298,7 +298,7 @@ describe('streams', () => {
     })
   })
 
-  test('the log is followed by one monitor, from the level asked for', async () => {
+  test('streams logs at the requested level and allows one monitor per client', async () => {
     const one = await client()
     expect(await one.ask('monitor', 1, { LogLevel: 'loud' })).toEqual({ Seq: 1, Error: 'Unknown log level: LOUD' })
     expect(await one.ask('monitor', 2, { LogLevel: 'warn' })).toEqual(OK(2))
@@ -311,7 +311,7 @@ describe('streams', () => {
     expect(fake.logListeners()).toBe(0)
   })
 
-  test('a client that does not read what it asked for is cut off, and costs the others nothing', async () => {
+  test('disconnects a client that stops reading its stream, without affecting other clients', async () => {
     const listeners = countListeners(fake)
     const deaf = await client()
     await deaf.ask('stream', 1, { Type: '*' })
@@ -337,7 +337,7 @@ describe('streams', () => {
     expect(await other.ask('members', 2)).toEqual(OK(2))
   })
 
-  test('what a client listened to ends with its connection', async () => {
+  test("cancels a client's streams and monitor when it disconnects", async () => {
     const listeners = countListeners(fake)
     const one = await client()
     await one.ask('stream', 1, { Type: '*' })
@@ -351,7 +351,7 @@ describe('streams', () => {
 describe('queries', () => {
   const asked = { FilterNodes: null, FilterTags: null, RequestAck: true, RelayFactor: 0, Timeout: 0, Payload: null }
 
-  test('acks and responses follow the reply, and then the word that it is over', async () => {
+  test('sends the query reply, then acks and responses, then a done record', async () => {
     const one = await client()
     expect(await one.ask('query', 1, { ...asked, Name: 'up', Timeout: 1_500_000_000 })).toEqual(OK(1))
     const records: unknown[] = []
@@ -368,7 +368,7 @@ describe('queries', () => {
     expect(fake.calls).toEqual([['query', 'up', [], {}, true, 1500]])
   })
 
-  test('a tag is looked for anywhere in the value, as Serf does it', async () => {
+  test("matches a query's tag filter anywhere in the value, as Serf does", async () => {
     const one = await client()
     await one.ask('query', 1, { ...asked, Name: 'up', FilterTags: { role: 'web' }, FilterNodes: ['alpha'] })
     const [[, , nodes, tags]] = fake.calls as [[unknown, unknown, string[], Record<string, string>]]
@@ -377,7 +377,7 @@ describe('queries', () => {
     expect(['web', 'webserver', 'my web', 'we'].map(value => whole.test(value))).toEqual([true, true, true, false])
   })
 
-  test('what is refused is refused in the reply', async () => {
+  test("returns a rejected query's error in the reply and keeps the connection open", async () => {
     fake.answer = async () => {
       throw new Error('the payload is too large')
     }
@@ -389,7 +389,7 @@ describe('queries', () => {
     expect(await one.ask('members', 3)).toEqual(OK(3))
   })
 
-  test('a query ends with the connection that asked it', async () => {
+  test('cancels a query when its client disconnects', async () => {
     let aborted = false
     fake.answer = (_query, _on, signal) =>
       new Promise((_, fail) => {
@@ -404,7 +404,7 @@ describe('queries', () => {
     await eventually('the query to be given up', () => aborted, { everyMs: 5 })
   })
 
-  test('a client has a limited number of queries under way', async () => {
+  test('limits the number of concurrent queries per client', async () => {
     fake.answer = () => new Promise(() => undefined)
     const one = await client()
     for (let seq = 1; seq <= SERF_LIMITS.queries; seq++)
@@ -415,8 +415,8 @@ describe('queries', () => {
   })
 })
 
-describe('many', () => {
-  test('hundreds of connections are served or turned away, and those that were served still are', async () => {
+describe('connections', () => {
+  test('rejects connections beyond the limit and keeps serving existing clients', async () => {
     const first = await client()
     const more = await Promise.all(
       Array.from({ length: SERF_LIMITS.clients + 50 }, () => client(rawClient(rpc.address))),
@@ -431,20 +431,20 @@ describe('many', () => {
     })
   })
 
-  test('who only connects is let go', { timeout: 20_000 }, async () => {
+  test('times out a client that never sends a handshake', { timeout: 20_000 }, async () => {
     const silent = await client(rawClient(rpc.address))
     expect(await silent.next()).toBeUndefined()
   })
 })
 
-test('stopping ends every connection', async () => {
+test('closes client connections on shutdown', async () => {
   const one = await client()
   await one.ask('stream', 1, { Type: '*' })
   await rpc.close()
   expect(await one.next()).toBeUndefined()
 })
 
-test('an address that is taken is refused with its name', async () => {
+test('reports the listen address when its port is in use', async () => {
   const taken: Server = createServer()
   await new Promise<void>(done => taken.listen(0, '127.0.0.1', () => done()))
   const { port } = taken.address() as { port: number }
@@ -454,7 +454,7 @@ test('an address that is taken is refused with its name', async () => {
   await new Promise(done => taken.close(done))
 })
 
-/** How many listen to what happens. */
+/** Counts the event bus's subscribers. */
 function countListeners(of: Fake): () => number {
   let count = 0
   const { subscribe: listen } = of.eventBus

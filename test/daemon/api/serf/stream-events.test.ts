@@ -16,12 +16,12 @@ const event = (name: string): BusEvent => ({
 const query = (name: string): BusEvent => ({ type: 'query', query: incoming(name, new Uint8Array(), []) })
 const told = (filter: string, happening: BusEvent): boolean => matchesFilters(parseFilters(filter)!, happening)
 
-test('a stream tells of the types that were asked for, and of all when none was named', () => {
+test('matches the requested event types, or all types for an empty filter', () => {
   for (const filter of ['', '*', 'member-join', 'user,member-join']) expect(told(filter, joined)).toBe(true)
   for (const filter of ['member-leave', 'user', 'query', 'user:member-join']) expect(told(filter, joined)).toBe(false)
 })
 
-test('user events and queries can be asked for by name', () => {
+test('filters user events and queries by name', () => {
   expect(told('user:deploy', event('deploy'))).toBe(true)
   expect(told('user:deploy', event('other'))).toBe(false)
   expect(told('user', event('other'))).toBe(true)
@@ -30,12 +30,12 @@ test('user events and queries can be asked for by name', () => {
   expect(told('query:load', event('load'))).toBe(false)
 })
 
-test('nobody is told of what agents ask each other', () => {
+test('never streams internal _serf_ queries', () => {
   expect(told('*', query('_serf_ping'))).toBe(false)
   expect(told('query', query('_serf_ping'))).toBe(false)
 })
 
-test('what is no type is no filter', () => {
+test('rejects an invalid event filter', () => {
   for (const filter of ['member', 'user,', 'member-join:a', 'USER', ','.repeat(3), 'user,'.repeat(64) + 'user'])
     expect(parseFilters(filter)).toBeUndefined()
 })

@@ -9,7 +9,7 @@ import { freePort } from '../../../support/ports.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { PHONE, seriousIn, startBrowser, watchFor } from './support.ts'
 
-// The page of a real daemon, on a phone, while an app is deployed, fails to upgrade and crashes.
+// Tests a real daemon's web UI at phone size while an app is deployed, fails to upgrade and crashes.
 
 describeInBrowser('the page of a daemon whose group runs a release', () => {
   let box: Sandbox
@@ -51,7 +51,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await box?.close()
   })
 
-  test('it shows the output of every host, and names the job that wrote a line', async () => {
+  test("shows the logs of every host and labels job output with the job's name", async () => {
     await page.goto(`${url}#/apps/web/shop`)
     for (const host of ['n0', 'n1']) await page.getByText(`${host} <b>serving</b>`).waitFor()
     await page.getByText(/n\d preDeploy migrated/).waitFor()
@@ -59,7 +59,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await expectUsable()
   }, 60_000)
 
-  test('it shows the stages of a rollout, and the last lines of the program that failed', async () => {
+  test("shows a rollout's stages and the last log lines of the failed program", async () => {
     await page.goto(`${url}#/rollouts/web`)
     const deployed = deploy('echo "cannot reach the database"; exit 1')
     await page
@@ -72,7 +72,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await expectUsable()
   }, 90_000)
 
-  test('it shows which host runs an app with a placement', async () => {
+  test('shows which host runs an app with a placement', async () => {
     const placement = { replicas: 1, hosts: ['n1'] }
     expect(await daemons[0]!.ctl(...deployOf(box, 'worker', 'v1', { placement }))).toMatchObject({ code: 0 })
     await page.goto(`${url}#/apps`)
@@ -82,7 +82,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await expectUsable()
   }, 90_000)
 
-  test('it shows a program that keeps exiting as failing, with the reason', async () => {
+  test('shows a crash-looping program as failing, with the reason', async () => {
     writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
     await page.goto(url)
     await page.getByRole('img', { name: /^shop:\w+: 1 healthy, 1 failing$/ }).waitFor()

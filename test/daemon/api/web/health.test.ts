@@ -21,11 +21,11 @@ test.each<[string, Partial<MemberView>, Partial<Layer>, string]>([
   ['is on a drained host', { drained: 'repairs' }, { health: 'failing' }, 'unknown'],
   ['is on an older daemon that passes', { health: 'passing' }, {}, 'healthy'],
   ['is on an older daemon that fails', { health: 'failing' }, {}, 'failing'],
-])('the health of a layer that %s', (_, host, layer, expected) => {
+])('derives the displayed health of a layer that %s', (_, host, layer, expected) => {
   expect(layerHealthOf(member('a', host), { ...APP, ...layer })).toBe(expected)
 })
 
-test('a bar is green only for the hosts on which its image is healthy', () => {
+test("an image's health bar counts only healthy hosts as green", () => {
   const members = [
     member('good', { layers: [{ ...APP, health: 'passing' }] }),
     member('crashing', { layers: [{ ...APP, health: 'failing' }] }),
@@ -42,7 +42,7 @@ test('a bar is green only for the hosts on which its image is healthy', () => {
   expect(barOf(null)).toEqual(['1 unsure', '2 rest'])
 })
 
-test('output loses its colours, and nothing in it can hide or reorder text', () => {
+test('strips ANSI colours from logs and escapes control and bidi characters', () => {
   expect(printable('\u001b[1;31mfehlgeschlagen\u001b[0m\tü 👩‍💻\r\nnext')).toBe('fehlgeschlagen\tü 👩‍💻\nnext')
   expect(printable('a\rb\u0000\u202ec\u001b]0;title')).toBe('a\\u000db\\u0000\\u202ec\\u001b]0;title')
 })

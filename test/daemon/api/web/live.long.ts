@@ -6,7 +6,7 @@ import { freePort } from '../../../support/ports.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, seriousIn, startBrowser, watchFor } from './support.ts'
 
-// The page of a real daemon while four real daemons replace themselves, and go back.
+// Tests a real daemon's web UI while four daemons roll out an image and roll it back.
 
 describeInBrowser('the page of a daemon whose group rolls', () => {
   let shop: Shops
@@ -38,10 +38,10 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
   const reason = (text: RegExp): Promise<void> => page.locator('.whys dd', { hasText: text }).first().waitFor()
   const nobodyHolds = (): Promise<void> => page.getByText('No host holds a permit').waitFor()
 
-  test('it shows waves, who holds a permit, and what the others wait for, as it happens', async () => {
+  test("shows a rollout's waves, permit holders and wait reasons live", async () => {
     await phase('done')
     await bar('Progress', / 4 on it$/)
-    // What replaces n3, which goes first, is not healthy for as long as the file is there.
+    // n3 is updated first, and its new version is unhealthy while this file exists.
     writeFileSync(shop.sickness('n3'), '')
     await shop.started('v2', '--strategy', 'waves', '--waves', '1,50%', '--soak', '1h', '--order-by', 'place')
     await phase('rolling')
@@ -59,7 +59,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
     expect(await seriousIn(page)).toEqual([])
   }, 180_000)
 
-  test('and its undoing, back to what ran before', async () => {
+  test('shows a rollback to the previous image live', async () => {
     writeFileSync(shop.sickness('n2'), '')
     await shop.verb('promote')
     await holds('n2')

@@ -20,7 +20,7 @@ const fleetOf = (members = simulatedFleet(500)) => ({
   whole: true,
 })
 
-test('the daemon tells who is new, other or gone, and round trips alone are no news', () => {
+test('reports added, changed and removed members, and ignores RTT-only changes', () => {
   const changes = createMemberChanges()
   const [a, b] = [member('a'), member('b')]
   expect(changes([a, b]).members).toHaveLength(2)
@@ -28,7 +28,7 @@ test('the daemon tells who is new, other or gone, and round trips alone are no n
   expect(changes([{ ...a, health: 'failing' }])).toMatchObject({ members: [{ name: 'a' }], gone: [b.id] })
 })
 
-test('a large change comes in parts, a first of nobody in one, and no change in none', () => {
+test('splits a large member update into batches, and skips empty updates after the first', () => {
   const members = simulatedFleet(1_001)
   const parts = [...inParts({ members, gone: [members[0]!.id] }, true)]
   expect(parts.flatMap(part => part.members)).toEqual(members)
@@ -38,7 +38,7 @@ test('a large change comes in parts, a first of nobody in one, and no change in 
   expect([...inParts({ members: [], gone: [] }, false)]).toEqual([])
 })
 
-test('what was told in parts is shown when it is whole', () => {
+test('applies a batched member update only after its last batch', () => {
   const read = createFleetReader()
   const [a, b] = [member('a'), member('b')]
   const change = (members: (typeof a)[], gone: NodeId[], more: boolean): MembersChange => ({ members, gone, more })
@@ -50,7 +50,7 @@ test('what was told in parts is shown when it is whole', () => {
   expect(first.members.size).toBe(2)
 })
 
-test('the condition of a member is the worst that holds of it', () => {
+test("derives a member's condition from its most severe state", () => {
   const layer = (state: 'running' | 'verifying' | 'failed') => ({
     layers: [{ layer: 'app', digest: null, version: null, state, progress: 1 }],
   })
@@ -62,7 +62,7 @@ test('the condition of a member is the worst that holds of it', () => {
   expect(conditionOf(member('a', { health: 'unknown' }))).toBe('unknown')
 })
 
-test('members are found by name, version, tag and beginning of an id, and ordered as people count', () => {
+test('filters members by name, version, tag, zone and condition, in natural sort order', () => {
   const fleet = fleetOf([
     member('web-10'),
     member('web-9', { tags: { rack: 'r7' } }),
@@ -81,7 +81,7 @@ test('members are found by name, version, tag and beginning of an id, and ordere
   expect(select(fleet, { ...NO_FILTER, condition: 'well' }, 'since')).toHaveLength(2)
 })
 
-test('the map and the counts hold everybody once, and trouble comes first', () => {
+test('the zone map counts each member once and lists the least healthy zones first', () => {
   const fleet = fleetOf()
   const map = mapOf(fleet)
   const cells = map.zones.flatMap(zone => map.groups.flatMap(group => map.cell(zone, group) ?? []))
@@ -103,7 +103,7 @@ test('the map and the counts hold everybody once, and trouble comes first', () =
   expect(troubled[0]).toBeGreaterThan(0)
 })
 
-test('divergence counts the images of each layer, the most frequent first, and leaves out who left', () => {
+test("counts each layer's images, most common first, excluding members that left", () => {
   const app = (version: string, digest: string | null) => ({
     layers: [{ layer: 'app', digest: digest as never, version, state: 'running' as const, progress: 1 }],
   })
@@ -126,7 +126,7 @@ test('divergence counts the images of each layer, the most frequent first, and l
   expect(fetchingOf([...fleet.members.values()])).toBeUndefined()
 })
 
-test('a link leads back to what it was made from, and nonsense to the fleet', () => {
+test('parses generated links back into routes, and falls back to the overview for unknown ones', () => {
   const filter = { text: 'a b&c', condition: 'failed', zone: 'z/1', group: '' }
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
   expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: NO_FILTER })
@@ -137,7 +137,7 @@ test('a link leads back to what it was made from, and nonsense to the fleet', ()
   expect(parseRoute('#/nothing')).toEqual({ view: 'fleet' })
 })
 
-test('ages, sizes, numbers, addresses and payloads are written for people', () => {
+test('formats ages, sizes, numbers, addresses and payloads for display', () => {
   expect([0, 61_000, 3_600_000, 200_000_000].map(ageOf)).toEqual(['now', '1 min', '1 h', '2 d'])
   expect([512, 1536, 200 * 1024 ** 2].map(bytesOf)).toEqual(['512 B', '1.5 KiB', '200 MiB'])
   expect([999, 5_000, 1_234_567].map(numberOf)).toEqual(['999', '5\u202f000', '1\u202f234\u202f567'])
@@ -147,7 +147,7 @@ test('ages, sizes, numbers, addresses and payloads are written for people', () =
   expect(payloadOf(Buffer.from('\u202eevil').toString('base64url'))).toMatch(/bytes/)
 })
 
-test('a member that holds a permit for a rollout is changing, though its health report does not say so', () => {
+test('shows a member that holds a rollout permit as changing, regardless of its health report', () => {
   const fleet = { members: new Map(['a', 'b'].map(name => [name, member(name)])), whole: true }
   const permits = [
     { node: 'a', kind: 'replace' },

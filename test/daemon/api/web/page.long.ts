@@ -4,7 +4,7 @@ import { eventually } from '../../../support/wait.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
-// What takes too long for `npm test`: every part of the page, in both schemes and both sizes.
+// Checks every view in both colour schemes and both sizes, which is too slow for `npm test`.
 
 const PARTS = [
   '',
@@ -44,7 +44,7 @@ describeInBrowser('every part of the page, with 5 and with 600 members', () => {
     ]),
   )
   test.each(sizes)(
-    '$count members, $colorScheme, $size: axe finds nothing serious, the console stays empty, and nothing is too wide',
+    'has no serious axe violations, console errors or overflow: $count members, $colorScheme, $size',
     async ({ count, colorScheme, options }) => {
       showFleet(served, count)
       const context = await browser.newContext({ ...options, colorScheme })

@@ -25,7 +25,7 @@ describeInBrowser('the page in a browser', () => {
     showFleet(served, 150)
     browser = await startBrowser()
     page = await browser.newPage({ viewport: DESK })
-    // The page asks some things every second; a test that waits for the next time lets the page's clock run ahead.
+    // The page polls every second. Tests advance its clock instead of waiting.
     await page.clock.install()
     wrong = watchFor(page, served.url)
   })
@@ -34,7 +34,7 @@ describeInBrowser('the page in a browser', () => {
     await served?.close()
   })
 
-  /** Runs `look` on the page at `hash`; nothing may have gone wrong in it by the end. */
+  /** Runs `look` on the page at `hash`, and fails if the page reported any error. */
   async function visit(hash: string, look: (page: Page) => Promise<void>): Promise<void> {
     await page.goto('about:blank')
     await page.goto(`${served.url}${hash}`)
@@ -43,7 +43,7 @@ describeInBrowser('the page in a browser', () => {
     expect(wrong.splice(0)).toEqual([])
   }
 
-  test('the fleet is told at a glance: how many are how, where, what runs, and what needs attention', () =>
+  test('the overview shows member counts, the zone map, running images and problems', () =>
     visit('', async page => {
       expect(await page.locator('h1').textContent()).toMatch(/150 members/)
       expect(await page.locator('.tally').textContent()).toMatch(/\d+ failed.*\d+ failing checks.*\d+ suspect/s)
@@ -55,7 +55,7 @@ describeInBrowser('the page in a browser', () => {
       expect(await page.locator('.layer').textContent()).toContain('shop:v2')
     }))
 
-  test('says why something is withheld, and names the command that shows it', async () => {
+  test('explains why logs and events are restricted and shows the CLI command for them', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
     onTestFinished(() => page.unrouteAll())
     for (const [hash, command] of [
@@ -69,7 +69,7 @@ describeInBrowser('the page in a browser', () => {
       })
   })
 
-  test('the list is found in with the keyboard alone, and only the rows in sight exist', () =>
+  test('the member list supports keyboard navigation and search, and renders only visible rows', () =>
     visit('#/members', async page => {
       const list = page.getByRole('grid', { name: 'Members' })
       expect(await list.getAttribute('aria-rowcount')).toBe('151')
@@ -84,7 +84,7 @@ describeInBrowser('the page in a browser', () => {
       await page.keyboard.press('ArrowDown')
       await page.keyboard.press('Enter')
       await page.getByRole('heading', { name: 'Layers' }).waitFor()
-      // A scroll is told of a frame later, when the list may be gone.
+      // A scroll event fires one frame later, when the list may already be unmounted.
       await scrolled!.evaluate(gone => gone.dispatchEvent(new Event('scroll')))
       expect(rows).toContain((await page.locator('h1').textContent())!.trim())
       await page.goBack()
@@ -95,7 +95,7 @@ describeInBrowser('the page in a browser', () => {
       expect(await page.evaluate('document.activeElement.tagName')).toBe('MAIN')
     }))
 
-  test('a member and the reason why it waits', async () => {
+  test("the member view shows the member's details and why its update is waiting", async () => {
     const waiting = served.fake.members.find(({ layers }) => layers.some(({ state }) => state === 'waiting'))!
     await visit(`#/members/${waiting.id}`, async page => {
       await page.getByText('waiting for the canary to be healthy').waitFor()
@@ -103,7 +103,7 @@ describeInBrowser('the page in a browser', () => {
     })
   })
 
-  test('a rollout is seen live: permits, failures, the reason of a pause, and its undoing', () =>
+  test('the rollout view shows permits, failures, pause reasons and a rollback live', () =>
     visit('#/rollouts/web', async page => {
       const bar = page.getByRole('img', { name: /^Progress:/ })
       await page.getByText('rolling').waitFor()
@@ -133,14 +133,14 @@ describeInBrowser('the page in a browser', () => {
       await page.getByRole('heading', { name: 'Ledger' }).waitFor()
     }))
 
-  test('the apps are listed with each unhealthy host and its reason', () =>
+  test('the app list shows each unhealthy host with the reason', () =>
     visit('#/apps', async page => {
       const card = page.locator('.card', { hasText: 'app in edge' })
       expect(await card.locator('.hosts li').first().textContent()).toMatch(/edge-22 failing.*connection refused/)
       expect(await card.getByRole('img').getAttribute('aria-label')).toMatch(/healthy, .*3 failing/)
     }))
 
-  test("an app's logs are shown as text, from all hosts or from one", () =>
+  test("shows an app's logs as plain text, from all hosts or from one", () =>
     visit('#/apps/web/app', async page => {
       const output = page.getByRole('region', { name: 'Output of app' })
       await output.getByText('web-21 did not answer').waitFor()
@@ -151,7 +151,7 @@ describeInBrowser('the page in a browser', () => {
       expect(await output.textContent()).not.toContain('web-0')
     }))
 
-  test.each(['', '#/divergence'])('at "%s" an image that fails its checks is not all green', hash =>
+  test.each(['', '#/divergence'])('the view at "%s" does not show a failing image as green', hash =>
     visit(hash, async page => {
       const members = served.fake.members
       served.fake.members = members.map(each => ({
@@ -167,7 +167,7 @@ describeInBrowser('the page in a browser', () => {
     }),
   )
 
-  test('what changes among the members is shown without asking again', () =>
+  test('updates the member list without a page reload', () =>
     visit('#/members', async page => {
       await page.getByLabel('Find').fill('store-14')
       const row = page.getByRole('row', { name: /store-14 / })
@@ -182,7 +182,7 @@ describeInBrowser('the page in a browser', () => {
       await row.waitFor({ state: 'detached' })
     }))
 
-  test('a member tells how old it is, how it differs from its image, and what led to that', async () => {
+  test('the member view shows broken host promises, drift, taints and evidence', async () => {
     const [, , other] = served.fake.members
     await visit(`#/members/${other!.id}`, async page => {
       await page.getByRole('row', { name: /^orders \S+ broken 71 % check http: .orders answered 503/ }).waitFor()
@@ -194,7 +194,7 @@ describeInBrowser('the page in a browser', () => {
     })
   })
 
-  test('who strays from what the last rollout brought is told with since when and why', () =>
+  test('the divergence view shows since when and why a member is off the target image', () =>
     visit('#/divergence', async page => {
       await page.getByText('1 member runs an image other than the target.').waitFor()
       await page.getByRole('row', { name: /shop:v1 .* 1 d ago/ }).waitFor()
@@ -202,7 +202,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByRole('row', { name: /alpha app ticket 812/ }).waitFor()
     }))
 
-  test('an audit log is looked through, and one that was changed is found out', () =>
+  test('the audit view filters entries and detects a tampered log', () =>
     visit('#/audit', async page => {
       await page.getByRole('row', { name: /permit-taken/ }).waitFor()
       await page.getByLabel('Find').fill('C0FFEE')
@@ -217,7 +217,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByText(/^Entry 3: /).waitFor()
     }))
 
-  test('a signed document is read, handed in and judged by the daemon; nothing else changes anything', async () => {
+  test('previews and submits a signed document, and shows an error for an unauthorized signer', async () => {
     const operator = generateKeyPair()
     served.fake.authority = authorityFrom(createFleetGenesis(operator, served.fake.id, Date.now() as Millis).chain)
     const { generation } = served.fake.status
@@ -243,12 +243,12 @@ describeInBrowser('the page in a browser', () => {
       await page.getByRole('button', { name: 'Submit' }).click()
       await page.locator('.problem', { hasText: 'operator' }).waitFor()
       expect(served.fake.orders).toEqual([order])
-      // A browser tells of every refusal.
+      // The browser logs every failed request to the console.
       expect(wrong.splice(0)).toEqual([expect.stringContaining('403')])
     })
   })
 
-  test('events come as they are fired, with what they carry', () =>
+  test('shows user events and their payloads live', () =>
     visit('#/events', async page => {
       served.fake.deliver('deploy', Buffer.from('v2 <b>of the shop</b>'))
       await page.getByRole('cell', { name: 'v2 <b>of the shop</b>' }).waitFor()
@@ -257,7 +257,7 @@ describeInBrowser('the page in a browser', () => {
     }))
 
   test.each(['', '#/apps', '#/apps/web/app', '#/members', '#/rollouts/web'])(
-    'at "%s" axe finds nothing serious, and on a phone nothing is too wide',
+    'the view at "%s" has no serious axe violations and fits a phone screen',
     hash =>
       visit(hash, async page => {
         expect(await seriousIn(page)).toEqual([])
@@ -267,10 +267,10 @@ describeInBrowser('the page in a browser', () => {
       }),
   )
 
-  test('a page of another origin reads nothing', async () => {
+  test('a cross-origin page cannot read the API', async () => {
     const context = await browser.newContext()
     const page = await context.newPage()
-    // The same machine and another port is another origin.
+    // A different port on the same host is a different origin.
     const other = await servePage()
     await page.route(other.url, route => route.fulfill({ contentType: 'text/html', body: 'no policy of its own' }))
     await page.goto(other.url)

@@ -22,13 +22,13 @@ async function listenOn(host: string): Promise<{ port: number; accepted: Socket[
   return { port: (server.address() as AddressInfo).port, accepted, next }
 }
 
-describe.runIf(process.platform === 'linux')('with real sockets', () => {
+describe.runIf(process.platform === 'linux')('peer uid lookup on real sockets', () => {
   test.for([
     ['IPv4', '127.0.0.1', '127.0.0.1'],
     ['another loopback address', '127.3.2.1', '127.3.2.1'],
     ['IPv6', '::1', '::1'],
     ['an IPv4-mapped address', '127.0.0.1', '::ffff:127.0.0.1'],
-  ] as const)('finds the user of a peer over %s, until it closes its socket', async ([, host, dialled], { skip }) => {
+  ] as const)('finds the uid of a peer over %s until it closes its socket', async ([, host, dialled], { skip }) => {
     skip(dialled.includes(':') && !hasIPv6, 'no IPv6')
     const uid = process.getuid!() === 0 ? NOBODY : process.getuid!()
     const { port, next } = await listenOn(host)
@@ -42,7 +42,7 @@ describe.runIf(process.platform === 'linux')('with real sockets', () => {
     expect(await peerUser(socket)).toBeUndefined()
   })
 
-  test('answers many connections at once', async () => {
+  test('looks up the uids of 100 connections concurrently', async () => {
     const { port, next, accepted } = await listenOn('127.0.0.1')
     while (accepted.length < 100) {
       connect(port, '127.0.0.1').on('error', () => undefined)
@@ -52,7 +52,7 @@ describe.runIf(process.platform === 'linux')('with real sockets', () => {
   })
 })
 
-describe.runIf(endianness() === 'LE')('with prepared tables', () => {
+describe.runIf(endianness() === 'LE')('peer uid lookup in a fake /proc', () => {
   const CONNECTION = { remoteAddress: '127.0.0.1', remotePort: 0x9c40, localAddress: '127.0.0.1', localPort: 0x1f2c }
   const PEER = '0100007F:9C40 0100007F:1F2C'
   const LISTENER = '0100007F:1F2C 0100007F:9C40'
@@ -61,13 +61,13 @@ describe.runIf(endianness() === 'LE')('with prepared tables', () => {
 
   test.each([
     ["the peer's user, and not the listener's", { 'net/tcp': row(LISTENER, 0) + row(PEER, 1000) }, 1000],
-    ["nobody if only the listener's end is local", { 'net/tcp': row(LISTENER, 0) }, undefined],
-    ['nobody for a socket without a process', { 'net/tcp': row(PEER, 0, 0) }, undefined],
-    ['nobody if two users have the same addresses', { 'net/tcp': row(PEER, 0) + row(PEER, 1000) }, undefined],
-    ['nobody on a system without the tables', {}, undefined],
-    ['nobody if a table cannot be read', { 'net/tcp': row(PEER, 0), 'net/tcp6/is-a-directory': '' }, undefined],
+    ["no uid if only the listener's end is local", { 'net/tcp': row(LISTENER, 0) }, undefined],
+    ['no uid for a socket without a process', { 'net/tcp': row(PEER, 0, 0) }, undefined],
+    ['no uid if two users have the same addresses', { 'net/tcp': row(PEER, 0) + row(PEER, 1000) }, undefined],
+    ['no uid on a system without socket tables', {}, undefined],
+    ['no uid if a table cannot be read', { 'net/tcp': row(PEER, 0), 'net/tcp6/is-a-directory': '' }, undefined],
     [
-      'nobody for a user from outside the user namespace',
+      'no uid for a user from outside the user namespace',
       { 'net/tcp': row(PEER, NOBODY), 'self/uid_map': '0 100000 65536\n' },
       undefined,
     ],

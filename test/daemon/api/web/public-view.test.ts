@@ -13,7 +13,7 @@ const filter = publicView('not for you')
 function sampleOf(schema: Schema): unknown {
   const choice = (schema.anyOf ?? schema.oneOf ?? schema.allOf)?.[0]
   if (choice !== undefined) return sampleOf(choice)
-  // The last value of an enum is the least harmless one where that matters: the mark of a broken promise.
+  // Uses an enum's last value, which is the most sensitive one where it matters: the mark for a broken host promise.
   if (schema.enum !== undefined) return schema.enum.at(-1)
   if ([schema.type].flat().includes('string')) return schema.pattern === undefined ? TEXT : 'name'
   if (schema.type === 'array') return [sampleOf(schema.items ?? {})]
@@ -34,7 +34,7 @@ const NAMES =
 /** The daemon describes the hosts and images that hold up a rollout by their names and states alone. */
 const BLOCKERS = /\.(blocked|missingImage|remedy|alternatives)\./
 
-test('lets no text through that has not been judged to be harmless', () => {
+test('exposes only allowlisted free-text fields', () => {
   const shown = Object.entries(WEB_ROUTES).flatMap(([name, view]) => {
     const { result, events }: Route = ROUTES[name as RouteName]
     if (view === 'private' || name === 'GET /v1/images/:ref') return []
@@ -55,7 +55,7 @@ test('lets no text through that has not been judged to be harmless', () => {
   ])
 })
 
-test('refuses a release, whose manifest has its run settings, and describes any other image', () => {
+test('withholds release manifests, which contain run settings, and shows other images', () => {
   const show = filter('GET /v1/images/:ref')
   expect(show({ manifest: { name: 'os' } })).toEqual({ manifest: { name: 'os' } })
   expect(() => show({ manifest: { release: { run: {} } } })).toThrow('not for you')
@@ -65,20 +65,20 @@ test('refuses a route that has no public view', () => {
   expect(() => filter('GET /v1/manifests/:digest')).toThrow('not for you')
 })
 
-test("keeps a rollout's reason until a host has failed", () => {
+test("shows a rollout's reason, but withholds it once a host has failed", () => {
   const show = filter('GET /v1/rollouts/:group')
   expect(show({ failed: 0, reason: 'paused for lunch' })).toMatchObject({ reason: 'paused for lunch' })
   expect(show({ failed: 1, reason: 'n1 failed: exit 1: oops' })).toMatchObject({ reason: '(reason withheld)' })
 })
 
-test('lists concurrent rollouts, with the host that failed but not what it said', () => {
+test('shows the failed host of a concurrent rollout but withholds its error text', () => {
   const status = { failed: 1, reason: 'n1 failed: oops', cause: { code: 'host-failed', name: 'n1', detail: 'oops' } }
   expect(filter('GET /v1/rollouts')({ rollouts: [], concurrent: [status] })).toMatchObject({
     concurrent: [{ reason: '(reason withheld)', cause: { name: 'n1', detail: '(reason withheld)' } }],
   })
 })
 
-test('applies to every update of a stream', async () => {
+test('filters every update of a stream', async () => {
   const name = 'GET /v1/members/watch'
   const sent: unknown[] = []
   const handler = async (_: unknown, update: (value: unknown) => Promise<void>): Promise<void> => {

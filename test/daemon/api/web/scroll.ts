@@ -2,8 +2,8 @@ import { unmet } from '../../../support/needs.ts'
 import { CHROMIUM, servePage, simulatedFleet, startBrowser, watchFor } from './support.ts'
 
 /**
- * Scrolls through a list of 5 000 members in a headless browser for five seconds, while the fleet changes, and counts the frames.
- * Exits with 1 below 50 a second: `npm run bench:page`.
+ * Measures the frame rate while a headless browser scrolls a changing list of 5,000 members for five seconds.
+ * Exits with 1 below 50 frames per second. Run it with `npm run bench:page`.
  */
 const MEMBERS = 5_000
 const SECONDS = 5
@@ -36,7 +36,7 @@ const result = (await page.evaluate(`new Promise(done => {
   const frame = now => {
     gaps.push(now - last)
     last = now
-    // The row in the middle of the box has to be there.
+    // The row in the middle of the viewport must be rendered.
     const box = list.getBoundingClientRect()
     if (document.elementFromPoint(box.left + 40, box.top + box.height / 2)?.closest('.row') === null) empty += 1
     const part = (now - from) / ${SECONDS * 1_000}

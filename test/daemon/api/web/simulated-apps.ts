@@ -35,7 +35,7 @@ function appOf(group: string, members: readonly MemberView[]): AppView {
   }
 }
 
-/** A host in the fake's rollout. As many fail as its status counts. */
+/** A host in the fake's rollout. The number of failed hosts matches the rollout status. */
 function rolloutHostOf({ status }: Fake, { id, name, layers }: MemberView, at: number): RolloutHost {
   const host = { node: id, name, steps: [], problem: null, failure: null }
   if (at < status.failed)
@@ -51,7 +51,7 @@ function rolloutHostOf({ status }: Fake, { id, name, layers }: MemberView, at: n
 
 const LINES = ['listening on :8080', 'GET /orders 200 4 ms', HOSTILE_LINE]
 
-/** Answers the page's questions about apps from the fake's members and rollout. */
+/** Serves the app routes from the fake's members and rollout. */
 export function simulatedAppHandlers(fake: Fake): Partial<ApiHandlers> {
   const inGroup = (group: string): MemberView[] => fake.members.filter(member => member.group === group)
   return {

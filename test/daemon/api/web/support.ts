@@ -23,7 +23,7 @@ import {
 import { type Fake, fakeService, member } from '../http/fake/index.ts'
 import { simulatedAppHandlers } from './simulated-apps.ts'
 
-/** Debian's place for it. */
+/** Where Debian installs the browser. */
 export const CHROMIUM = '/usr/bin/chromium'
 
 export const startBrowser = (executablePath: string = CHROMIUM): Promise<Browser> =>
@@ -41,7 +41,7 @@ export interface Served {
   close(): Promise<void>
 }
 
-/** What goes wrong in a page: errors of its code, lines on its console, requests to anywhere else, refusals of its policy. */
+/** Collects a page's script errors, console messages, external requests and CSP violations. */
 export function watchFor(page: Page, origin: string): string[] {
   const wrong: string[] = []
   page.on('pageerror', error => wrong.push(`error: ${error.message}`))
@@ -55,7 +55,7 @@ export function watchFor(page: Page, origin: string): string[] {
 export const DESK = { width: 1200, height: 800 }
 export const PHONE = { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true }
 
-/** What axe objects to in a page that is serious or critical. */
+/** Returns the page's serious and critical axe violations. */
 export async function seriousIn(page: Page): Promise<string[]> {
   await page.evaluate(axe.source)
   const { violations } = (await page.evaluate('axe.run()')) as axe.AxeResults
@@ -64,7 +64,7 @@ export async function seriousIn(page: Page): Promise<string[]> {
     .map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)
 }
 
-/** The built page, over the API of a daemon that is not there. */
+/** The built page, served with a fake daemon API. */
 export async function servePage(): Promise<Served> {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-page-'))
   await bundlePage(directory)
@@ -85,7 +85,7 @@ export async function servePage(): Promise<Served> {
   }
 }
 
-/** Lets the served daemon be one of so many, with a rollout in its middle. */
+/** Gives the fake daemon a fleet of the given size, with a rollout in progress. */
 export function showFleet({ fake }: Served, count: number): void {
   fake.members = simulatedFleet(count)
   fake.members[0] = { ...fake.members[0]!, id: fake.id, rttMs: null, estimatedRttMs: null }
@@ -102,7 +102,7 @@ export function showFleet({ fake }: Served, count: number): void {
 
 const HOUR = 3_600_000
 
-/** A day ago the groups were brought to the image that most of them run; who failed since has not got it. */
+/** The groups got their target image a day ago. Failed members are not running it. */
 function simulatedDivergence(members: readonly MemberView[]): Divergence {
   const since = (Date.now() - 26 * HOUR) as Millis
   const runs = (digest: Digest) => members.filter(({ layers }) => layers[0]?.digest === digest).length
@@ -130,7 +130,7 @@ function simulatedDivergence(members: readonly MemberView[]): Divergence {
   }
 }
 
-/** How a rollout is written down by who takes part. */
+/** The audit log of a node that took part in a rollout. */
 function simulatedLog(node: NodeId): string[] {
   const operator = 'c0ffee'.repeat(11).slice(0, 64)
   const told = [
@@ -157,7 +157,7 @@ export const NEW = 'b'.repeat(64) as Digest
 const ZONES = ['fra-1', 'fra-2', 'ams-1', 'ship-aurora', 'shop-17', 'lon-1', 'waw-1', 'sin-1']
 const GROUPS = ['web', 'edge', 'store']
 
-/** The rollout of `simulatedFleet`, in its middle. */
+/** The in-progress rollout of `simulatedFleet`. */
 export function simulatedRollout(members: readonly MemberView[]): RolloutStatusView {
   const group = members.filter(each => each.group === 'web')
   const ok = group.filter(({ layers }) => layers.some(({ digest }) => digest === NEW)).length
@@ -181,7 +181,7 @@ export function simulatedRollout(members: readonly MemberView[]): RolloutStatusV
   }
 }
 
-/** A fleet of so many, in several zones and groups, in which a few things are wrong and a rollout is going on. The same at every call. */
+/** A deterministic fleet in several zones and groups, with a few faults and a rollout in progress. */
 export function simulatedFleet(count: number, now: number = Date.now()): MemberView[] {
   return Array.from({ length: count }, (_, at) => {
     const group = count < 10 ? 'web' : GROUPS[(at * 7) % GROUPS.length]!
@@ -213,7 +213,7 @@ const layer = (
   progress,
 })
 
-/** What is not as usual about the member in this place. */
+/** The overrides for the member at this index. */
 function oddity(at: number, count: number): Partial<MemberView> {
   const every = count < 10 ? 1 : 1 + Math.floor(count / 300)
   switch (at % every === 0 ? (at / every) % 60 : -1) {

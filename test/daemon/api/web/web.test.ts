@@ -37,7 +37,7 @@ const ask = (path: string, options: { method?: string; headers?: Record<string, 
     asked.end()
   })
 
-test('the page comes with a policy that lets it load nothing from elsewhere', async () => {
+test('serves the page with a Content-Security-Policy that blocks external resources', async () => {
   const { status, headers, body } = await ask('/')
   expect(status).toBe(200)
   expect(body).toContain('page.js')
@@ -49,7 +49,7 @@ test('the page comes with a policy that lets it load nothing from elsewhere', as
   expect((await ask('/page.css', { method: 'HEAD' })).body).toBe('')
 })
 
-test('a whole page is under 150 KB compressed', async () => {
+test('the page bundle is under 150 KB gzipped', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-page-'))
   await bundlePage(directory)
   let size = 0
@@ -59,7 +59,7 @@ test('a whole page is under 150 KB compressed', async () => {
   expect(size).toBeLessThan(150_000)
 })
 
-test('nothing is reached from the page but what it reads and signed documents, under no spelling of the path', async () => {
+test('exposes only read routes and signed submissions, however the path is encoded', async () => {
   for (const name of Object.keys(ROUTES)) {
     const [method, path] = name.split(' ') as [string, string]
     if (READABLE.some(each => each === name)) {
@@ -73,7 +73,7 @@ test('nothing is reached from the page but what it reads and signed documents, u
       expect((await ask(path, from)).status, `${name} from another page`).toBe(403)
       continue
     }
-    // `/v1/rollouts/x/draft` is no reading of `/v1/rollouts/:group`.
+    // `/v1/rollouts/x/draft` must not match `/v1/rollouts/:group`.
     expect(status, name).toBe(404)
   }
   for (const path of [
@@ -89,7 +89,7 @@ test('nothing is reached from the page but what it reads and signed documents, u
   expect((await ask('/v1/info')).status).toBe(200)
 })
 
-test('a forged host and a page of another origin get nothing', async () => {
+test('rejects a forged Host header and cross-origin requests with 403', async () => {
   const own = new URL(served.url).host
   const forged: Record<string, string>[] = [
     { host: 'evil.example' },
@@ -111,7 +111,7 @@ test('a forged host and a page of another origin get nothing', async () => {
   expect((await ask('/v1/info', { headers: { host: own, 'sec-fetch-site': 'same-origin' } })).status).toBe(200)
 })
 
-test('a build without a page says so; a taken address is refused, and passed over when nobody asked for it', async () => {
+test('returns 503 without a page bundle, and fails on a busy port only if it was configured', async () => {
   const init = { api: { answer: () => undefined }, log: pino({ level: 'silent' }) }
   const bare = (await serveWeb({ ...init, address: '127.0.0.1:0', directory: '/nonexistent' }))!
   const answer = await fetch(`http://${bare.address}/`)

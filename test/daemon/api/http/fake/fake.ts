@@ -27,7 +27,7 @@ import type {
   Statement,
 } from '../../../../../protocol/index.ts'
 
-/** A daemon's state without a daemon: signatures are really checked, everything else is set by the test. */
+/** A fake daemon. It verifies signatures for real, and the test sets all other state. */
 export interface Fake {
   /** A test may replace any handler. */
   readonly handlers: { -readonly [N in keyof ApiHandlers]: ApiHandlers[N] }
@@ -36,62 +36,62 @@ export interface Fake {
   members: MemberView[]
   services: ServiceInstance[]
   promises: HostPromiseView[]
-  /** What was reported, as `name` or `name: problem`. */
+  /** Received host promise reports, as `name` or `name: problem`. */
   reports: string[]
   images: Map<Digest, ImageDetail>
   plans: Plan[]
   orders: Order[]
-  /** What `watch` and `rollout` tell, newest last; `push` adds to it. */
+  /** The status that the rollout routes return. `push` updates it. */
   status: RolloutStatusView
   history: RolloutHistory['generations']
   checkup: CheckupResult
   push(change: Partial<RolloutStatusView>): void
   events: EventRecord[]
-  /** Delivers an event, to those that follow too. */
+  /** Records an event and notifies subscribers. */
   deliver(name: string, payload?: Uint8Array, coalesce?: boolean): EventRecord
   denied: Digest[]
   revoked: NodeId[]
-  /** The last that was taken. */
+  /** The last accepted recovery. */
   recovery: Recovery | undefined
-  /** The last word on how many members keep an image. */
+  /** The latest order that sets an image's replica count. */
   copiesOrder: Statement<CopiesOrder> | undefined
   left: boolean
   token: InviteToken | undefined
   damaged: Digest[]
-  /** Queries that were asked, and what they are answered with. */
+  /** Received queries. Each is answered with `answers`. */
   asked: QueryRequest[]
   answers: QueryAnswerView[]
-  /** Nodes that were made to leave: `name`, or `name pruned`. */
+  /** Targets of force-leave, as `name` or `name pruned`. */
   dismissed: string[]
-  /** What `monitor` tells at once; it then goes on until its caller is gone. */
+  /** Items that `monitor` emits immediately. It then stays open until the client disconnects. */
   happened: MonitorItem[]
-  /** Orders about what nodes run. */
+  /** Received mark orders, such as taints. */
   marks: MarkOrder[]
-  /** What `divergence` tells instead of the usual. */
+  /** Overrides the default `divergence` response. */
   divergence: Divergence | undefined
-  /** What the node says that an order is carried to; undefined: it obeys. */
+  /** The target node's error for a mark order, or undefined if it accepts the order. */
   refuseMark: FleetError | undefined
-  /** How a host that was drained stands. */
+  /** The host's drain status. */
   drain: DrainView | null
   /** The lines of its audit log. */
   log: string[]
-  /** Thrown by the next call of anything, once. */
+  /** Thrown once, by the next handler call. */
   failNext: Error | undefined
   /** While set, `members` does not answer. */
   hang: Promise<unknown> | undefined
   aborted: number
 }
 
-/** All of it but the service, which reads and changes it. */
+/** The fake's state, without the handlers. */
 export type State = Omit<Fake, 'handlers'>
 
-/** What the parts of the service share. */
+/** State and helpers that the fake handlers share. */
 export interface Ground {
   readonly fake: State
   readonly tags: Record<string, string>
-  /** Called whenever something changed that a caller may follow. */
+  /** Called on every change that a client can watch. */
   readonly listeners: Set<() => void>
-  /** Throws what was set for the next call. */
+  /** Throws `failNext` if it is set. */
   trip(): void
   /** Throws while the daemon belongs to no fleet. */
   demand(): Authority

@@ -25,7 +25,7 @@ const notFaked = (route: string) => (): never => {
   throw new FleetError('not-found', `there is no ${route} here`)
 }
 
-/** A daemon's service whose state the test sets. */
+/** Creates fake API handlers whose state the test controls. */
 export function fakeService(): Fake {
   const id = nodeId()
   const listeners = new Set<() => void>()
@@ -50,7 +50,7 @@ export function fakeService(): Fake {
     api: ['unix:/run/fleetd.sock'],
     dataDir: '/var/lib/fleetd',
     taint: [],
-    // Of no process: it has ended when it is looked for.
+    // No process has this pid, so the daemon appears to have exited.
     pid: 4_194_305,
     startedAt: 1_700_000_000_000 as Millis,
   })

@@ -3,7 +3,7 @@ import { createAuditCheck, FleetError, type Millis, openMarkOrder, readLine } fr
 import type { Ground } from './fake.ts'
 import { divergenceFrom, EVIDENCE, KEPT } from './samples.ts'
 
-/** What nodes run beside what they should, with evidence and the audit log. */
+/** Fake routes for divergence, evidence and the audit log. */
 export const keepingCalls = ({ fake, trip, demand }: Ground) =>
   ({
     async 'POST /v1/marks'({ body: { statement } }) {

@@ -17,7 +17,7 @@ const policyView = ({ fleet, chain, policy }: Authority) => ({
   chain: chain.map(link => toDocument(link.bytes)),
 })
 
-/** What a daemon says of itself, and what makes it part of a fleet. */
+/** Fake routes for the daemon's own status and its fleet membership. */
 export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
   ({
     'GET /v1/info': () => {

@@ -62,7 +62,7 @@ export const IDLE: RolloutStatusView = {
   reason: '',
 }
 
-/** A host with which all is well. */
+/** A healthy host. */
 export const CHECKUP: CheckupResult = {
   at: 1_700_000_000_000 as Millis,
   wall: 1_700_000_000_000 as Millis,
@@ -75,14 +75,14 @@ export const CHECKUP: CheckupResult = {
 }
 
 const LOST = nodeIdOf(generateKeyPair().publicKey)
-/** What an operator would sign while one voter does not answer. */
+/** A draft for an operator to sign while one voter is unreachable. */
 export const RECOVERED: Recovery = {
   ...{ group: 'web', epoch: 1_000_007, voters: [nodeIdOf(generateKeyPair().publicKey)], lost: [LOST], fenced: [LOST] },
   ...{ members: [{ node: nodeIdOf(generateKeyPair().publicKey), zone: 'a' }], version: 8, generation: 4 },
   ...{ nextToken: 1_000_009, targets: {}, denied: [], at: 1_700_000_000_000 as Millis, reason: '' },
 }
 
-/** A layer that is open for a hotfix, and differs in one place. */
+/** A layer that is open for a hotfix and has one drifted file. */
 export const KEPT: LayerDrift = {
   layer: 'app',
   image: 'ab'.repeat(32) as Digest,
@@ -111,7 +111,7 @@ export const EVIDENCE: Evidence = {
   drift: { total: 1, differences: [{ path: 'lib/prices.js', what: 'content', content: 'eA==' }] },
 }
 
-/** One of three members runs what was there before, and one group's ledger cannot be read. */
+/** One of three members runs the previous image, and one group's ledger cannot be read. */
 export function divergenceFrom(id: NodeId, since = 1_700_000_000_000 as Millis): Divergence {
   const [digest, other] = ['ab', 'cd'].map(part => part.repeat(32) as Digest) as [Digest, Digest]
   const straggler = { node: id, name: 'alpha', digest: other, version: 'shop:v0', since }
