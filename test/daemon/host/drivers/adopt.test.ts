@@ -23,7 +23,7 @@ import {
 
 const ROOT = resolve(import.meta.dirname, '../../../..')
 
-describe('a daemon that was killed', () => {
+describe('program adoption after a daemon restart', () => {
   let place: Lab
   let port: number
   const children: ChildProcess[] = []
@@ -67,14 +67,14 @@ describe('a daemon that was killed', () => {
   const healthy = (driver: Driver): Promise<unknown> =>
     eventually('the program to be healthy', () => driver.health().health === 'passing', { seen: () => driver.health() })
 
-  it('leaves its program running, and the next one adopts that very process', async () => {
+  it('adopts and supervises the program that a killed daemon left running', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await eventually('the program to answer without its daemon', async () => (await ask(port)) === `v1 ${pid}`)
     const driver = await open()
     expect(driver.state()).toMatchObject({ state: 'running', pid: Number(pid) })
     await healthy(driver)
     expect(runningIn(place.directory)).toEqual([Number(pid)])
-    // An adopted program is looked after like any other: started again when it ends, and stopped by a flip.
+    // An adopted program is supervised like any other, so it is restarted when it exits.
     process.kill(Number(pid), 'SIGKILL')
     await eventually(
       'it to be started again',
@@ -83,7 +83,7 @@ describe('a daemon that was killed', () => {
     await healthy(driver)
   })
 
-  it('is followed by one that flips the adopted program away', async () => {
+  it('stops the adopted program when switching to a new image', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const driver = await open()
     await driver.stage({ digest: image('v2') }, server('v2'), never)
@@ -93,13 +93,13 @@ describe('a daemon that was killed', () => {
     expect(await ask(port)).toMatch(/^v2 /)
   })
 
-  it('is followed by one that keeps the program as it is when its configuration has changed meanwhile', async () => {
+  it('does not restart the adopted program when its configuration has changed', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const driver = await open({ env: { PORT: String(port), EXTRA: '1' } })
     expect(driver.state().pid).toBe(Number(pid))
   })
 
-  it('does not mistake another process with the same pid for its program', async () => {
+  it('does not adopt an unrelated process that reused the pid', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     process.kill(Number(pid), 'SIGKILL')
     await eventually('the program to be gone', () => runningIn(place.directory).length === 0)
@@ -116,7 +116,7 @@ describe('a daemon that was killed', () => {
     expect(other.signalCode).toBeNull()
   })
 
-  it('does not take a process of before the last boot for its program', async () => {
+  it('does not adopt a pid that was recorded before the last boot', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const file = join(place.directory, 'program.json')
     await writeFile(file, JSON.stringify({ ...JSON.parse(textOf(file)), boot: 'another' }))
@@ -124,7 +124,7 @@ describe('a daemon that was killed', () => {
     expect(driver.state().pid).not.toBe(Number(pid))
   })
 
-  it('has its program found even when it was killed before the pid was on disk', async () => {
+  it('adopts a program whose pid was not saved before the daemon was killed', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     const file = join(place.directory, 'program.json')
     await writeFile(file, JSON.stringify({ ...JSON.parse(textOf(file)), process: null }))
@@ -133,7 +133,7 @@ describe('a daemon that was killed', () => {
     expect(runningIn(place.directory)).toEqual([Number(pid)])
   })
 
-  it('has its program found even when the disk took no record of it', async () => {
+  it('adopts a program whose state file is empty', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await writeFile(join(place.directory, 'program.json'), '')
     const driver = await open()
@@ -141,7 +141,7 @@ describe('a daemon that was killed', () => {
     expect(runningIn(place.directory)).toEqual([Number(pid)])
   })
 
-  it('has its program ended when nothing is current any more', async () => {
+  it('stops a leftover program when no slot is current', async () => {
     await runAndKill('run', /pid (\d+)/)
     await writeFile(join(place.directory, 'slots.json'), '{"slots":{},"current":null,"previous":null}')
     const driver = await open()
@@ -149,7 +149,7 @@ describe('a daemon that was killed', () => {
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  it('in the middle of staging leaves an empty slot and what ran before', async () => {
+  it('discards a half-staged slot and keeps the running program', async () => {
     const [, pid] = await runAndKill('run', /pid (\d+)/)
     await runAndKill('stage', /staging/)
     expect(existsSync(join(place.directory, 'slots/b/half'))).toBe(true)
@@ -159,7 +159,7 @@ describe('a daemon that was killed', () => {
     expect(existsSync(join(place.directory, 'slots/b'))).toBe(false)
   })
 
-  it('is followed by one that ends what a program that is gone has left running', async () => {
+  it('kills the orphaned children of a program that died while the daemon was down', async () => {
     const command = ['sh', '-c', 'sleep 1000 & wait']
     const first = await open({ command, checks: [] })
     await first.stage({ digest: image('v1') }, server('v1'), never)
@@ -176,7 +176,7 @@ describe('a daemon that was killed', () => {
     expect(runningIn(place.directory)).not.toContain(child)
   })
 
-  it('whose layer is configured no more has its program ended, and no other', async () => {
+  it('stops only the programs of layers that were removed from the configuration', async () => {
     for (const layer of ['old', 'kept']) {
       const driver = driverOf(join(place.directory, layer), serverConfig(await freePort()))
       await driver.start()
@@ -189,7 +189,7 @@ describe('a daemon that was killed', () => {
     expect(runningIn(join(place.directory, 'kept'))).toHaveLength(1)
   })
 
-  it('or was stopped and told to leave the program running, is followed by one that adopts it', async () => {
+  it('adopts a program after a graceful stop with leaveRunning', async () => {
     const first = await open()
     await first.stage({ digest: image('v1') }, server('v1'), never)
     await first.flip(image('v1'), never)

@@ -6,7 +6,8 @@ import { createDriver, type Driver, flipFailure } from '../../../../daemon/host/
 import { seededRandom } from '../../../../protocol/index.ts'
 import { hostIn, image, type Lab, lab, never, node, parse, quiet } from './support.ts'
 
-// What fleetd itself does with the files that it shares with its launcher; test/daemon/host/launcher has the other side, test/process/drivers both.
+// Tests fleetd's side of the files that it shares with its launcher.
+// test/daemon/host/launcher tests the launcher's side, and test/process/drivers tests both together.
 
 let place: Lab
 let restarts: number
@@ -20,7 +21,7 @@ afterEach(async () => {
   await place.close()
 })
 
-/** The driver as the next daemon finds it. */
+/** Starts the driver as a restarted daemon would. */
 async function started(): Promise<Driver> {
   const driver = createDriver(parse({ driver: 'agent', patience: '5s' }), {
     ...{ layer: 'agent', directory: place.directory, node, random: seededRandom(7), log: quiet },
@@ -37,7 +38,7 @@ const unpack = async (directory: string): Promise<void> =>
 const launch = (name: string): string => join(place.directory, 'launch', name)
 const target = (): string => readlinkSync(launch('current'))
 
-/** Flips, as far as a daemon sees of it that ends on the way. */
+/** Starts a flip, simulates the daemon's exit during it, and returns the next daemon's driver. */
 async function replaced(driver: Driver, name: string, within = 10_000): Promise<Driver> {
   await driver.stage({ digest: image(name) }, unpack, never)
   const before = restarts
@@ -49,14 +50,14 @@ async function replaced(driver: Driver, name: string, within = 10_000): Promise<
   return started()
 }
 
-test('it is only for a fleetd that its launcher has started', async () => {
+test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   delete process.env.FLEET_LAUNCHER
   await expect(started()).rejects.toThrow(
     /started by fleetd-launcher, and it was not; start it with: fleetd-launcher \//,
   )
 })
 
-test('the next daemon is on trial for as long as the plan lets it and a while more, until it is to stay', async () => {
+test("keeps a new fleetd on trial until committed, with the plan's timeout plus a margin", async () => {
   const first = await started()
   expect(first.health().health).toBe('unknown')
   const second = await replaced(first, 'v1')
@@ -71,7 +72,7 @@ test('the next daemon is on trial for as long as the plan lets it and a while mo
   expect(third.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
 })
 
-test('going back from what has not proved itself is no trial', async () => {
+test('does not start a trial when rolling back an uncommitted fleetd', async () => {
   const first = await replaced(await started(), 'v1')
   await first.settle()
   const back = await replaced(await replaced(first, 'v2'), 'v1')
@@ -80,7 +81,7 @@ test('going back from what has not proved itself is no trial', async () => {
   expect(back.current()).toMatchObject({ digest: image('v1') })
 })
 
-test('one that leaves the fleet on trial is not to be started again', async () => {
+test('clears the trial file when the daemon leaves the fleet, but not on a normal stop', async () => {
   const driver = await replaced(await started(), 'v1')
   await driver.stop({ leaveRunning: true })
   expect(readFileSync(launch('trial'), 'utf8')).toBe('15 -\n')
@@ -88,10 +89,10 @@ test('one that leaves the fleet on trial is not to be started again', async () =
   expect(() => readFileSync(launch('trial'))).toThrow()
 })
 
-test('what the launcher went back from is not tried again under the same permit, and may be under the next', async () => {
+test('retries a version that the launcher rolled back only under a new permit', async () => {
   const first = await started()
   await replaced(first, 'v1')
-  // The launcher's part.
+  // Simulate a rollback by the launcher.
   rmSync(launch('current'))
   rmSync(launch('trial'))
   writeFileSync(launch('refused'), '../slots/a/fleetd.js it ended 3 times\n')
@@ -103,7 +104,7 @@ test('what the launcher went back from is not tried again under the same permit,
   expect((await replaced(again, 'v1')).current().digest).toBe(image('v1'))
 })
 
-test('an image with no fleetd in it is refused while this one still runs', async () => {
+test('rejects an image without fleetd before restarting the daemon', async () => {
   const driver = await started()
   await driver.stage({ digest: image('v1') }, async dir => writeFile(join(dir, 'README'), ''), never)
   expect(await driver.flip(image('v1'), never).catch(flipFailure)).toMatchObject({ why: 'refused' })

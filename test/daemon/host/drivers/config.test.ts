@@ -9,8 +9,8 @@ const problem = (more: Record<string, unknown>): string => {
   return parsed.error.issues.map(issue => `${issue.path.join('.')}: ${issue.message}`).join('\n')
 }
 
-describe("a layer's configuration", () => {
-  it('is taken as the documentation shows it', () => {
+describe('layer configuration', () => {
+  it('parses the documented example', () => {
     expect(
       parse({
         driver: 'process',
@@ -44,11 +44,11 @@ describe("a layer's configuration", () => {
     })
   })
 
-  it('needs no more than a driver and a command', () => {
+  it('requires only a driver and a command', () => {
     expect(parse(base)).toMatchObject({ keep: 1, checks: [], env: {}, stopTimeout: 10_000 })
   })
 
-  it('says what the program may write to in its slot, and how old that may become', () => {
+  it('parses and validates the drift and maxAge settings', () => {
     const given = { ...base, drift: { every: '15m', ignore: ['var/cache'] }, maxAge: '30d' }
     expect(parse(given)).toMatchObject({ drift: { every: 900_000, ignore: ['var/cache'] }, maxAge: 30 * 86_400_000 })
     for (const ignore of ['/etc', '../other', 'a//b', '.'])
@@ -58,32 +58,32 @@ describe("a layer's configuration", () => {
 
   it.each([
     ['an unknown key', { restart: 'always' }, ': Unrecognized key: "restart"'],
-    ['an unknown key of the hooks', { hooks: { redy: 'x' } }, 'hooks: Unrecognized key: "redy"'],
+    ['an unknown key in hooks', { hooks: { redy: 'x' } }, 'hooks: Unrecognized key: "redy"'],
     [
-      'an unknown key of a check',
+      'an unknown key in a check',
       { checks: [{ name: 'a', tcp: 'h:1', every: '1s' }] },
       'checks.0: Unrecognized key: "every"',
     ],
-    ['another driver', { driver: 'docker' }, 'driver: expected one of process, '],
+    ['an unknown driver', { driver: 'docker' }, 'driver: expected one of process, '],
     ['an empty command', { command: [] }, 'command: '],
-    ['a check of no kind', { checks: [{ name: 'a' }] }, 'checks.0: a check has one of http, tcp and exec'],
-    ['a check of two kinds', { checks: [{ name: 'a', tcp: 'h:1', exec: 'x' }] }, 'a check has one of'],
+    ['a check without a type', { checks: [{ name: 'a' }] }, 'checks.0: a check has one of http, tcp and exec'],
+    ['a check with two types', { checks: [{ name: 'a', tcp: 'h:1', exec: 'x' }] }, 'a check has one of'],
     [
-      'two checks of one name',
+      'duplicate check names',
       { checks: [1, 2].map(() => ({ name: 'a', exec: 'x' })) },
       'two checks have the same name',
     ],
     ['a URL that is not http', { checks: [{ name: 'a', http: 'ftp://h/' }] }, 'checks.0.http: '],
     ['a target without port', { checks: [{ name: 'a', tcp: 'localhost' }] }, 'checks.0.tcp: expected HOST:PORT'],
-    ['a port that is none', { checks: [{ name: 'a', tcp: 'h:65536' }] }, 'checks.0.tcp: expected HOST:PORT'],
-    ['a bare number as time', { stopTimeout: '10' }, 'stopTimeout: expected a length of time'],
-    ['a time of nothing', { stopTimeout: '0s' }, 'stopTimeout: expected a length of time from 10ms to 24h'],
-    ['a time past all sense', { stopTimeout: '25h' }, 'stopTimeout: expected a length of time from 10ms to 24h'],
-    ['no slot to go back to', { keep: 0 }, 'keep: '],
-    ['more slots than there are names', { keep: 9 }, 'keep: '],
+    ['an out-of-range port', { checks: [{ name: 'a', tcp: 'h:65536' }] }, 'checks.0.tcp: expected HOST:PORT'],
+    ['a duration without a unit', { stopTimeout: '10' }, 'stopTimeout: expected a length of time'],
+    ['a zero duration', { stopTimeout: '0s' }, 'stopTimeout: expected a length of time from 10ms to 24h'],
+    ['a duration over 24h', { stopTimeout: '25h' }, 'stopTimeout: expected a length of time from 10ms to 24h'],
+    ['keep below the minimum', { keep: 0 }, 'keep: '],
+    ['keep above the maximum', { keep: 9 }, 'keep: '],
     ['a NUL in the command', { command: ['a\0b'] }, 'command.0: expected text without NUL'],
-    ['a number as a variable', { env: { PORT: 8080 } }, 'env.PORT: Invalid input: expected string'],
-  ])('is refused with %s', (_, more, message) => {
+    ['a numeric env value', { env: { PORT: 8080 } }, 'env.PORT: Invalid input: expected string'],
+  ])('rejects %s', (_, more, message) => {
     expect(problem(more)).toContain(message)
   })
 })

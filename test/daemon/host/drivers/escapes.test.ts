@@ -17,7 +17,7 @@ import { eventually } from '../../../support/wait.ts'
 import { ask, type Lab, lab, quiet, runningIn, textOf } from './support.ts'
 
 const SERVER = '/bin/sh server.sh'
-/** Each keeps a different tie to the run. bash can close a descriptor above 9. */
+/** Each leaves a different way to trace the process to its run. bash can close a descriptor above 9. */
 const ESCAPES = {
   setsid: `setsid ${SERVER} &`,
   'a double fork': `(setsid ${SERVER} &)`,
@@ -69,17 +69,17 @@ async function start(script: string, more?: Partial<Invocation>): Promise<Progra
   return program
 }
 
-describe.each(Object.entries(ESCAPES))('a server that escapes by %s', (name, line) => {
+describe.each(Object.entries(ESCAPES))('a process detached by %s', (name, line) => {
   const script = `${line}\nexec sleep 600`
 
-  it('ends with a stop', async () => {
+  it('kills the detached process on stop', async () => {
     const program = await start(script)
     await pidIn('pids')
     await program.stop(20_000)
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  it('has ended before a crashed program starts again', async () => {
+  it('kills the detached process before restarting a crashed program', async () => {
     const program = await start(script)
     const server = await pidIn('pids')
     process.kill(program.state().pid!, 'SIGKILL')
@@ -87,7 +87,7 @@ describe.each(Object.entries(ESCAPES))('a server that escapes by %s', (name, lin
     expect(isRunning(server)).toBe(false)
   })
 
-  it('ends with a stop by the next daemon', async () => {
+  it('kills the detached process on a stop after a daemon restart', async () => {
     const first = await start(script)
     await pidIn('pids')
     await first.release()
@@ -95,9 +95,9 @@ describe.each(Object.entries(ESCAPES))('a server that escapes by %s', (name, lin
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  // Without a marker, only the number of its session is left, and that may be another's by then.
+  // Without a marker, only the session id identifies the process, and that id may have been reused.
   if (!name.includes('no marker'))
-    it('ends when the next daemon finds its leader gone', async () => {
+    it('kills the detached process when a restarted daemon finds the main process dead', async () => {
       const first = await start(script)
       const [server, leader] = [await pidIn('pids'), first.state().pid!]
       await first.release()
@@ -108,8 +108,8 @@ describe.each(Object.entries(ESCAPES))('a server that escapes by %s', (name, lin
     })
 })
 
-describe('the end of a run', () => {
-  it('takes a child that has no marker and a session of its own', async () => {
+describe('process cleanup', () => {
+  it('kills a child that has a cleared environment and its own session', async () => {
     const program = await start(`env -i setsid ${SERVER} >/dev/null 2>&1 47<&- & wait`)
     await pidIn('pids')
     await program.stop(20_000)
@@ -162,23 +162,29 @@ describe('real servers', () => {
   }
 
   it.skipIf(lacks('/usr/sbin/nginx'))(
-    'end nginx in daemon mode, and say that it must stay in the foreground',
+    'stops a daemonized nginx and reports that it must stay in the foreground',
     async () => {
       await expectForeground(await start(nginx(await freePort(), 'on')))
     },
   )
 
-  it.skipIf(lacks('/usr/bin/redis-server'))('end Redis in daemon mode, and say the same', async () => {
-    const options = `--port 0 --unixsocket redis.sock --daemonize yes --pidfile redis.pid --save ''`
-    await expectForeground(await start(`redis-server ${options}; until test -s redis.pid; do sleep 0.02; done`))
-  })
+  it.skipIf(lacks('/usr/bin/redis-server'))(
+    'stops a daemonized Redis and reports that it must stay in the foreground',
+    async () => {
+      const options = `--port 0 --unixsocket redis.sock --daemonize yes --pidfile redis.pid --save ''`
+      await expectForeground(await start(`redis-server ${options}; until test -s redis.pid; do sleep 0.02; done`))
+    },
+  )
 
-  it.skipIf(lacks('root', '/usr/sbin/nginx'))('let nginx as another user log to /dev/stdout', async () => {
-    const port = await freePort()
-    chmodSync(place.directory, 0o777)
-    await start(nginx(port, 'off'), { account: await findAccount('nobody') })
-    await eventually('an answer', () => ask(port, '/page'), { seen: () => textOf(file('app.log')) })
-    await eventually('the access log', () => readFileSync(file('app.log')).includes('GET /page'))
-    expect(statSync(file('app.log')).mode & 0o007).toBe(0)
-  })
+  it.skipIf(lacks('root', '/usr/sbin/nginx'))(
+    'lets nginx log to /dev/stdout when it runs as another user',
+    async () => {
+      const port = await freePort()
+      chmodSync(place.directory, 0o777)
+      await start(nginx(port, 'off'), { account: await findAccount('nobody') })
+      await eventually('an answer', () => ask(port, '/page'), { seen: () => textOf(file('app.log')) })
+      await eventually('the access log', () => readFileSync(file('app.log')).includes('GET /page'))
+      expect(statSync(file('app.log')).mode & 0o007).toBe(0)
+    },
+  )
 })

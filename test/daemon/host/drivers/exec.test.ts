@@ -19,7 +19,7 @@ afterEach(async () => {
 })
 
 const at = (name: string): string => join(place.directory, name)
-/** A command that writes down what it was told, and then does this. */
+/** A command that logs its context and then runs the given script. */
 const says = (name: string, then = 'true'): string =>
   `echo "${name} $(cat version) $(basename "$FLEET_DIRECTORY") from=$(echo $FLEET_IMAGE_CURRENT | cut -c1-4)" >> ${at('said')}; ${then}`
 const said = async (): Promise<string[]> => (await readFile(at('said'), 'utf8')).trim().split('\n')
@@ -31,7 +31,7 @@ async function started(config: Record<string, unknown>): Promise<void> {
   await driver.start()
 }
 
-test('the commands are run in the slot of the image that they are about: prepare, switch, and undo on the way back', async () => {
+test("runs the prepare, switch and undo commands in the target image's slot", async () => {
   await started({ prepare: says('prepare'), switch: says('switch'), undo: says('undo') })
   const [v1, v2] = [image('v1').slice(0, 4), image('v2').slice(0, 4)]
   await stage('v1')
@@ -50,7 +50,7 @@ test('the commands are run in the slot of the image that they are about: prepare
   expect(driver.current()).toMatchObject({ digest: image('v1'), previous: image('v2') })
 })
 
-test('a switch that fails leaves what was current, one that is busy is to be asked again, one that hangs is ended', async () => {
+test('keeps the current image when the switch command fails, is busy or times out', async () => {
   await started({ switch: { run: `. ${at('how')}`, timeout: '100ms' } })
   await stage('v1')
   const tried = async (how: string): Promise<unknown> => {
@@ -71,13 +71,13 @@ test('a switch that fails leaves what was current, one that is busy is to be ask
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('what could not be prepared is no staged image', async () => {
+test('does not stage an image unless its prepare command succeeds', async () => {
   await started({ prepare: 'exit 75', switch: 'true' })
   await expect(stage('v1')).rejects.toThrow(/command prepare is busy/)
   expect(driver.holds()).toEqual([])
 })
 
-test('its health is what the health command says since the last switch', async () => {
+test('derives health from the health command and resets it on each switch', async () => {
   await started({ switch: 'true', health: `test ! -e ${at('sick')}` })
   await stage('v1')
   expect(driver.health().health).toBe('unknown')
@@ -91,7 +91,7 @@ test('its health is what the health command says since the last switch', async (
   )
 })
 
-test('undrain is a command of its own', async () => {
+test('runs the undrain hook on undrain', async () => {
   await started({ switch: 'true', hooks: { drain: 'true', undrain: `echo undrained > ${at('said')}` } })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -99,7 +99,7 @@ test('undrain is a command of its own', async () => {
   expect(await said()).toEqual(['undrained'])
 })
 
-test('a switch that was begun is undone when the host stays, whether it failed or was cut off by a restart', async () => {
+test('runs undo when a failed switch is abandoned, even after a daemon restart', async () => {
   const config = { switch: `. ${at('how')}`, undo: says('undo'), hooks: { drain: 'true' } }
   await started(config)
   writeFileSync(at('how'), 'exit 0')
@@ -126,7 +126,7 @@ test('a switch that was begun is undone when the host stays, whether it failed o
   expect(driver.health().health).toBe('passing')
 })
 
-test('an undo that was begun is gone on with, and the way back from it is to switch', async () => {
+test('retries a failed undo, and runs switch to return to the newer image', async () => {
   await started({ switch: says('switch'), undo: says('undo', `. ${at('how')}`) })
   for (const version of ['v1', 'v2']) {
     await stage(version)
@@ -141,7 +141,7 @@ test('an undo that was begun is gone on with, and the way back from it is to swi
   ])
 })
 
-test('a host whose undrain hook does not succeed is not back in service', async () => {
+test('fails the undrain until the undrain hook succeeds', async () => {
   await started({ switch: 'true', hooks: { drain: 'true', undrain: `echo the balancer is away; . ${at('how')}` } })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -153,8 +153,8 @@ test('a host whose undrain hook does not succeed is not back in service', async 
   await driver.undrain(never)
 })
 
-test('a switch goes on without the daemon that began it, and the next one runs none beside it', async () => {
-  // A file and no pipe: that would end the command with the daemon.
+test('a restarted daemon waits for a running switch command before starting another', async () => {
+  // stdout must be a file: a pipe would kill the command when the daemon exits.
   const config = {
     switch: `test -f /proc/self/fd/1 && echo begin >> ${at('said')}; sleep 0.5; echo end >> ${at('said')}`,
   }
@@ -170,7 +170,7 @@ test('a switch goes on without the daemon that began it, and the next one runs n
   await first.stop({ leaveRunning: true })
 })
 
-test('a way back that a restart cut off is gone to its end by the next daemon', async () => {
+test('resumes an interrupted rollback after a daemon restart', async () => {
   const config = { switch: `. ${at('how')}`, undo: says('undo', `. ${at('back')}`) }
   await started(config)
   writeFileSync(at('how'), 'exit 0')
@@ -187,7 +187,7 @@ test('a way back that a restart cut off is gone to its end by the next daemon', 
   expect(await said()).toHaveLength(2)
 })
 
-test('a command that cannot be started is a failure and no more', async () => {
+test('fails the switch when its command cannot be started', async () => {
   await started({ switch: 'true' })
   await stage('v1')
   await unseal(at('slots'))
@@ -195,7 +195,7 @@ test('a command that cannot be started is a failure and no more', async () => {
   await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
 })
 
-test('undo leaves a first image with no image to go to, and is given up if it cannot', async () => {
+test('undoes the first image with an empty FLEET_IMAGE, and gives up after five failures', async () => {
   await started({ switch: 'true', undo: `test -z "$FLEET_IMAGE$FLEET_DIRECTORY" && test -e version && . ${at('how')}` })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -224,7 +224,7 @@ test('an image fails if fleetd keeps restarting before it is verified', async ()
   expect(driver.system!.report()).toBeNull()
 })
 
-test('a booted command that fails changes nothing', async () => {
+test('keeps the current image when the `booted` command fails', async () => {
   await started({ switch: 'true', booted: 'exit 1' })
   await stage('v1')
   await driver.flip(image('v1'), never)

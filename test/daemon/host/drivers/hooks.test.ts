@@ -5,7 +5,7 @@ import { type HookRun, runHook } from '../../../../daemon/host/drivers/hooks.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Lab, lab, never, runningIn } from './support.ts'
 
-describe('a hook', () => {
+describe('hooks', () => {
   let place: Lab
 
   beforeEach(() => {
@@ -16,7 +16,7 @@ describe('a hook', () => {
   const run = (command: string, more: Partial<HookRun> = {}) =>
     runHook({ command, cwd: place.directory, env: {}, timeout: 20_000, signal: never, ...more })
 
-  it('leaves no piece of a secret that the cut or the other stream splits', async () => {
+  it('redacts a secret that is split by truncation or by interleaved stderr', async () => {
     const redact = (text: string): string => text.replaceAll('QWERTYZXCVB', '***')
     const cut = await run('printf QWERTYZXCVB; head -c 4090 /dev/zero | tr "\\0" .', { redact })
     expect(cut.output).toMatch(/^\**\.{4090}$/)
@@ -24,11 +24,11 @@ describe('a hook', () => {
     expect(split.output).toBe('warning\n***\n')
   })
 
-  it('says yes with exit 0', async () => {
+  it('reports ok on exit 0', async () => {
     expect(await run('exit 0')).toEqual({ answer: 'ok', reason: 'exit 0', output: '' })
   })
 
-  it('is busy with exit 75, and its last line says why', async () => {
+  it('reports busy on exit 75, with the last output line as the reason', async () => {
     expect(await run('echo looking; echo two sessions are open >&2; exit 75')).toMatchObject({
       answer: 'busy',
       reason: expect.stringMatching(/^exit 75: (looking|two sessions are open)$/),
@@ -36,20 +36,20 @@ describe('a hook', () => {
   })
 
   it.each([
-    ['exits with anything else', 'echo no; exit 1', 'exit 1: no'],
+    ['exits with code 1', 'echo no; exit 1', 'exit 1: no'],
     ['does not exist', './no-such-hook 2>/dev/null', 'exit 127'],
     ['is killed', 'kill -KILL $$', 'killed by SIGKILL'],
-  ])('has failed when it %s', async (_, command, reason) => {
+  ])('reports failure when the hook %s', async (_, command, reason) => {
     expect(await run(command)).toMatchObject({ answer: 'failed', reason })
   })
 
-  it('is killed with all that it started when its time is over', async () => {
+  it('kills the hook and its children on timeout', async () => {
     const answer = await run('echo waiting; sleep 600 & sleep 600', { timeout: 200 })
     expect(answer).toMatchObject({ answer: 'failed', reason: 'timed out after 0.2 s: waiting' })
     await eventually('both to be gone', () => runningIn(place.directory).length === 0)
   })
 
-  it('is killed when it is cancelled', async () => {
+  it('kills the hook when cancelled', async () => {
     const abort = new AbortController()
     const answer = run('touch begun; sleep 600', { signal: abort.signal })
     await eventually('the hook to begin', () => existsSync(join(place.directory, 'begun')))
@@ -59,28 +59,28 @@ describe('a hook', () => {
     expect(await run('exit 0', { signal: abort.signal })).toMatchObject({ answer: 'failed' })
   })
 
-  it('is over when its command is, whatever that left running', async () => {
+  it('returns when the hook exits, and kills its background processes', async () => {
     expect(await run('sleep 600 & exit 0')).toMatchObject({ answer: 'ok' })
     await eventually('the rest to be gone', () => runningIn(place.directory).length === 0)
   })
 
-  it('is over when its command is, even where something left its group and holds its output open', async () => {
+  it('returns when the hook exits, even if a detached process holds its output open', async () => {
     expect(await run('setsid sleep 600 & sleep 0.1; exit 0')).toMatchObject({ answer: 'ok' })
   })
 
-  it('has the end of its output kept, and no more', async () => {
+  it('keeps only the last 4 KiB of output', async () => {
     const { output, reason } = await run('yes line | head -c 1000000; echo; echo the end')
     expect(output.length).toBeLessThanOrEqual(4 * 1024)
     expect(reason).toBe('exit 0: the end')
   })
 
-  it('sees its environment and directory', async () => {
+  it('runs the hook with the given environment and working directory', async () => {
     expect(await run('echo "$FLEET_LAYER in $PWD"', { env: { FLEET_LAYER: 'app' } })).toMatchObject({
       output: `app in ${place.directory}\n`,
     })
   })
 
-  it('has failed where its directory is missing', async () => {
+  it('reports failure when the working directory is missing', async () => {
     expect(await run('exit 0', { cwd: join(place.directory, 'nowhere') })).toMatchObject({
       answer: 'failed',
       reason: expect.stringContaining('failed to start in'),

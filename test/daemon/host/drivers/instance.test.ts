@@ -53,7 +53,7 @@ const joins = (digest: Digest, health: 'passing' | 'unknown' = 'passing'): void 
   members = [{ id: node, status: 'alive', health, reason: '', layers }]
 }
 
-test('one host is launched however often it is asked for, also by a daemon that was killed meanwhile', async () => {
+test("reuses the new host's name when a launch is repeated after a daemon restart", async () => {
   await started({
     launch: says('launch', `cat version >> ${join(place.directory, 'said')}; echo >> ${join(place.directory, 'said')}`),
   })
@@ -69,7 +69,7 @@ test('one host is launched however often it is asked for, also by a daemon that 
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('a host that was about to be launched when the daemon was killed is ended with the rest, and then nothing is left to end', async () => {
+test('terminates the host of a failed launch exactly once after a daemon restart', async () => {
   await started({ launch: says('launch', 'exit 1') })
   await stage('v2')
   await expect(driver.flip(image('v2'), never)).rejects.toThrow(/command launch: exit 1/)
@@ -84,7 +84,7 @@ test('a host that was about to be launched when the daemon was killed is ended w
   expect(driver.surge!.successor()).toBeUndefined()
 })
 
-test('the new host is well once it is a member, runs its image, and says so', async () => {
+test('reports the new host healthy once it has joined, runs the image and passes its checks', async () => {
   await started()
   let told = 0
   driver.onHealth(() => {
@@ -111,7 +111,7 @@ test('the new host is well once it is a member, runs its image, and says so', as
   expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
-test('what was drained is put back in service before the new host is ended, and retiring ends this one', async () => {
+test('undrains the old host before terminating the new one, and terminates itself on retire', async () => {
   await started({ hooks: { drain: says('drain'), undrain: says('undrain') } })
   await stage('v2')
   await driver.flip(image('v2'), never)
@@ -127,7 +127,7 @@ test('what was drained is put back in service before the new host is ended, and 
   ])
 })
 
-test('a host that was launched runs what the other launched it with, and is well once it has a copy of that', async () => {
+test('a launched host takes its current image from the launch token and becomes healthy', async () => {
   await started({ image: image('v0') }, { image: image('v2'), previous: image('v1') })
   expect(driver.current()).toMatchObject({ digest: image('v2'), previous: image('v1') })
   await eventually('it to be well', () => driver.health().health === 'passing')

@@ -38,7 +38,7 @@ describe('the process driver', () => {
   const healthy = (driver: Driver): Promise<unknown> =>
     eventually('the program to be healthy', () => driver.health().health === 'passing', { seen: () => driver.health() })
 
-  it('runs nothing before an image is installed, and says so', async () => {
+  it('reports stopped with unknown health before an image is installed', async () => {
     const driver = await open()
     expect(driver.health()).toEqual({ health: 'unknown', reason: 'nothing is installed' })
     expect(driver.current()).toMatchObject({ digest: undefined, slot: undefined, previous: undefined })
@@ -46,7 +46,7 @@ describe('the process driver', () => {
     expect(driver.slots().map(({ role }) => role)).toEqual(['empty', 'empty'])
   })
 
-  it('starts the program of a flip in its slot, and leaves no process when it is stopped', async () => {
+  it('starts the program in the current slot and leaves no process after a stop', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await healthy(driver)
@@ -59,7 +59,7 @@ describe('the process driver', () => {
     await expect(driver.flip(V1, never)).rejects.toMatchObject({ code: 'unavailable' })
   })
 
-  it('flips and flips back while a client polls, which only ever sees one of the two', async () => {
+  it('a polling client sees v1, v2 and v1 in order across an update and a rollback', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await healthy(driver)
@@ -86,7 +86,7 @@ describe('the process driver', () => {
     expect(seen).toEqual(['v1', 'v2', 'v1'])
   })
 
-  it('does nothing when told to flip to what is current and running', async () => {
+  it('does not restart the program when switching to the current image', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const pid = driver.state().pid
@@ -94,7 +94,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).toBe(pid)
   })
 
-  it('refuses to flip to an image that no slot holds, and leaves the program alone', async () => {
+  it('rejects a switch to an unstaged image and keeps the program running', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const pid = driver.state().pid
@@ -102,7 +102,7 @@ describe('the process driver', () => {
     expect(driver.state()).toMatchObject({ state: 'running', pid })
   })
 
-  it('flips back while a fetch for the other slot is still under way', async () => {
+  it('rolls back while another image is still being staged', async () => {
     const driver = await open({ keep: 2 })
     await install(driver, 'v1')
     await install(driver, 'v2')
@@ -125,11 +125,11 @@ describe('the process driver', () => {
     expect(driver.holds()).toEqual([V1, V2])
   })
 
-  it('runs the old program again when the disk does not take the flip', async () => {
+  it('restarts the old program when the slot switch cannot be saved', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await driver.stage({ digest: V2 }, server('v2'), never)
-    // The temporary file of the slots' state cannot be made: as on a full disk, the write fails.
+    // Block the temporary state file, so that the write fails as it would on a full disk.
     const blocked = join(place.directory, 'slots.json~new')
     await mkdir(blocked)
     await expect(driver.flip(V2, never)).rejects.toThrow()
@@ -142,7 +142,7 @@ describe('the process driver', () => {
     expect(await ask(port)).toMatch(/^v2 /)
   })
 
-  it('starts the program even when its pid cannot be written down', async () => {
+  it('starts the program even when its pid cannot be saved', async () => {
     const driver = await open()
     await driver.stage({ digest: V1 }, server('v1'), never)
     await mkdir(join(place.directory, 'program.json~new'))
@@ -150,7 +150,7 @@ describe('the process driver', () => {
     await healthy(driver)
   })
 
-  it('starts a program that crashed again, and forgets what the checks had said of it', async () => {
+  it('restarts a crashed program and resets its check results', async () => {
     const check = { name: 'http', http: `http://127.0.0.1:${port}/`, interval: '20ms', failures: 100 }
     const driver = await open({ checks: [check] })
     await install(driver, 'v1')
@@ -177,7 +177,7 @@ describe('the process driver', () => {
     )
   })
 
-  it('ends what a crashed program left behind before it starts it again', async () => {
+  it("kills a crashed program's children before restarting it", async () => {
     const script = `echo "began $$"; test -e "$OLD" && exec sleep 600; touch "$OLD"; sleep 600 & exit 1`
     const driver = await open({
       command: ['/bin/sh', '-c', script],
@@ -192,7 +192,7 @@ describe('the process driver', () => {
     })
   })
 
-  it('says how the program ended while it waits to start it again', async () => {
+  it('reports the exit code during restart backoff', async () => {
     const driver = await open({ command: [process.execPath, '-e', 'process.exit(9)'] })
     const reasons: string[] = []
     driver.onHealth(() => reasons.push(driver.health().reason))
@@ -203,14 +203,14 @@ describe('the process driver', () => {
     )
   })
 
-  it('is failing, with the reason, when the program cannot be started at all', async () => {
+  it('reports failing with the cause when the program cannot be started', async () => {
     const driver = await open({ command: ['./no-such-program'] })
     await install(driver, 'v1')
     expect(driver.state().state).toBe('backoff')
     expect(driver.health()).toEqual({ health: 'failing', reason: expect.stringContaining('ENOENT') })
   })
 
-  it('flips away from a program that keeps crashing', async () => {
+  it('rolls back from a crash-looping program', async () => {
     const driver = await open({
       command: ['/bin/sh', '-c', 'grep -q v1 version && exec "$0" server.mjs', process.execPath],
     })
@@ -222,7 +222,7 @@ describe('the process driver', () => {
     expect(await ask(port)).toMatch(/^v1 /)
   })
 
-  it('is failing when a check says so, and passing again after the flip back', async () => {
+  it('reports failing when a check fails, and passing after a rollback', async () => {
     const driver = await open()
     await install(driver, 'v1')
     await install(driver, 'broken')
@@ -233,7 +233,7 @@ describe('the process driver', () => {
     await healthy(driver)
   })
 
-  it('kills a program that ignores SIGTERM, and its children, when the grace is over', async () => {
+  it('kills a program that ignores SIGTERM, and its children, after the stop timeout', async () => {
     const stubborn = `
       require('child_process').spawn(process.execPath, ['-e', 'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000)'])
       process.on('SIGTERM', () => {}); setInterval(() => {}, 1000); console.log('ready')`
@@ -244,8 +244,8 @@ describe('the process driver', () => {
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  it('lets what a shell started end by itself, though the shell has ended at once', async () => {
-    // The shell dies of SIGTERM; the node below it takes its time to finish what it does.
+  it("lets a shell's child shut down gracefully after the shell has exited", async () => {
+    // SIGTERM kills the shell immediately, while its Node.js child needs time to finish.
     const worker = `process.on('SIGTERM', () => setTimeout(() => { console.log('finished'); process.exit(0) }, 100))
       setInterval(() => {}, 1000); console.log('ready')`
     const driver = await open({ command: ['/bin/sh', '-c', `"${process.execPath}" -e "${worker}"; true`], checks: [] })
@@ -256,7 +256,7 @@ describe('the process driver', () => {
     expect(textOf(log)).toContain('finished')
   })
 
-  it('gives the program its layer and image, and nothing that is meant for fleetd alone', async () => {
+  it("sets the FLEET_* variables and withholds the daemon's private variables", async () => {
     process.env.NOTIFY_SOCKET = '/run/notify'
     process.env.FLEETD_API_TOKEN_FILE = '/secret'
     try {
@@ -274,7 +274,7 @@ describe('the process driver', () => {
     }
   })
 
-  it('runs the hooks in the current slot, and passes their word on', async () => {
+  it('runs hooks in the current slot and returns their results', async () => {
     const driver = await open({
       hooks: { ready: 'echo "$FLEET_IMAGE over $(cat version)"; exit 75', drain: 'exit 1' },
     })
@@ -284,7 +284,7 @@ describe('the process driver', () => {
     expect((await driver.drain(V2, never)).answer).toBe('failed')
   })
 
-  it('puts a drained program back in service by starting it afresh', async () => {
+  it('restarts a drained program on undrain', async () => {
     const driver = await open({ hooks: { drain: 'exit 0' } })
     await install(driver, 'v1')
     const before = driver.state().pid
@@ -294,7 +294,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).not.toBe(before)
   })
 
-  it('leaves the program be at an undrain when there is no drain hook', async () => {
+  it('does not restart the program on undrain when there is no drain hook', async () => {
     const driver = await open()
     await install(driver, 'v1')
     const before = driver.state().pid
@@ -303,7 +303,7 @@ describe('the process driver', () => {
     expect(driver.state().pid).toBe(before)
   })
 
-  it('comes back with the same slots and program after a full stop', async () => {
+  it('restores the slots and restarts the program after a full shutdown', async () => {
     const first = await open()
     await install(first, 'v1')
     await install(first, 'v2')
@@ -316,7 +316,7 @@ describe('the process driver', () => {
     await healthy(second)
   })
 
-  it('refuses to start over a damaged state, naming the file', async () => {
+  it('refuses to start with a corrupt slots.json and names the file', async () => {
     await mkdir(place.directory, { recursive: true })
     await writeFile(join(place.directory, 'slots.json'), '{"slots":{},"current":"a","previous":null}')
     const driver = driverOf(place.directory, serverConfig(port))

@@ -40,7 +40,7 @@ test.each([
   ['fails', 'exit 1'],
   ['stays busy', 'exit 75'],
   ['hangs', 'sleep 600'],
-])('remove stops a program whose drain hook %s, and keeps its output', async (_, drain) => {
+])('stops a removed program and keeps its logs when the drain hook %s', async (_, drain) => {
   await open({ drain, timeout: '200ms' })
   await install()
   await driver.remove(never)
@@ -51,7 +51,7 @@ test.each([
   expect(await driver.output(1024)).toContain('version v1 listens')
 })
 
-test('the next daemon completes an interrupted removal, and can install the image again', async () => {
+test('completes an interrupted removal after a daemon restart, and allows a reinstall', async () => {
   const drained = join(place.directory, 'drained')
   await open({ drain: `touch ${drained}; sleep 600` })
   await install()

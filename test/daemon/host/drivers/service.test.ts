@@ -7,7 +7,7 @@ import { unitState } from '../../../../daemon/host/drivers/systemd-unit.ts'
 import { eventually } from '../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never } from './support.ts'
 
-describe('what systemctl show prints', () => {
+describe('systemctl show output', () => {
   const state = (text: string) => unitState('shop.service', text)
   it.each([
     [
@@ -23,13 +23,13 @@ describe('what systemctl show prints', () => {
     ],
     ['LoadState=not-found\nActiveState=inactive', { state: 'stopped', reason: 'unit shop.service is not-found' }],
     ['', { state: 'stopped', reason: 'unit shop.service is not known to systemd' }],
-  ])('%j', (text, expected) => {
+  ])('parses the unit state from %j', (text, expected) => {
     expect(state(text)).toMatchObject(expected)
   })
 })
 
-// No systemd runs where these tests do: a script stands in for systemctl, and writes down how it was called and where the link led then.
-describe('the adapter, with a stand-in for systemctl', () => {
+// These tests run without systemd. A fake systemctl records its arguments and the symlink's target at each call.
+describe('service driver with a fake systemctl', () => {
   let place: Lab
   let driver: Driver
   const path = process.env.PATH
@@ -70,7 +70,7 @@ InvocationID=$(wc -l < called)" > shown
     await driver.flip(image(version), never)
   }
 
-  it('has the link lead to the new slot and restarts the unit', async () => {
+  it('points the current symlink at the new slot and restarts the unit', async () => {
     await goTo('v1')
     await goTo('v2')
     await driver.flip(image('v2'), never)
@@ -80,7 +80,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(driver.health().health).toBe('passing')
   })
 
-  it('is failing while the unit is', async () => {
+  it('reports failing when the unit has failed', async () => {
     await goTo('v1')
     writeFileSync(at('becomes'), 'failed')
     await goTo('v2')
@@ -88,7 +88,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(driver.health()).toMatchObject({ health: 'failing', reason: expect.stringContaining('failed') })
   })
 
-  it('stays on what it ran when systemd refuses to restart the unit', async () => {
+  it('keeps the old image when systemd refuses to restart the unit', async () => {
     await goTo('v1')
     writeFileSync(at('denied'), '')
     await expect(goTo('v2')).rejects.toThrow(/restart shop\.service: Access denied/)
@@ -96,9 +96,9 @@ InvocationID=$(wc -l < called)" > shown
     expect(readlinkSync(at('current'))).toBe(at('slots/a'))
   })
 
-  it('restarts the unit when it was killed before systemd had heard of the new slot', async () => {
+  it('completes a pending unit restart after a daemon crash', async () => {
     await goTo('v1')
-    // As a daemon leaves it that ends right there.
+    // Simulate a daemon that died just before restarting the unit.
     writeFileSync(at('restart-due'), '')
     await driver.stop({ leaveRunning: true })
     driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
@@ -112,7 +112,7 @@ InvocationID=$(wc -l < called)" > shown
     await eventually('started', async () => (await called()).at(-1) === '--system start shop.service a')
   })
 
-  it('does not hold up the daemon while the unit hangs at its start', async () => {
+  it('does not block daemon startup when the unit hangs while starting', async () => {
     await goTo('v1')
     await driver.stop({ leaveRunning: true })
     writeFileSync(at('hangs'), '')
@@ -121,7 +121,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(await called()).toHaveLength(1)
   })
 
-  it('goes on checking once systemd answers again, and takes one look without an answer for nothing', async () => {
+  it('resumes health checks once systemd responds again', async () => {
     await driver.stop({ leaveRunning: true })
     const checks = [{ name: 'well', exec: `test ! -e ${at('sick')}`, interval: '50ms', failures: 1 }]
     driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service', checks })
@@ -139,7 +139,7 @@ InvocationID=$(wc -l < called)" > shown
     expect(driver.state().state).toBe('running')
   })
 
-  it('starts the unit with the daemon, leaves it running after it, and stops it when the host leaves', async () => {
+  it('starts the unit with the daemon, and stops it only when the host leaves the fleet', async () => {
     await goTo('v1')
     await driver.stop({ leaveRunning: true })
     driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })

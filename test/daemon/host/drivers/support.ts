@@ -16,7 +16,7 @@ export const image = (name: string): Digest => sha256(Buffer.from(name))
 
 export interface Lab {
   readonly directory: string
-  /** Removes everything, with whatever still runs in it. */
+  /** Kills the processes that still run in the directory, and removes it. */
   close(): Promise<void>
 }
 
@@ -29,7 +29,7 @@ export function lab(): Lab {
         try {
           process.kill(pid, 'SIGKILL')
         } catch {
-          // It has just ended.
+          // It has just exited.
         }
       }
       await unseal(directory)
@@ -51,7 +51,7 @@ export function runningIn(directory: string): number[] {
     })
 }
 
-/** What the program in the slot is: a server that answers with its version, or ends when asked for /crash. */
+/** The test program: a server that responds with its version, and exits on a request for /crash. */
 const SERVER = `
 import { createServer } from 'node:http'
 import { readFileSync } from 'node:fs'
@@ -101,7 +101,7 @@ export function parse(config: unknown): z.infer<typeof layerSchema> {
   return parsed.data
 }
 
-/** The answer's text, or undefined where there is none. */
+/** Returns the response body, or undefined if the request fails. */
 export function ask(port: number, path = '/'): Promise<string | undefined> {
   return new Promise(resolve => {
     const request = get({ host: '127.0.0.1', port, path, agent: false, timeout: 5_000 }, response => {

@@ -43,7 +43,7 @@ async function start(tasks: Tasks, script: string) {
 const records = (): string[] => readdirSync(join(place.directory, 'tasks'))
 const engineIsDown = (): Promise<void> => Promise.reject(new Error('the engine is down'))
 
-test('a command has not ended until its container is removed', async () => {
+test('reports a task as finished only after its container is removed', async () => {
   const remove = vi.fn().mockImplementationOnce(engineIsDown).mockResolvedValue(undefined)
   const task = await start(tasksWith(remove), 'echo')
   expect(await task.result).toEqual({ outcome: 'exited', code: 0 })
@@ -51,7 +51,7 @@ test('a command has not ended until its container is removed', async () => {
   expect(records()).toEqual([])
 })
 
-test('the next daemon removes a container that this one could not', async () => {
+test('retries a failed container removal after a daemon restart', async () => {
   const failing = vi.fn(engineIsDown)
   const first = tasksWith(failing)
   await start(first, 'echo')
@@ -65,7 +65,7 @@ test('the next daemon removes a container that this one could not', async () => 
   expect(remove).toHaveBeenCalledOnce()
 })
 
-test('a daemon that stops does not wait for a command that ignores its stop signal', async () => {
+test('daemon shutdown does not wait for a task that ignores its stop signal', async () => {
   const tasks = tasksWith(async () => undefined)
   const task = await start(tasks, 'trap "" TERM; echo; exec sleep 3600')
   await tasks.release()

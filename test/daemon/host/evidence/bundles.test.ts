@@ -32,7 +32,7 @@ const evidence = (node: NodeId, at: number, change: Partial<Evidence> = {}): Evi
   ...change,
 })
 
-test('bundles are found again after a restart, and one that was changed is given to nobody', async () => {
+test('reloads bundles after a restart and never serves a tampered bundle', async () => {
   const first = await openBundles(dir, log)
   const good = encodeEvidence(evidence(one, 1))
   const bad = encodeEvidence(evidence(one, 2))
@@ -45,7 +45,7 @@ test('bundles are found again after a restart, and one that was changed is given
   expect(readdirSync(dir)).toHaveLength(2)
 })
 
-test('the oldest of a node make room for its newer ones, and not those of another', async () => {
+test("evicts a node's oldest bundle at the limit without affecting other nodes", async () => {
   const bundles = await openBundles(dir, log)
   const put = (node: NodeId, at: number) => {
     const { digest, bytes } = encodeEvidence(evidence(node, at))
@@ -57,7 +57,7 @@ test('the oldest of a node make room for its newer ones, and not those of anothe
   expect(bundles.list().filter(({ evidence: { node } }) => node === two)).toHaveLength(1)
 })
 
-test('what is too large for a bundle gives way, and the rest of it is kept', () => {
+test('shrinks an oversized bundle to the limit and keeps its summary', () => {
   const differences = Array.from({ length: 64 }, (_, index) => ({
     ...{ path: `${index}`.repeat(1_000), what: 'content', content: 'x'.repeat(20_000) },
   }))
@@ -68,7 +68,7 @@ test('what is too large for a bundle gives way, and the rest of it is kept', () 
   expect(shrinkToLimit(fine)).toBe(fine)
 })
 
-test('small files that were changed or added are kept whole, others are named', async () => {
+test('includes the content of small changed or added files, and only the paths of others', async () => {
   writeFileSync(join(dir, 'added'), 'x')
   writeFileSync(join(dir, 'large'), 'x'.repeat(100_000))
   const drift = await withContent(
@@ -98,6 +98,6 @@ test.each([
   ['not JSON', Buffer.from('{')],
   ['another format', Buffer.from(JSON.stringify({ ...evidence(one, 1), format: 'x' }))],
   ['too long', Buffer.alloc(LIMITS.evidence + 1, 32)],
-])('what is no evidence is not taken: %s', (_, bytes) => {
+])('rejects an invalid evidence bundle: %s', (_, bytes) => {
   expect(() => openEvidence(bytes)).toThrow(/evidence/)
 })

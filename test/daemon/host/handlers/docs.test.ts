@@ -20,7 +20,7 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-it('documents a valid file with the real defaults', async () => {
+it('the documented config is valid and shows the real defaults', async () => {
   const path = join(dir, 'fleetd.yaml')
   writeFileSync(path, blocks('yaml')[0]!)
   const { config } = (await loadConfig(['--config', path], {}, '1'))!
@@ -32,7 +32,7 @@ it('documents a valid file with the real defaults', async () => {
   ])
 })
 
-it('documents example scripts that work', async () => {
+it('the documented example scripts work', async () => {
   const commands = blocks('sh')[0]!.trimEnd().split('\n')
   const specs = commands.map(line => /^fleetd --event-handler '(.*)'$/.exec(line)![1]!)
   const { config } = (await loadConfig(
@@ -63,7 +63,7 @@ it('documents example scripts that work', async () => {
   expect(readFileSync(join(dir, 'deploy.txt'), 'utf8')).toBe('alpha deploys v2\n')
 })
 
-it('documents every variable that scripts get', () => {
+it('the docs list every variable that handler scripts receive', () => {
   const self = { id: 'me' as NodeId, name: 'me', class: 'cloud', group: 'web', zone: 'z1', tags: {} }
   const all = (
     [

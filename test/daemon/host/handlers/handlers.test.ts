@@ -81,7 +81,7 @@ const until = (name: string, lines: string[]): Promise<unknown> =>
 const held = (): string => `while [ ! -e ${dir}/go ]; do sleep 0.02; done`
 
 describe('queries', () => {
-  it('are answered with what the script prints, and with nothing when it fails or prints nothing', async () => {
+  it("responds with the script's output, and not at all if it fails or prints nothing", async () => {
     const handlers = await start([
       'query:up=cat; echo "$SERF_QUERY_NAME"',
       'query:bad=echo x; exit 1',
@@ -98,7 +98,7 @@ describe('queries', () => {
     expect(warnings).toEqual(['an event handler failed: exit 1'])
   })
 
-  it('whose time is over are not run', async () => {
+  it('drops an expired query without running the handler', async () => {
     const handlers = await start([`query=echo ran >> ${dir}/ran`])
     eventBus.publish({ type: 'query', query: query('late', '', Date.now() - 1) })
     await eventually('it to be dropped', () => handlers.stats().dropped === 1)
@@ -106,8 +106,8 @@ describe('queries', () => {
   })
 })
 
-describe('a replay', () => {
-  it('runs a handler for the matching events from before the join, once, even across a restart', async () => {
+describe('event replay', () => {
+  it('replays matching events from before the join only once, even across a restart', async () => {
     const specs = [`user:deploy=cat >> ${dir}/ran`]
     const events = eventLog(() => eventBus)
     events.recall(userEvent(1, 'deploy', 'v1'))
@@ -128,8 +128,8 @@ describe('a replay', () => {
   })
 })
 
-describe('a slow script', () => {
-  it('delays no other handler, and its own runs keep their order', async () => {
+describe('slow handlers', () => {
+  it('a slow handler processes its events in order without delaying other handlers', async () => {
     await start([`query:slow=${held()}; cat >> ${dir}/slow`, `query=cat >> ${dir}/all`])
     const names = ['1', '2', '3', '4', '5']
     for (const name of names) eventBus.publish({ type: 'query', query: query('slow', name) })
@@ -139,7 +139,7 @@ describe('a slow script', () => {
     await until('slow', names)
   })
 
-  it('is killed when its time is over, and the next run follows', async () => {
+  it('kills a handler on timeout and continues with the next event', async () => {
     const handlers = await start([`query=read x; echo $x >> ${dir}/out; [ $x = 2 ] || sleep 600`], {
       handlerTimeout: 500,
     })
@@ -148,7 +148,7 @@ describe('a slow script', () => {
     expect(handlers.stats()).toMatchObject({ started: 2, timedOut: 1, failed: 1 })
   })
 
-  it('has the oldest of what waits for it dropped, which is said once and counted', async () => {
+  it('drops and counts the oldest events when the queue is full, and warns once', async () => {
     const handlers = await start([`query=${held()}; cat >> ${dir}/out`], { handlerConcurrency: 1 })
     eventBus.publish({ type: 'query', query: query('q', 'first') })
     await eventually('the first to run', () => handlers.stats().running === 1)
@@ -160,7 +160,7 @@ describe('a slow script', () => {
     expect(linesOf('out').slice(0, 2)).toEqual(['first', '3'])
   })
 
-  it('runs beside a few others at most', async () => {
+  it('limits the number of concurrent handlers', async () => {
     const specs = ['a', 'b', 'c', 'd'].map(name => `query=echo ${name} >> ${dir}/begun; ${held()}`)
     const handlers = await start(specs, { handlerConcurrency: 2 })
     eventBus.publish({ type: 'query', query: query('q') })
@@ -172,7 +172,7 @@ describe('a slow script', () => {
 })
 
 describe('member events', () => {
-  it('come for many members at once, and a join stays a join when tags follow it', async () => {
+  it('batches member events and merges a tag update into the preceding join', async () => {
     await start([`member-join,member-failed=cat > ${dir}/x; echo "$FLEET_EVENT $FLEET_MEMBERS" >> ${dir}/out`])
     for (const name of ['a', 'b']) eventBus.publish({ type: 'members', event: 'join', members: [member(name)] })
     eventBus.publish({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
@@ -180,7 +180,7 @@ describe('member events', () => {
     await until('out', ['member-join 2', 'member-failed 1'])
   })
 
-  it('leave out a failed member whose name was taken while the event waited', async () => {
+  it('omits a failed member whose name was reused while the event was queued', async () => {
     await start([`member-failed=cut -f1 >> ${dir}/out`])
     const failed = ['web', 'db'].map(name => member(name, { status: 'failed' }))
     eventBus.publish({ type: 'members', event: 'failed', members: failed })
@@ -190,7 +190,7 @@ describe('member events', () => {
 })
 
 describe('user events', () => {
-  it('are started once each and in order, also across restarts and for a handler that was busy', async () => {
+  it('runs a handler once per event and in order, across restarts', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
@@ -206,11 +206,11 @@ describe('user events', () => {
     await until('out', ['1', '3', '4'])
     events.fire(userEvent(5, 'a', '5'))
     await until('out', ['1', '3', '4', '5'])
-    // A new handler begins with what happens from then on.
+    // A new handler receives only later events.
     await until('new', ['5'])
   })
 
-  it('that were fired to be coalesced and come together are one run, with the last', async () => {
+  it('coalesces a burst of events into one run with the last payload', async () => {
     const events = eventLog(() => eventBus)
     const handlers = await start([`user=cat >> ${dir}/out`])
     handlers.follow(events)
@@ -219,7 +219,7 @@ describe('user events', () => {
     await until('out', ['5', 'at once'])
   })
 
-  it('that are kept no more are missed, which is said, and those behind them are run', async () => {
+  it('warns about events that expired from the log and resumes with later ones', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
@@ -237,7 +237,7 @@ describe('user events', () => {
     ])
   })
 
-  it('that are from before this node was in the fleet are not run', async () => {
+  it('skips events from before the node joined', async () => {
     const events = eventLog(() => eventBus)
     const handlers = await start([`user=cat >> ${dir}/out`])
     handlers.follow(events)
@@ -247,7 +247,7 @@ describe('user events', () => {
     await until('out', ['1', '3'])
   })
 
-  it('that waited when the daemon ended are run by the next, be it the first that the handler ever had', async () => {
+  it("runs a handler's first event after a restart if it was still queued at shutdown", async () => {
     const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
@@ -260,7 +260,7 @@ describe('user events', () => {
     await until('out', ['1'])
   })
 
-  it('for others that it has read need not be kept for a handler that begins again', async () => {
+  it('does not warn after a restart when only already skipped events have expired', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const first = await start([spec, `user=cat >> ${dir}/all`])
@@ -277,7 +277,7 @@ describe('user events', () => {
     expect(warnings).toEqual([])
   })
 
-  it('that came while a handler was taken out are not run when it is put back', async () => {
+  it('does not replay events that fired while a handler was removed from the config', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const others = `user=cat >> ${dir}/all`
@@ -295,7 +295,7 @@ describe('user events', () => {
     await until('out', ['1', '4'])
   })
 
-  it('are not run while it cannot be written down that they were, and then are', async () => {
+  it('delays a handler until its event cursor can be saved', async () => {
     const events = eventLog(() => eventBus)
     let broken = true
     const handlers = await start([`user=cat >> ${dir}/out`], {}, () => broken)
@@ -308,7 +308,7 @@ describe('user events', () => {
   })
 })
 
-it('lets a handler that stays go on when others are taken away and added', async () => {
+it("keeps an unchanged handler's queue when other handlers are added or removed", async () => {
   const kept = `query=${held()}; cat >> ${dir}/kept`
   const handlers = await start([kept, `query=cat >> ${dir}/gone`])
   eventBus.publish({ type: 'query', query: query('q', '1') })

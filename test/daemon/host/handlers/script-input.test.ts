@@ -34,7 +34,7 @@ const run = (script: string, happening: BusEvent, timeout = 20_000) =>
     signal: never,
   })
 
-it('gives a script of member events a line for each, as Serf does', async () => {
+it('writes one line per member to stdin for a member event, as Serf does', async () => {
   const members = [
     member('a', { tags: { role: 'web', dc: 'x\ty' } }),
     member('b\n', { addresses: ['/ip6/2001:db8::1/tcp/1' as Address] }),
@@ -45,7 +45,7 @@ it('gives a script of member events a line for each, as Serf does', async () => 
   )
 })
 
-it('gives a script the variables of a user event, and its payload with a newline at the end', async () => {
+it('passes a user event in environment variables, with its payload on stdin', async () => {
   const happening: BusEvent = { type: 'event', event: userEvent(5, 'deploy', 'v1.2') }
   const { stdout } = await run('env | grep -E "^(SERF|FLEET)_" | LC_ALL=C sort; cat', happening)
   expect(Buffer.from(stdout).toString()).toBe(
@@ -75,7 +75,7 @@ it('gives a script the variables of a user event, and its payload with a newline
   )
 })
 
-it('gives a script the variables of a query', () => {
+it('sets the environment variables for a query', () => {
   expect(variablesOf({ type: 'query', query: query('uptime', '', 12) }, self, () => undefined)).toMatchObject({
     SERF_EVENT: 'query',
     SERF_QUERY_NAME: 'uptime',
@@ -90,17 +90,17 @@ it.each([
   ['', ''],
   ['a', 'a\n'],
   ['a\n', 'a\n'],
-])('gives a payload %j as %j', (payload, wanted) => {
+])('writes the payload %j to stdin as %j', (payload, wanted) => {
   expect(Buffer.from(stdinOf({ type: 'event', event: userEvent(1, 'x', payload) })).toString()).toBe(wanted)
 })
 
 const event: BusEvent = { type: 'event', event: userEvent(1, 'x', 'y'.repeat(300_000)) }
 
-it('is no trouble when a script does not read what it is given', async () => {
+it('succeeds when a script does not read stdin', async () => {
   expect(await run('exec true', event)).toMatchObject({ ok: true })
 })
 
-it('keeps the first 64 KiB of output and counts the rest; stderr only explains', async () => {
+it('truncates stdout at 64 KiB and uses stderr only for the failure reason', async () => {
   const { stdout, cut, ok } = await run(`head -c ${MAX_STDOUT_BYTES + 1000} /dev/zero; echo noise >&2`, event)
   expect([stdout.length, cut, ok]).toEqual([MAX_STDOUT_BYTES, 1000, true])
   expect(await run('echo out; echo first >&2; echo no disk >&2; exit 3', event)).toMatchObject({
@@ -109,7 +109,7 @@ it('keeps the first 64 KiB of output and counts the rest; stderr only explains',
   })
 })
 
-it('kills a script that takes too long, with what it has started', async () => {
+it('kills a script and its children on timeout', async () => {
   const result = await run('sh -c \'echo $$ > "$DIR/grandchild"; exec sleep 600\' & sleep 600', event, 1_000)
   expect(result).toMatchObject({ ok: false, ended: { end: 'timeout' }, reason: 'timed out after 1 s' })
   const pid = readFileSync(join(dir, 'grandchild'), 'utf8').trim()

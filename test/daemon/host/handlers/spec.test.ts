@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EVENT_TYPES, type HandlerFilter, matches, parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
 
-describe('the text of an event handler', () => {
+describe('handler spec parsing', () => {
   it.each([
     ['./x', [{ type: '*' }], './x'],
     ['*=./x', [{ type: '*' }], './x'],
@@ -15,7 +15,7 @@ describe('the text of an event handler', () => {
       [{ type: 'member-failed' }, { type: 'user', name: 'deploy' }, { type: 'query', name: 'uptime' }],
       'uptime',
     ],
-  ])('%s', (text, filters, script) => {
+  ])('parses %s', (text, filters, script) => {
     expect(parseHandlerSpec(text)).toEqual({ text, filters, script })
   })
 
@@ -32,7 +32,7 @@ describe('the text of an event handler', () => {
     [`user:${'n'.repeat(129)}=./x`, /longer than 128 bytes/],
     ['user=./x\0', /NUL/],
     [`./${'x'.repeat(16_384)}`, /longer than 16384 bytes/],
-  ])('is refused with the part that is wrong: %j', (text, message) => {
+  ])('rejects %j and identifies the invalid part', (text, message) => {
     expect(() => parseHandlerSpec(text)).toThrow(message)
   })
 
@@ -47,7 +47,7 @@ describe('the text of an event handler', () => {
     .string({ minLength: 1, maxLength: 60 })
     .filter(text => !text.includes('\0') && text.trim() === text && text !== '')
 
-  it('means what it was made of', () => {
+  it('round-trips generated filters and scripts', () => {
     fc.assert(
       fc.property(fc.array(filter, { minLength: 1, maxLength: 5 }), script, (filters, command) => {
         const head = filters.map(({ type, name }) => (name === undefined ? type : `${type}:${name}`)).join(',')
@@ -56,7 +56,7 @@ describe('the text of an event handler', () => {
     )
   })
 
-  it('is either understood or refused in one sentence, whatever it is', () => {
+  it('throws only bad-input errors on arbitrary text', () => {
     fc.assert(
       fc.property(fc.string(), text => {
         try {
@@ -69,10 +69,10 @@ describe('the text of an event handler', () => {
   })
 })
 
-describe('what a handler is for', () => {
+describe('handler filters', () => {
   const is = (text: string, kind: Parameters<typeof matches>[1]): boolean => matches(parseHandlerSpec(text), kind)
 
-  it('is its types, and of user events and queries its names', () => {
+  it('matches by event type, and by name for user events and queries', () => {
     expect(is('./x', { type: 'member-reap' })).toBe(true)
     expect(is('member-join=./x', { type: 'member-leave' })).toBe(false)
     expect(is('user=./x', { type: 'user', name: 'any' })).toBe(true)
@@ -81,7 +81,7 @@ describe('what a handler is for', () => {
     expect(is('user:b,user:a=./x', { type: 'user', name: 'a' })).toBe(true)
   })
 
-  it('is never a name that begins with _', () => {
+  it('never matches an internal name that begins with _', () => {
     expect(is('./x', { type: 'query', name: '_serf_ping' })).toBe(false)
     expect(is('user=./x', { type: 'user', name: '_x' })).toBe(false)
   })

@@ -38,12 +38,12 @@ export const query = (name: string, payload = '', deadline = Date.now() + 60_000
   }
 }
 
-/** A log of user events in memory, which tells of each as the daemon's does. */
+/** An in-memory log of user events that publishes each one, as the daemon's log does. */
 export function eventLog(
   eventBus: () => EventBus,
 ): EventLog & { fire(event: UserEvent): void; forget(): void; recall(event: UserEvent): void } {
   let all: UserEvent[] = []
-  /** From before this node's time. */
+  /** Adds an event from before this node joined. */
   const recalled = new Set<UserEvent>()
   const waiting = new Set<() => void>()
   return {

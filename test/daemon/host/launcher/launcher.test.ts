@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { eventually } from '../../../support/wait.ts'
 
-// The launcher itself, with shell scripts in the place of fleetd: they write their name to the file `ran`, and then do what their text says.
+// Runs the real launcher with shell scripts in place of fleetd. Each script appends its name to the file `ran`.
 
 const LAUNCHER = resolve(import.meta.dirname, '../../../../daemon/host/launcher/fleetd-launcher.sh')
 
@@ -31,7 +31,7 @@ function read(name: string): string {
   }
 }
 
-/** A program that says that it ran, and then does this. */
+/** Writes a program that records its start and then runs the given script. */
 function program(path: string, then: string): string {
   writeFileSync(at(path), `#!/bin/sh\ncd ${dir}\necho "\${0##*/} $* $FLEET_LAUNCHED" >> ran\n${then}\n`, {
     mode: 0o755,
@@ -39,13 +39,13 @@ function program(path: string, then: string): string {
   return at(path)
 }
 
-/** What the slot's fleetd does. */
+/** Installs a fake fleetd in a slot. */
 function slot(name: string, then: string): void {
   mkdirSync(at(`slots/${name}`), { recursive: true })
   program(`slots/${name}/fleetd`, then)
 }
 
-/** What a fleetd does that has another started in its place. */
+/** The script of a fleetd that asks the launcher to switch versions. */
 const SWITCH = 'echo "60 -" > launch/trial; ln -s ../slots/a/fleetd launch/current; exit 0'
 
 function launch(builtin: string, program = LAUNCHER): Promise<number | null> {
@@ -53,12 +53,12 @@ function launch(builtin: string, program = LAUNCHER): Promise<number | null> {
   return new Promise(done => launcher!.once('exit', done))
 }
 
-test('it ends with what fleetd ended with, and passes flags on', async () => {
+test('passes flags to fleetd and exits with its exit code', async () => {
   expect(await launch(program('first', 'exit 7'))).toBe(7)
   expect(ran()).toEqual(['first --name n0 -'])
 })
 
-test('it passes SIGTERM on and waits', async () => {
+test('forwards SIGTERM and waits for fleetd to exit', async () => {
   const exit = launch(program('first', 'trap "echo stopped >> ran; exit 0" TERM; echo ready >> ran; sleep 30 & wait'))
   await eventually('it to run', () => ran().includes('ready'), { everyMs: 10 })
   launcher!.kill('SIGTERM')
@@ -66,8 +66,8 @@ test('it passes SIGTERM on and waits', async () => {
   expect(ran()).toContain('stopped')
 })
 
-test('one that hangs when the unit is stopped does not live on', async () => {
-  // The real one gives it 18 s.
+test('kills a fleetd that ignores SIGTERM', async () => {
+  // Shorten the launcher's stop timeout from 18 s.
   const hurried = readFileSync(LAUNCHER, 'utf8').replace(/^last=\d+$/m, 'last=1')
   writeFileSync(at('hurried'), hurried, { mode: 0o755 })
   const ended = launch(program('deaf', 'trap "" TERM\necho $$ > pid\nwhile :; do sleep 0.1; done'), at('hurried'))
@@ -77,7 +77,7 @@ test('one that hangs when the unit is stopped does not live on', async () => {
   expect(() => process.kill(Number(read('pid')), 0)).toThrow('ESRCH')
 })
 
-test('one that leaves the fleet has the time that its programs take', async () => {
+test('waits past the stop timeout while fleetd is leaving the fleet', async () => {
   const hurried = readFileSync(LAUNCHER, 'utf8').replace(/^last=\d+$/m, 'last=1')
   writeFileSync(at('hurried'), hurried, { mode: 0o755 })
   const leaves = 'trap "" TERM\n: > launch/leaving\necho ready >> ran\nsleep 3\necho done >> ran\nexit 0'
@@ -88,13 +88,13 @@ test('one that leaves the fleet has the time that its programs take', async () =
   expect(ran()).toContain('done')
 })
 
-test('it starts what fleetd points to, and leaves that alone once it has proved itself', async () => {
+test('starts the new fleetd version and does not roll it back once committed', async () => {
   slot('a', 'rm launch/trial; exit 3')
   expect(await launch(program('first', SWITCH))).toBe(3)
   expect(ran()).toEqual(['first --name n0 -', 'current --name n0 ../slots/a/fleetd'])
 })
 
-test('one that ends three times before it has proved itself is taken back', async () => {
+test('rolls back a new fleetd that exits three times during its trial', async () => {
   slot('a', 'exit 1')
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
   const tried = 'current --name n0 ../slots/a/fleetd'
@@ -103,7 +103,7 @@ test('one that ends three times before it has proved itself is taken back', asyn
   expect([read('launch/trial'), read('launch/current')]).toEqual(['', ''])
 })
 
-test('one that hangs is ended when its time is over, and the slot before is started', async () => {
+test('kills a new fleetd that hangs past the trial timeout and starts the previous version', async () => {
   slot('a', '[ -e launch/refused ] && exit 6; exit 1')
   slot('b', 'exec sleep 60')
   symlinkSync('../slots/b/fleetd', at('launch/current'))
@@ -113,7 +113,7 @@ test('one that hangs is ended when its time is over, and the slot before is star
   expect(read('launch/refused')).toMatch(/did not become healthy within 1 s/)
 })
 
-test('a trial that was begun and came to nothing ends with the next start', async () => {
+test('clears a leftover trial file when the version switch never happened', async () => {
   slot('a', 'exit 4')
   symlinkSync('../slots/a/fleetd', at('launch/current'))
   writeFileSync(at('launch/trial'), '60 ../slots/a/fleetd\n')

@@ -40,7 +40,7 @@ function merging(hosts: LogHost[], logs: Record<string, number[]>, more: Partial
 }
 
 describe('merged logs', () => {
-  it('are in the order of time across pages', async () => {
+  it('merges lines in timestamp order across pages', async () => {
     const { done, times } = merging([host('a'), host('b'), host('c')], {
       a: [1, 2, 3, 4, 9],
       b: [5, 6, 7, 8, 10],
@@ -50,13 +50,13 @@ describe('merged logs', () => {
     expect(times()).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])
   })
 
-  it("keep a host's own order when its clock was set back", async () => {
+  it("preserves a host's line order when its clock was set back", async () => {
     const { done, times } = merging([host('a')], { a: [9, 1, 8, 2, 3] })
     await done
     expect(times()).toEqual([9, 1, 8, 2, 3])
   })
 
-  it('name the hosts that are failed, too old or silent', async () => {
+  it('reports hosts that are failed, outdated or unresponsive', async () => {
     const hosts = [host('a'), host('down', { status: 'failed' }), host('old', { features: [] }), host('mute')]
     const { done, seen } = merging(hosts, { a: [1] })
     expect(await done).toEqual({ hosts: 4, answered: 1 })
@@ -67,7 +67,7 @@ describe('merged logs', () => {
     ])
   })
 
-  it('fetch nothing more while the reader does not read', async () => {
+  it('stops fetching while the reader is not reading', async () => {
     let resume: (() => void) | undefined
     const send = (): Promise<void> | undefined =>
       resume
@@ -83,7 +83,7 @@ describe('merged logs', () => {
     expect(seen.fetches).toBe(3)
   })
 
-  it('are limited to so many hosts, and say so', async () => {
+  it('limits the number of hosts and reports the limit', async () => {
     const hosts = Array.from({ length: 4_000 }, (_, index) => host(`h${index}`))
     const { done, seen } = merging(hosts, Object.fromEntries(hosts.map(({ id }, index) => [id, [index]])))
     await done
@@ -91,7 +91,7 @@ describe('merged logs', () => {
     expect(seen.notices).toEqual([expect.stringContaining('1024 of 4000 hosts')])
   })
 
-  it('follow hosts that appear, fail and return, and repeat no line', async () => {
+  it('follows hosts that join, fail and recover without repeating lines', async () => {
     const stop = new AbortController()
     const hosts = [host('a')]
     const logs: Record<string, number[]> = { a: [1] }

@@ -18,7 +18,7 @@ import { type Lab, lab, quiet } from '../drivers/support.ts'
 const SECRET = 'QWERTY\nZXCVB'
 const FILLER = `${'x'.repeat(1023)}\n`.repeat(MAX_LOG_BYTES / 1024)
 
-describe('a page of a log', () => {
+describe('log pagination', () => {
   let place: Lab
   let path: string
   beforeEach(() => {
@@ -46,7 +46,7 @@ describe('a page of a log', () => {
   const texts = async (request?: Partial<PageRequest>): Promise<string[]> =>
     (await all(request)).map(({ text }) => text)
 
-  it('gives each line the time at which it began', async () => {
+  it('timestamps each line with the time at which it began', async () => {
     await write('one\ntw', 10)
     await write('o\r\n\nthree', 20)
     expect(await all()).toEqual([
@@ -69,7 +69,7 @@ describe('a page of a log', () => {
     expect(await texts({ tail: 4, since: 30_000 })).toEqual(['e'])
   })
 
-  it('keeps times, cursors and a split secret across a rotation', async () => {
+  it('preserves timestamps, cursors and redaction of a split secret across a rotation', async () => {
     await write(FILLER, 10)
     const { next: cursor } = await page({ tail: 0 })
     await write('before\nkey QWE', 20)
@@ -82,7 +82,7 @@ describe('a page of a log', () => {
     expect(await texts({ tail: 3 })).toEqual(['before', 'key ***'])
   })
 
-  it('says that output was skipped, and drops the rest of a line whose start is gone', async () => {
+  it('reports skipped output and drops a line whose start was lost', async () => {
     await write('first\n', 10)
     const { next: cursor } = await page()
     await write(`${FILLER}QWE`, 20)
@@ -91,7 +91,7 @@ describe('a page of a log', () => {
     expect([skipped, lines[0]!.text]).toEqual([true, 'x'.repeat(1023)])
   })
 
-  it('counts the lines that rotation took from a reader, and none that it did not ask for', async () => {
+  it('counts only the requested lines that were lost to rotation', async () => {
     const writer = await LogWriter.open(path, true)
     let written = 0
     const writeLines = async (count: number): Promise<void> => {
@@ -113,7 +113,7 @@ describe('a page of a log', () => {
   })
 
   it.each(['new\n', 'new, and longer than the old\n'])(
-    'goes on with %j after the program truncates the file',
+    'resumes with %j after the program truncates the file',
     async text => {
       await write('the old line\n', 10)
       const { next: cursor } = await page()
@@ -123,7 +123,7 @@ describe('a page of a log', () => {
     },
   )
 
-  it('skips the hole that a program which does not append leaves after a rotation', async () => {
+  it('skips the sparse hole that a writer without O_APPEND leaves after a rotation', async () => {
     const descriptor = openSync(path, 'w')
     writeSync(descriptor, `${FILLER}before\n`)
     await look()
@@ -133,7 +133,7 @@ describe('a page of a log', () => {
     expect(await texts({ tail: 2 })).toEqual(['before', 'after'])
   })
 
-  it('lets a follower wait a moment for the end of a line, and then shows it', async () => {
+  it('in follow mode, waits briefly for a newline before returning a partial line', async () => {
     await write('done\nworking', 10)
     const first = await page({ follow: true }, 10_100)
     expect(first.lines.map(({ text }) => text)).toEqual(['done'])
@@ -152,7 +152,7 @@ describe('a page of a log', () => {
     expect(pieces.every(piece => piece.length <= MAX_LOG_LINE && !/\p{Cs}/u.test(piece))).toBe(true)
   })
 
-  it('takes binary output and floods of empty lines', async () => {
+  it('handles binary output and floods of empty lines', async () => {
     await write(Buffer.concat([Buffer.alloc(300_000, 0x80), Buffer.alloc(9_000), Buffer.alloc(20_000, '\n')]), 10)
     await write('end\n', 20)
     expect((await texts()).at(-1)).toBe('end')

@@ -26,7 +26,7 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-/** A host whose promise `it` is kept while the file `well` is there. */
+/** A host with one promise, named `it`, which is kept while the file `well` exists. */
 async function host(
   repair: string | object,
   change: { disk?: 'full'; kept?: Uint8Array; config?: object; suspended?: string } = {},
@@ -51,7 +51,7 @@ async function host(
     setting: { cwd: dir, env: {} },
     audit: {
       note: note => void notes.push(note),
-      // What a repair finds is what was on the disk when it began.
+      // A repair sees only the audit entries that were flushed before it started.
       flushed: async () => writeFileSync(join(dir, 'audit'), notes.map(({ text }) => text).join('\n')),
     },
     onChange: () => undefined,
@@ -59,7 +59,7 @@ async function host(
     log: pino({ level: 'silent' }),
   })
   running.push(promises)
-  // Layers are there before the promises look, and say so.
+  // As in the daemon, layers report their state before the promises start.
   promises.reconsider()
   promises.start()
   const told = (kind: string): string[] => notes.filter(note => note.kind === kind).map(({ text }) => text)
@@ -74,7 +74,7 @@ async function host(
 }
 const well = (): void => writeFileSync(join(dir, 'well'), '')
 
-test('a repair runs once its entry is written, and what came of it is written with the end of its output', async () => {
+test('writes an audit entry before a repair runs, and another with its result and output', async () => {
   well()
   const { promises, state, notes, told, reaches } = await host(`cp audit seen; echo mended it; touch well`)
   await reaches('kept')
@@ -91,12 +91,12 @@ test('a repair runs once its entry is written, and what came of it is written wi
   expect([promises.repairs(), state.written > 0]).toEqual([1, true])
 })
 
-test('a full disk does not keep a repair from running: it may be what makes room', async () => {
+test('runs a repair even when the disk is full', async () => {
   const { reaches } = await host('touch well', { disk: 'full' })
   await reaches('kept')
 })
 
-test('a promise whose layer is empty when the daemon starts is not held against the host', async () => {
+test('suspends a host promise while its layer has nothing installed', async () => {
   const { promises, state, notes, reaches } = await host('true', { suspended: 'nothing is installed in layer app yet' })
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'nothing is installed in layer app yet' }])
   state.suspended = null
@@ -105,7 +105,7 @@ test('a promise whose layer is empty when the daemon starts is not held against 
   expect(notes[0]!.text).toMatch(/^promise it is broken/)
 })
 
-test('a repair is cancelled, with all that it started, when the host is taken out of service, and when fleetd stops', async () => {
+test('kills a running repair when the host is taken out of service or fleetd stops', async () => {
   const lasting = 'echo $$ > pid; sleep 600 & sleep 600'
   const { promises, state, told } = await host(lasting)
   const begun = (): Promise<unknown> => eventually('the repair to run', () => existsSync(join(dir, 'pid')))
@@ -132,7 +132,7 @@ test('a repair is cancelled, with all that it started, when the host is taken ou
   expect(other.told('repair').at(-1)).toBe('repair 1 of 3 of promise it was cancelled: fleetd is stopping')
 })
 
-test('when no repair has helped the slot is marked, with the reason; a later start does not begin again', async () => {
+test('taints the slot when all repair attempts fail, and does not retry after a restart', async () => {
   const repair = { run: 'exit 3', attempts: 2, backoff: '10ms' }
   const config = { layer: 'app', replace: true }
   const { promises, state, marks, told } = await host(repair, { config })
@@ -145,19 +145,19 @@ test('when no repair has helped the slot is marked, with the reason; a later sta
   expect([next.marks, next.notes]).toEqual([[], []])
 })
 
-test('what another version has written of promises is counted anew', async () => {
+test('discards saved state in an unknown format', async () => {
   well()
   const { reaches } = await host('true', { kept: encode({ it: { format: 7 } }) })
   await reaches('kept')
 })
 
-test('only a promise with a ttl is reported on', async () => {
+test('rejects a status report for an unknown or non-TTL host promise', async () => {
   const { promises } = await host('true')
   expect(() => promises.report('it', null)).toThrow(/has its own check/)
   expect(() => promises.report('other', null)).toThrow(/no promise other; its promises are: it/)
 })
 
-test('a promise has one way to be looked at, and names the layer that is replaced for it', () => {
+test('requires exactly one check type per host promise, and a layer when replace is set', () => {
   const of = (it: object) => promisesSchema.safeParse({ it })
   expect(of({ tcp: '127.0.0.1:80', repair: 'true' }).data?.it?.repair).toEqual({
     ...{ run: 'true', timeout: 60_000, attempts: 3, backoff: 10_000 },
@@ -166,7 +166,7 @@ test('a promise has one way to be looked at, and names the layer that is replace
     expect(of(wrong).success).toBe(false)
 })
 
-test('nobody knows how a promise does whose node is not there', () => {
+test("reports a failed node's host promises as unknown", () => {
   const promises = [{ name: 'it', state: 'kept', reason: '', kept: 995 }] as const
   const seen = promisesOf([
     member('c', { promises, status: 'left' }),

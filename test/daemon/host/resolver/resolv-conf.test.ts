@@ -23,7 +23,7 @@ test.each([
   '# from DHCP\nsearch example.com\nnameserver 192.0.2.1\nnameserver fe80::1%eth0\n\n',
   'nameserver 192.0.2.1\r\noptions rotate\r\n',
   'options timeout:1 rotate attempts:3\nnameserver 192.0.2.1\noptions\trotate',
-])('the resolver is put first in %j once, and taken out without a trace', text => {
+])('prepends the resolver to %j idempotently, and restores the original on removal', text => {
   const changed = withResolver(text)
   expect(settings(changed)[0]).toBe('nameserver 169.254.53.53')
   expect(settings(changed).join()).not.toContain('rotate')
@@ -32,7 +32,7 @@ test.each([
   expect(withoutResolver(changed)).toBe(text)
 })
 
-test("a file that leads to systemd-resolved's stub is left alone", () => {
+test("does not modify a resolv.conf that points to systemd-resolved's stub", () => {
   const text = 'nameserver 127.0.0.53\noptions edns0 trust-ad\n'
   expect(withResolver(text)).toBe(text)
 })
@@ -43,7 +43,7 @@ test('the resolver never forwards to itself or to an invalid entry', () => {
   expect(nameServersIn(text)).toEqual(['127.0.0.1'])
 })
 
-test.each(['a file', 'a link'])('the resolver returns to %s that is rewritten or replaced', async kind => {
+test.each(['a file', 'a link'])('re-adds the resolver to %s that is rewritten or replaced', async kind => {
   const dir = mkdtempSync(join(tmpdir(), 'fleetd-resolv-'))
   const path = join(dir, 'resolv.conf')
   const target = kind === 'a link' ? join(dir, 'run/generated') : path

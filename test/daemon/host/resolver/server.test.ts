@@ -43,7 +43,7 @@ async function overUdp({ port }: NameServer, name: string) {
 const overTcp = ({ port }: NameServer, name: string): Promise<Buffer> =>
   buffer(connect(port, HOST).end(framed(queryFor(name))))
 
-test('fleet names are answered here, and others go upstream over the transport that they came by', async () => {
+test('answers .fleet names locally and forwards others upstream over the same transport', async () => {
   const upstream = await start({ answerFleetName: async query => failure(query, RCODE.refused) })
   const resolver = await start({ forward: query => forward(query, [upstream]) })
   expect((await overUdp(resolver, 'db.service.prod.FLEET')).data).toEqual(['192.0.2.1'])
@@ -51,7 +51,7 @@ test('fleet names are answered here, and others go upstream over the transport t
   expect(read((await overTcp(resolver, 'example.com')).subarray(2)).data).toEqual(['192.0.2.3'])
 })
 
-test('a name server that is down, silent or failing is passed over', async () => {
+test('skips an upstream server that is down, unresponsive or failing', async () => {
   const down = { host: HOST, port: await freePort() }
   const silent = await start({ forward: () => new Promise(() => undefined) })
   const failing = await start({ forward: async query => failure(query, RCODE.failed) })
@@ -67,7 +67,7 @@ test('a client from another host is refused', async () => {
   expect(await overTcp(resolver, 'example.com').catch(() => [])).toHaveLength(0)
 })
 
-test('its clients are this host and its containers, also on a new bridge, and not its neighbours', async () => {
+test('accepts clients from this host and its container bridges, but not from the LAN', async () => {
   const on = (address: string, bits: number) => [{ address, family: 'IPv4', cidr: `${address}/${bits}` } as const]
   const interfaces = { eth0: on('10.0.0.5', 24), br0: on('10.1.0.1', 24), docker0: on('172.17.0.1', 16) }
   const isOwn = ownClients(() => interfaces)
@@ -77,7 +77,7 @@ test('its clients are this host and its containers, also on a new bridge, and no
   await expect.poll(() => isOwn('10.88.0.2'), SOON).toBe(true)
 })
 
-test('no packet makes the parser throw, or gets a refusal longer than itself', () => {
+test('never throws on a corrupt packet or sends a refusal larger than the query', () => {
   const good = queryFor('db.service.fleet')
   const changed = fc.tuple(fc.nat(good.length), fc.nat(good.length), fc.nat(255))
   fc.assert(
@@ -90,7 +90,7 @@ test('no packet makes the parser throw, or gets a refusal longer than itself', (
   )
 })
 
-test('the last answer is repeated while the daemon is down or starting, and a new name waits for it', async () => {
+test('serves cached answers while the daemon is down or starting, and waits on a cache miss', async () => {
   let daemon: { addresses: string[]; starting: boolean } | undefined
   let asked = 0
   const names = new FleetNames(async query => {

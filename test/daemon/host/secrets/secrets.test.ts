@@ -38,8 +38,8 @@ const request = async (from: Host, to: Host, service: string, body: unknown): Pr
 const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.certificate) =>
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
-describe('who gets a secret', () => {
-  test('invited and named hosts store it, and a daemon outside the group only passes it on', async () => {
+describe('secret access control', () => {
+  test('invited and listed hosts store a secret, and a daemon outside the group only relays it', async () => {
     const [named, claimer, outsider] = [
       await site.add('named', undefined),
       await site.add('claimer', undefined),
@@ -55,7 +55,7 @@ describe('who gets a secret', () => {
     await expect(resolved(claimer, entry)).rejects.toEqual(refusal('unauthorized', /not admitted.*--allow-host/))
   })
 
-  test('a holder withholds it from an unbound invite, another group, and a certificate of another host', async () => {
+  test("denies a host with a groupless invite, another group's invite or a borrowed certificate", async () => {
     const entry = await published('first-value')
     const [b, claimer, outsider] = [
       await site.add('b', 'web'),
@@ -69,7 +69,7 @@ describe('who gets a secret', () => {
     expect(await fetchAs(claimer, entry, b.certificate)).toEqual(withheld)
   })
 
-  test('a revoked host gets nothing, although it was invited and is named', async () => {
+  test('denies a revoked host even if it was invited and listed', async () => {
     const b = await site.add('b', 'web')
     const revocation = sign(REVOCATION, site.fleet.id, NOW, { node: b.id, reason: 'lost' }, [site.fleet.operator])
     site.authority = withRevocation(site.authority, revocation.bytes)
@@ -78,7 +78,7 @@ describe('who gets a secret', () => {
     await expect(fetchAs(b, entry)).rejects.toEqual(refusal('refused', /revoked/))
   })
 
-  test('a receiver refuses what it may not hold, what no operator signed, and a changed value', async () => {
+  test('refuses to store a secret that is for other hosts, not operator-signed or tampered with', async () => {
     const claimer = await site.add('claimer', undefined)
     const store = (to: Host, { statement, payload }: SecretEntry) =>
       request(to === a ? claimer : a, to, 'secret-store', [statement.bytes, payload])
@@ -92,7 +92,7 @@ describe('who gets a secret', () => {
     expect([...(await filesOf(a)), ...(await filesOf(claimer))]).toEqual([])
   })
 
-  test('setting fails when no host stores it', async () => {
+  test('fails to set a secret when no host stores it', async () => {
     await site.add('claimer', undefined, 'db')
     await expect(published('x', { group: 'db' })).rejects.toEqual(refusal('refused', /--allow-host claimer/))
     await writeFile(join(a.dir, 'secrets'), 'a file in the way')
@@ -100,7 +100,7 @@ describe('who gets a secret', () => {
     expect(a.notes).toEqual([])
   })
 
-  test("a former operator's secret still reaches new hosts, and that key can set no other", async () => {
+  test("still distributes a former operator's secrets, but rejects new ones from that key", async () => {
     const entry = await published('first-value')
     const { operator, first, id } = site.fleet
     const successor = generateKeyPair()
@@ -125,7 +125,7 @@ describe('sync', () => {
     expect((await outsider.secrets.catalog('web', null, never)).newest.size).toBe(values.length)
   })
 
-  test('the only holder passes it on when it comes back', async () => {
+  test('the only host with a secret replicates it when it comes back online', async () => {
     await published('first-value')
     await site.stop(a)
     const b = await site.add('b', 'web')
@@ -133,7 +133,7 @@ describe('sync', () => {
     await eventually('b to hold it', () => holds(b, 'first-value'))
   })
 
-  test('a host that was off does not undo a removal, even after the name was set again', async () => {
+  test('a host that was offline does not resurrect a deleted secret, even if its name is reused', async () => {
     const b = await site.add('b', 'web')
     const first = await published('first-value')
     await site.stop(b)
@@ -154,7 +154,7 @@ describe('sync', () => {
     const record = site.members.get(a.id)
     site.members.delete(a.id)
     await site.start(b)
-    // Nor has its return reached the other host, which would otherwise start an exchange.
+    // The other host must still see this one as failed, or it would start a sync itself.
     site.members.set(b.id, { ...site.members.get(b.id), status: 'failed' })
     // A round begins by reading the host's group.
     const get = vi.fn(() => 'web')
@@ -165,7 +165,7 @@ describe('sync', () => {
     await eventually('the value to arrive', () => holds(b, 'first-value'), { seconds: 10 })
   })
 
-  test('a removal reaches an extra host that has since moved to another group', async () => {
+  test('deletes a secret from a listed host that has since moved to another group', async () => {
     const named = await site.add('named', undefined)
     const entry = await published('first-value', { hosts: [named.id] })
     await site.stop(named)
@@ -178,8 +178,8 @@ describe('sync', () => {
   })
 })
 
-describe('resolve', () => {
-  test('works from disk before the network starts', async () => {
+describe('secret resolution', () => {
+  test('resolves a secret from disk before the network starts', async () => {
     const entry = await published('first-value')
     await site.stop(a)
     a.group = 'default'
@@ -189,7 +189,7 @@ describe('resolve', () => {
     await expect(resolved(a, site.entry('other'))).rejects.toEqual(refusal('unavailable', /rejoined/))
   })
 
-  test('replaces a damaged file from another holder', async () => {
+  test('refetches a corrupt secret file from another host', async () => {
     const b = await site.add('b', 'web')
     const entry = await published('first-value')
     await site.stop(b)
@@ -198,20 +198,20 @@ describe('resolve', () => {
     expect(await resolved(b, entry)).toBe('first-value')
   })
 
-  test('names the holders that cannot be reached', async () => {
+  test('reports which hosts that hold the secret are unreachable', async () => {
     const entry = await published('first-value')
     await site.stop(a)
     const b = await site.add('b', 'web')
     await expect(resolved(b, entry)).rejects.toEqual(refusal('unavailable', /a cannot be reached.*secret set TOKEN/))
   })
 
-  test('does not hand out a secret under another name', async () => {
+  test('does not resolve a secret version under a different name', async () => {
     const { statement } = await published('first-value')
     await expect(a.secrets.resolve({ OTHER: statement.id }, never)).rejects.toEqual(refusal('refused'))
   })
 })
 
-test('a new version deletes the old ones that neither it keeps nor a slot uses', async () => {
+test('deletes old secret versions unless the new version retains them or a slot uses them', async () => {
   const keep: Digest[] = []
   for (const value of ['in-slot', 'in-ledger', 'unused']) {
     const { statement } = await published(value, { keep: [...keep] })

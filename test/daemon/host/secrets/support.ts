@@ -50,7 +50,7 @@ export class Site {
     return host
   }
 
-  /** As far as a daemon gets before its network starts. */
+  /** Initializes the host's secrets without starting its network. */
   async open(host: Host): Promise<void> {
     host.network = withAddressLookup(
       this.hub.createNetwork({ key: host.key, admission: admissionOf(host.key, 'fleet') }),
@@ -86,7 +86,7 @@ export class Site {
     this.members.set(host.id, { ...this.members.get(host.id)!, status: 'failed' })
   }
 
-  /** Of secret TOKEN in group web, an hour after the one before. A null value is a removal. */
+  /** A version of the secret TOKEN in group web, an hour newer than the last. A null value is a removal. */
   entry(value: string | null, rest: Partial<Secret> = {}, by: KeyPair = this.fleet.operator): SecretEntry {
     const payload = value === null ? null : Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
     const body = { group: 'web', name: 'TOKEN', payload: payload && sha256(payload), hosts: [], keep: [], ...rest }

@@ -20,18 +20,18 @@ function afterManySets(isComplete: boolean): { readonly all: Digest[]; readonly 
   return { all, keep: current.body.keep }
 }
 
-test('the last eight versions stay, and those that the ledger uses', () => {
+test('retains the last eight versions and any that the ledger references', () => {
   const { all, keep } = afterManySets(true)
   expect(keep).toEqual([...all.slice(-9, -1).reverse(), all[0]])
 })
 
-test('while the ledger cannot be read, as many stay as a statement can name', () => {
+test('retains the maximum number of versions while the ledger is unreadable', () => {
   const { all, keep } = afterManySets(false)
   expect(keep).toHaveLength(LIMITS.secretVersions)
   expect(keep).toContain(all[0])
 })
 
-test('of two versions set at the same time, neither drops the other', () => {
+test('retains both of two concurrently set versions', () => {
   const history = [version(0), version(HOUR), version(HOUR + 1_000)]
   expect(history.map(retentionIn(history))).toEqual(['dropped', 'kept', 'kept'])
 })

@@ -8,7 +8,7 @@ import { lacks } from '../../../support/needs.ts'
 import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Debian's prometheus as a client: it finds its targets by GET /v1/sd/prometheus, and scrapes what it found.
+// Runs Debian's Prometheus, which discovers its targets through GET /v1/sd/prometheus and scrapes them.
 
 interface Target {
   readonly labels: Readonly<Record<string, string>>
@@ -24,7 +24,7 @@ test.skipIf(lacks('prometheus'))(
     const box = await sandbox()
     const [first, second, web] = [await freePort(), await freePort(), await freePort()]
     try {
-      // Each offers its own API's port as a service, so that what is found is what is scraped.
+      // Each daemon registers its API port as a service, so that the discovered targets serve metrics.
       await box.fleet(2, index => {
         const port = index === 0 ? first : second
         const file = join(box.dir, `services-${index}.yaml`)

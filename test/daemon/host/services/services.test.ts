@@ -17,7 +17,7 @@ const services = (layer: () => LayerCondition | undefined, drained = () => false
     onChange: () => undefined,
   })
 
-test('a service is as well as its layer, and nobody is sent to one whose layer is about to stop', () => {
+test("a service inherits its layer's health, and has weight 0 while the layer is being replaced", () => {
   let layer: LayerCondition | undefined
   const { states, offered } = services(() => layer)
   const web = (): unknown => states()![0]
@@ -34,11 +34,11 @@ test('a service is as well as its layer, and nobody is sent to one whose layer i
   }
   layer = { health: 'failing', state: 'verifying' }
   expect(web()).toEqual({ name: 'web', health: 'failing', weight: 10 })
-  // It hangs on no layer.
+  // This service belongs to no layer.
   expect(states()![1]).toEqual({ name: 'ntp', health: 'passing', weight: 10 })
 })
 
-test('nobody is sent to any service of a drained host, whatever it hangs on, and who drains it waits for the longest', async () => {
+test('draining a host sets all service weights to 0 and waits for the drain delay', async () => {
   let drained = true
   const { states, quiesce } = services(
     () => ({ health: 'passing', state: 'running' }),
@@ -51,14 +51,14 @@ test('nobody is sent to any service of a drained host, whatever it hangs on, and
   expect(states()!.map(({ weight }) => weight)).toEqual([10, 10])
 })
 
-test('who stops a layer waits until nobody is sent to its services, and for no other', async () => {
+test('stopping a layer waits only for its own services to drain', async () => {
   const { quiesce } = services(() => undefined)
   await quiesce('base', AbortSignal.timeout(0))
   await quiesce('app', new AbortController().signal)
   await expect(quiesce('app', AbortSignal.abort())).rejects.toThrow()
 })
 
-test('a host with no services says nothing of them', () => {
+test('advertises nothing when no services are configured', () => {
   const none = createServices({
     config: {},
     layer: () => undefined,
@@ -77,7 +77,7 @@ const offering = (name: string, change: object = {}) =>
     ...change,
   })
 
-test('an instance is available when its node is there, it is well, and it is not about to stop', () => {
+test('an instance is available only if its node is alive, it is healthy and its weight is not 0', () => {
   const state = { name: 'web', port: 80, protocol: 'tcp', health: 'passing', weight: 1 }
   const available = instancesOf([
     offering('a'),
@@ -95,7 +95,7 @@ test('an instance is available when its node is there, it is well, and it is not
   ])
 })
 
-test('Prometheus is told the first address of each, and labels that it accepts', () => {
+test("builds Prometheus targets from each instance's first IP address, with sanitized labels", () => {
   const [only] = scrapeTargets(instancesOf([offering('a')]))
   expect(only!.targets).toEqual(['192.0.2.1:80'])
   expect(only!.labels).toMatchObject({
@@ -108,7 +108,7 @@ test('Prometheus is told the first address of each, and labels that it accepts',
   expect(scrapeTargets(instancesOf([offering('c', { addresses: ['/dns4/x.example/tcp/1'] })]))).toEqual([])
 })
 
-test('a service of a layer that the host does not have is a mistake', async () => {
+test('rejects a service that references an unknown layer', async () => {
   const wrong = loadConfig([], { FLEETD_CONFIG: `${import.meta.dirname}/wrong.yaml` }, '1')
   await expect(wrong).rejects.toThrow('services.web.layer: this host has no layer "app"; its layers are none')
 })

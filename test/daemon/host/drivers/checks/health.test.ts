@@ -6,8 +6,8 @@ const looks = (results: readonly boolean[], thresholds = { failures: 3, successe
   results.reduce((tally, ok) => addResult(tally, ok ? undefined : 'answered 500', thresholds), UNKNOWN)
 const one = (tally: ReturnType<typeof looks>) => healthOf([{ name: 'http', tally }])
 
-describe('health', () => {
-  it('is unknown until each check has passed', () => {
+describe('health status', () => {
+  it('reports unknown until every check has passed', () => {
     expect(one(UNKNOWN)).toEqual({ health: 'unknown', reason: 'check http has not passed yet' })
     expect(one(looks([false]))).toEqual({
       health: 'unknown',
@@ -16,12 +16,12 @@ describe('health', () => {
     expect(one(looks([false, true])).health).toBe('passing')
   })
 
-  it('is failing from the failure threshold on, and names the check and what was wrong', () => {
+  it("reports failing at the failure threshold, with the check's name and error", () => {
     expect(one(looks([true, false, false])).health).toBe('passing')
     expect(one(looks([true, false, false, false]))).toEqual({ health: 'failing', reason: 'check http: answered 500' })
   })
 
-  it('is passing again only after as many successes in a row as are asked for', () => {
+  it('recovers only after the configured number of consecutive successes', () => {
     const thresholds = { failures: 1, successes: 2 }
     expect(one(looks([true, true, false, true], thresholds))).toEqual({
       health: 'failing',
@@ -30,11 +30,11 @@ describe('health', () => {
     expect(one(looks([true, true, false, true, true], thresholds)).health).toBe('passing')
   })
 
-  it('is passing with no checks at all, as running is all that is asked', () => {
+  it('reports a running program without checks as passing', () => {
     expect(healthOf([])).toEqual({ health: 'passing', reason: 'the program is running' })
   })
 
-  it('follows the last looks alone, for any history and thresholds', () => {
+  it('the most recently reached threshold decides the status, for any result history', () => {
     const threshold = fc.integer({ min: 1, max: 5 })
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {

@@ -15,7 +15,7 @@ const checkOf = (port: number, path = '/', host = '127.0.0.1') => ({
 })
 const withPort = (port: number, host?: string) => program({ env: { PORT: `${port}` }, ...checkOf(port, '/', host) })
 
-describe('with real sockets, a check', () => {
+describe('port ownership on real sockets', () => {
   const children: ChildProcess[] = []
   afterEach(() => {
     for (const child of children.splice(0)) child.kill('SIGKILL')
@@ -33,20 +33,20 @@ describe('with real sockets, a check', () => {
   const ask = (user: PortUser, own: ProcessInfo): Promise<string | undefined> =>
     foreignAnswer({ ...user, isProven: false, processes: async () => [own] }, user.run.checks[0]!)
 
-  test.each(['127.0.0.1', '::ffff:127.0.0.1'])('fails if another app listens on %s', async address => {
+  test.each(['127.0.0.1', '::ffff:127.0.0.1'])('fails a check if another app listens on %s', async address => {
     const port = await freePort()
     const other = await start('old', port, address)
     expect(await ask(withPort(port, 'localhost'), await start('new'))).toContain(`perl (pid ${other.pid}) of app old`)
     expect(await ask(withPort(port), other)).toBeUndefined()
   })
 
-  test('fails if another app shares the port', async () => {
+  test('fails a check if another app shares the port', async () => {
     const port = await freePort()
     await start('old', port)
     expect(await ask(program(checkOf(port)), await start('new', port))).toContain('of app old')
   })
 
-  test('may go through a proxy to a program that listens on another port or address', async () => {
+  test('allows a check through a proxy to a program on another port or address', async () => {
     const port = await freePort()
     await start('proxy', port)
     expect(await ask(program(checkOf(port)), await start('new', await freePort()))).toBeUndefined()
@@ -75,13 +75,13 @@ test.each([
   ['the container engine', PUBLISHES, holder('dockerd'), false],
   ['a web server that serves its files', program({ ...SERVICE, ...checkOf(8080) }), holder('nginx'), false],
   ['a database that it needs', program({ checks: [{ tcp: '5432' }] }), holder('postgres', { app: 'db' }), false],
-  ["an agent of the host's", program(checkOf(8080)), holder('agent'), false],
-])('whether an answer counts against a program that listens nowhere: %s', (_, user, found, expected) => {
+  ['a host agent', program(checkOf(8080)), holder('agent'), false],
+])('decides whether the wrong process answered a check when the listener is %s', (_, user, found, expected) => {
   const finding = { holder: found, own: 'nothing' } as const
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
 
-test("a release that has been healthy may go on checking another app's URL", () => {
+test("allows a check of another app's URL only for a release that has already been healthy", () => {
   const user = program(checkOf(8080))
   const finding = { holder: holder('node', { app: 'api' }), own: 'nothing' } as const
   expect([true, false].map(isProven => isMistaken({ ...user, isProven }, user.run.checks[0]!, finding))).toEqual([
@@ -107,6 +107,6 @@ test.each([
     program({ ...SERVICE, ...checkOf(8080, '/b') }),
     undefined,
   ],
-])('the port that two apps compete for: %s', (_, a, b, port) => {
+])('decides whether two apps have a port conflict: %s', (_, a, b, port) => {
   expect([sharedPort(a, b, isLocalAddress), sharedPort(b, a, isLocalAddress)]).toEqual([port, port])
 })

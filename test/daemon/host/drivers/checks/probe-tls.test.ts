@@ -43,7 +43,7 @@ describe.skipIf(lacks('/usr/bin/openssl'))('an https check', () => {
   })
 
   it.each([{ ca: 'ca.pem', serverName: 'shop.test' }, { ca: 'ca.pem', serverName: '192.0.2.1' }, { skipVerify: true }])(
-    'passes with %j',
+    'passes with the TLS settings %j',
     async tls => expect(await look(tls)).toBeUndefined(),
   )
 
@@ -56,13 +56,15 @@ describe.skipIf(lacks('/usr/bin/openssl'))('an https check', () => {
     [{ ca: 'missing.pem' }, /cannot read tls\.ca \/.*missing\.pem: there is no such file/],
     [{ ca: '.' }, /not a file/],
     [{ ca: 'ca.key' }, /holds no certificate/],
-  ])('says what is wrong with %j', async (tls, problem) => expect(await look(tls)).toMatch(problem))
+  ])('explains the verification failure with the TLS settings %j', async (tls, problem) =>
+    expect(await look(tls)).toMatch(problem),
+  )
 
-  it('says that a plain server does not speak TLS', async () => {
+  it('suggests an http:// URL when the server does not speak TLS', async () => {
     expect(await look(undefined, await listen(createPlainServer()))).toContain('use an http:// URL')
   })
 
-  it('is the only kind of promise that takes tls', () => {
+  it('accepts tls settings in a host promise only with an https URL', () => {
     const parse = (http: string): boolean => promisesSchema.safeParse({ up: { http, tls: { ca: 'ca.pem' } } }).success
     expect([parse(url), parse('http://127.0.0.1/')]).toEqual([true, false])
   })

@@ -31,16 +31,16 @@ describe('an http check', () => {
     return `http://127.0.0.1:${port}/healthz`
   }
 
-  it.each([200, 204, 302])('passes on %i', async status => {
+  it.each([200, 204, 302])('passes on status %i', async status => {
     expect(await look({ http: await answering(status) })).toBeUndefined()
   })
 
-  it.each([404, 500, 503])('says that the answer was %i', async status => {
+  it.each([404, 500, 503])('fails on status %i and reports it', async status => {
     const url = await answering(status)
     expect(await look({ http: url })).toBe(`${url} answered ${status}`)
   })
 
-  it('passes on an answer that never ends, having read enough of it', async () => {
+  it('passes on an endless response body without reading all of it', async () => {
     const port = await listen(
       createServer((_, response) => {
         const timer = setInterval(() => response.write('x'.repeat(10_000)), 1)
@@ -50,21 +50,21 @@ describe('an http check', () => {
     expect(await look({ http: `http://127.0.0.1:${port}/` })).toBeUndefined()
   })
 
-  it('says that nothing listens', async () => {
+  it('reports a refused connection', async () => {
     const url = `http://127.0.0.1:${await freePort()}/`
     expect(await look({ http: url })).toBe(`${url}: connection refused (ECONNREFUSED)`)
   })
 
   it.each([
-    ['no answer came', () => undefined],
-    ['the answer stopped in its middle', (response: import('node:http').ServerResponse) => response.write('half')],
-  ])('says that %s in time', async (_, answer) => {
+    ['the server never responds', () => undefined],
+    ['the response body stalls', (response: import('node:http').ServerResponse) => response.write('half')],
+  ])('times out when %s', async (_, answer) => {
     const port = await listen(createServer((_request, response) => void answer(response)))
     const url = `http://127.0.0.1:${port}/`
     expect(await look({ http: url, timeout: '100ms' })).toBe(`${url} did not answer within 100 ms`)
   })
 
-  it('says that the answer broke off', async () => {
+  it('reports an aborted response', async () => {
     const port = await listen(
       createServer((_, response) => {
         response.writeHead(200, { 'content-length': 100 })
@@ -74,7 +74,7 @@ describe('an http check', () => {
     expect(await look({ http: `http://127.0.0.1:${port}/` })).toContain('aborted its response')
   })
 
-  it('fails on what does not speak HTTP', async () => {
+  it('fails on a non-HTTP response', async () => {
     const port = await listen(createTcpServer(socket => socket.resume().end('SSH-2.0-OpenSSH\r\n')))
     expect(await look({ http: `http://127.0.0.1:${port}/` })).toContain('HPE_')
   })
@@ -98,16 +98,16 @@ describe('a tcp check', () => {
     await over
   })
 
-  it('says that nothing listens', async () => {
+  it('reports a refused connection', async () => {
     const port = await freePort()
     expect(await look({ tcp: `127.0.0.1:${port}` })).toBe(`127.0.0.1:${port}: connection refused (ECONNREFUSED)`)
   })
 
-  it('takes an IPv6 host in brackets', async () => {
+  it('accepts an IPv6 host in brackets', async () => {
     expect(await look({ tcp: `[::1]:${await freePort()}` })).toMatch(/^\[::1\]:\d+: /)
   })
 
-  it('is over when it is cancelled', async () => {
+  it('fails when cancelled', async () => {
     const abort = new AbortController()
     abort.abort()
     const port = await listen(createTcpServer(socket => socket.resume().on('error', () => undefined)))
@@ -117,17 +117,17 @@ describe('a tcp check', () => {
 })
 
 describe('an exec check', () => {
-  it('passes on exit 0, in the environment of its layer', async () => {
+  it("runs with the layer's environment and passes on exit 0", async () => {
     expect(await look({ exec: 'test "$WORD" = hello' })).toBeUndefined()
   })
 
-  it('says with what it exited, and its last line', async () => {
+  it('reports the exit code and the last line of output', async () => {
     expect(await look({ exec: 'echo queue is 900 long; exit 2' })).toBe(
       'echo queue is 900 long; exit 2: exit 2: queue is 900 long',
     )
   })
 
-  it('says that it took too long', async () => {
+  it('times out a slow command', async () => {
     expect(await look({ exec: 'sleep 600', timeout: '50ms' })).toBe('sleep 600: timed out after 0.05 s')
   })
 })

@@ -23,12 +23,12 @@ function simulate(check: Check, works: (at: number) => boolean, probeMs = 0): Ou
   return outcome
 }
 
-test('finds a program soon after it has come up, and then keeps the interval', () => {
+test('probes rapidly at startup until the first success, then at the configured interval', () => {
   expect(simulate(CHECK, at => at >= 250).probes.slice(0, 6)).toEqual([0, 100, 200, 300, 10_300, 20_300])
   expect(simulate(CHECK, at => at >= 12_000).reached.passing).toBeLessThanOrEqual(13_500)
 })
 
-test('reaches the failure threshold when the regular probes alone would', () => {
+test('does not count extra startup probes toward the failure threshold', () => {
   const settings = fc.record({
     interval: fc.integer({ min: 1, max: 60_000 }),
     failures: fc.integer({ min: 1, max: 5 }),
@@ -41,19 +41,19 @@ test('reaches the failure threshold when the regular probes alone would', () => 
   )
 })
 
-test('counts further successes at the interval', () => {
+test('waits the full interval between successes when several are required', () => {
   expect(simulate({ ...CHECK, successes: 3 }, at => at >= 250).reached).toEqual({ passing: 20_300 })
 })
 
-test('makes no early probe once the check has passed or is failing', () => {
+test('stops the extra startup probes once the check is passing or failing', () => {
   expect(simulate(CHECK, at => at === 0).probes.slice(0, 3)).toEqual([0, 10_000, 20_000])
   expect(simulate({ ...CHECK, failures: 1 }, () => false).probes.slice(0, 3)).toEqual([0, 10_000, 20_000])
 })
 
-test('makes few early probes, however long the interval', () => {
+test('bounds the number of startup probes when the interval is long', () => {
   expect(simulate({ ...CHECK, interval: 3_600_000 }, () => false).probes.length).toBeLessThan(100)
 })
 
-test('makes no early probe for a check that keeps its interval', () => {
+test('sends no extra startup probes when keepsInterval is set', () => {
   expect(simulate({ ...CHECK, keepsInterval: true }, () => false).probes.slice(0, 2)).toEqual([0, 10_000])
 })

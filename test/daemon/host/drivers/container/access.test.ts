@@ -21,7 +21,7 @@ const as = (uid: number, engine = DOCKER) => accessFor(engine, { uid, gid: uid }
 
 afterEach(() => vi.restoreAllMocks())
 
-it("counts a container's ids through all ranges of the remapped account", () => {
+it('maps container ids across all subordinate id ranges of the userns-remap account', () => {
   const ranges = remappedRanges('bob:5000:10\nann:1000:1\n# note\nann:100000:65535\n', 1000)
   expect([0, 1, 65_535, 65_536].map(id => hostId(ranges, id))).toEqual([1000, 100_000, 165_534, undefined])
   expect(hostId(remappedRanges('ann:100000:65535\nann:1000:1\n', 1000), 1)).toBe(100_000)
@@ -35,7 +35,7 @@ it('refuses a user other than root under a rootless podman before 4.3', () => {
   expect(as(7, podman('4.10.0')).flags).toEqual(['--userns=keep-id:uid=7,gid=7'])
 })
 
-describe.skipIf(lacks('root'))("an app's data", () => {
+describe.skipIf(lacks('root'))('app data ownership', () => {
   let dir: string
   let data: AppData
   beforeEach(async () => {
@@ -46,7 +46,7 @@ describe.skipIf(lacks('root'))("an app's data", () => {
 
   const ownersOf = (...paths: string[]) => Promise.all(paths.map(async path => (await lstat(join(dir, path))).uid))
 
-  it('returns to a user after root has written to it, without what its links lead to', async () => {
+  it("chowns root's files back to the container user without following links", async () => {
     await data.takeOver(as(7))
     await data.takeOver(as(0))
     await writeFiles(dir, { 'data/db/file': '', 'data/setuid': '', 'host/file': '', 'host/linked': '' })
@@ -60,7 +60,7 @@ describe.skipIf(lacks('root'))("an app's data", () => {
     expect((await lstat(join(dir, 'data/setuid'))).mode & 0o7777).toBe(0o755)
   })
 
-  it('is left alone while its user stays the same, and by root', async () => {
+  it('keeps ownership when the container user is unchanged or root', async () => {
     await data.takeOver(as(7))
     await writeFile(join(dir, 'data/operator'), '')
     await data.share(as(7))
@@ -69,7 +69,7 @@ describe.skipIf(lacks('root'))("an app's data", () => {
     expect(await ownersOf('data', 'data/operator')).toEqual([7, 0])
   })
 
-  it('keeps its owner for a one-off container, whose files go to the user of the next start', async () => {
+  it('keeps the owner during a one-off container, and chowns its files at the next start', async () => {
     await data.takeOver(as(7))
     await data.share(as(8))
     await writeFile(join(dir, 'data/migrated'), '')
@@ -78,14 +78,14 @@ describe.skipIf(lacks('root'))("an app's data", () => {
     expect(await ownersOf('data/migrated')).toEqual([7])
   })
 
-  it("moves into the remapped ids, where a root image's service user keeps its files", async () => {
+  it("shifts each file's owner into the userns-remap range only once", async () => {
     await writeFiles(dir, { 'data/root': '', 'data/service': '' })
     await chown(join(dir, 'data/service'), 999, 999)
     for (const _ of ['first', 'second']) await data.takeOver(as(0, REMAPPED))
     expect(await ownersOf('data', 'data/root', 'data/service')).toEqual([100_000, 100_000, 100_999])
   })
 
-  it('is opened to all under userns-remap by a daemon that is not root, but only inside a closed directory', async () => {
+  it('a non-root daemon with userns-remap makes data world-writable only under a 0700 parent', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(1000)
     await chmod(dir, 0o755)
     await expect(data.takeOver(as(7, REMAPPED))).rejects.toThrow(`chmod 700 ${dir}`)

@@ -52,7 +52,7 @@ function instanceOf(written: object, secrets: Record<string, string> = {}): Prog
   return { image, slot, run, fromRelease: true, env: { FLEET_DATA: data, ...run.env, ...secrets } }
 }
 
-describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
+describe.skipIf(lacks('root', ...PODMAN_NEEDS))('container runtime with podman', () => {
   let close: () => Promise<void>
   beforeAll(async () => {
     close = await privatePodman({ hasNetwork: false })
@@ -82,7 +82,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
     ['the directory above a volume', 'app', 'db:/db', 'volumes'],
     ['a file that is mounted', 'app', './volumes/db/file:/db/file', 'volumes/db/file'],
     ['a volume that a root container has opened to all', '0', 'db:/db', 'volumes/db'],
-  ])('mounts what it has checked, although a link then replaces %s', async (_what, user, volume, replaced) => {
+  ])('mounts the validated directory even if a symlink then replaces %s', async (_what, user, volume, replaced) => {
     await writeFiles(data, { 'volumes/db/file': "the app's" })
     await writeFiles(join(dir, 'outside'), { 'volumes/db/file': "the host's" })
     if (user === '0') await chmod(join(data, 'volumes'), 0o777)
@@ -92,10 +92,10 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
     expect(await run(command[0]!, ...command.slice(1))).toBe("the app's")
   })
 
-  it('keeps a disk that is mounted in a volume, and leaves no mount of its own after the stop', async () => {
+  it('preserves a mount nested in a volume, and removes its own mounts on stop', async () => {
     const disk = join(data, 'volumes/db/wal')
     await mkdir(disk, { recursive: true })
-    // As under systemd, where an unmount reaches every copy of a mount.
+    // Use shared propagation, as systemd does, so that an unmount affects every copy of a mount.
     await run('mount', '--bind', '--make-shared', data, data)
     try {
       await run('mount', '-t', 'tmpfs', 'tmpfs', disk)
@@ -118,7 +118,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
     await expect(runtime.activate(instanceOf({ user: 'www-data' }))).rejects.toThrow(/image has no user "www-data"/)
   })
 
-  it("passes values exactly, and keeps the daemon's environment out", async () => {
+  it("passes env values unchanged and does not leak the daemon's environment", async () => {
     vi.stubEnv('http_proxy', 'http://ann:pw@127.0.0.1:1')
     const env = { CONTAINERS_CONF: '/none', NOTE: 'a\nb' }
     const secrets = { DB_URL: ' "a" #$b \\n ', TLS_KEY: 'one\r\ntwo\n' }
@@ -150,7 +150,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
     expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
-  it('loads a pruned image again, and unloads only its own name', async () => {
+  it('reloads a pruned image, and removes only its own tag on unload', async () => {
     const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
     const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
     await mine.load(image, slot, signal)
@@ -172,7 +172,7 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
   })
 })
 
-/** Answers as Docker's client is documented to. Its engine is not needed. */
+/** A fake docker CLI that follows the documented behaviour and needs no engine. */
 const FAKE_DOCKER = `#!/bin/sh
 PATH=/usr/bin:/bin; cd "$(dirname "$0")"; echo "$*" >> calls
 case $1 in
@@ -184,7 +184,7 @@ case $1 in
   rm) rm running ;;
 esac`
 
-describe('under a fake docker', () => {
+describe('container runtime with a fake docker', () => {
   const inBin = (name: string): string => join(dir, 'bin', name)
   const commandOf = async (instance: ProgramInstance, runtime = runtimeOf()) =>
     (await runtime.invocation(instance)).command
@@ -201,7 +201,7 @@ describe('under a fake docker', () => {
     vi.stubEnv('PATH', join(dir, 'bin'))
   })
 
-  it('refuses an engine that is too old, and names the oldest that works', async () => {
+  it('rejects an outdated engine and reports the minimum version', async () => {
     await describeEngine({ ServerVersion: '19.03.15' })
     const podman = (Version: string): Promise<void> => {
       const info = JSON.stringify({ version: { Version }, host: {} })
@@ -217,12 +217,12 @@ describe('under a fake docker', () => {
     }
   })
 
-  it('takes Docker for down when its client succeeds without a server', async () => {
+  it('treats Docker as down when its client succeeds without a server', async () => {
     await describeEngine({ ServerVersion: '' })
     await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(/the docker daemon does not answer/)
   })
 
-  it('says which limit the engine cannot enforce, and applies the other', async () => {
+  it('reports a resource limit that the engine cannot enforce, and applies the other', async () => {
     await describeEngine({ MemoryLimit: false })
     const instance = instanceOf({ resources: { memory: '64M', cpus: 16 } })
     expect(await runtimeOf().limitProblem(instance.run)).toBe(
@@ -239,7 +239,7 @@ describe('under a fake docker', () => {
     await expect(commandOf(instanceOf({ user: '70000:8' }), runtime)).rejects.toThrow(/no ids for user 70000:8/)
   })
 
-  it('says why the host has no working engine', async () => {
+  it('explains why no container engine is usable', async () => {
     await writeFile(inBin('down'), '')
     await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(
       /no working container engine \(podman is not installed; .*Cannot connect.*\); install podman or docker/,
@@ -247,7 +247,7 @@ describe('under a fake docker', () => {
     await runtimeOf().stopped()
   })
 
-  it("loads the host's platform under our name, and refuses an image without it", async () => {
+  it("loads the host's platform under a fleetd tag, and rejects an image without that platform", async () => {
     await runtimeOf().load(image, slot, signal)
     const member = (name: string): Promise<string> => run('/bin/tar', '-xOf', inBin('loaded.tar'), name)
     const [saved] = JSON.parse(await member('manifest.json'))
@@ -272,7 +272,7 @@ describe('under a fake docker', () => {
     expect(command.slice(-2)).toEqual([expect.stringMatching(/^localhost\//), '--privileged'])
   })
 
-  it('keeps variables away from the client, and secrets out of its arguments', async () => {
+  it("keeps app variables out of the docker client's environment, and secrets out of its argv", async () => {
     const env = { LD_PRELOAD: 'a\nb', DOCKER_HOST: 'x', PATH: '/opt' }
     const invocation = await runtimeOf().invocation(instanceOf({ env }, { DB: 's3cret', TLS_KEY: 's3cret\n' }))
     expect(invocation.env).toEqual({ TLS_KEY: 's3cret\n' })
@@ -284,7 +284,7 @@ describe('under a fake docker', () => {
     await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
   })
 
-  it("mounts a host path only for the host's own layers, or where releases may be root", async () => {
+  it('allows host path mounts only for locally configured layers or if releaseUsers has root', async () => {
     await mkdir(`${data}-other`)
     const instance = instanceOf({ volumes: [`${data}-other:/host:ro`] })
     await expect(runtimeOf().verify(instance)).rejects.toThrow(/add root to releaseUsers/)
@@ -297,7 +297,7 @@ describe('under a fake docker', () => {
     await expect(runtimeOf().verify(missing)).rejects.toThrow(/there is no .*none to mount/)
   })
 
-  it('refuses a volume that leaves FLEET_DATA through a link or the value of a variable', async () => {
+  it('rejects a volume that escapes FLEET_DATA through a symlink or a variable', async () => {
     await mkdir(data)
     for (const name of ['link', 'volumes']) await symlink(dir, join(data, name))
     for (const volume of ['./link:/x', './link/new:/x', `${data}/link:/x`, 'db:/x'])
@@ -314,7 +314,7 @@ describe('under a fake docker', () => {
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
   })
 
-  it('opens a volume that a root image had to a later user, when the daemon is not root', async () => {
+  it("a non-root daemon makes a root container's volume group-writable for a later user", async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
     await commandOf(instanceOf({ volumes: ['db:/db'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())

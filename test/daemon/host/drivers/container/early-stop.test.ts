@@ -48,10 +48,10 @@ test.each([
   ['does not exist yet', 'echo "Error: no container with name or ID shop found: no such container" >&2; exit 125'],
   ['cannot be stopped yet', 'echo "Error: shop is in state configured: container state improper" >&2; exit 125'],
   ['has not started yet', 'exit 0'],
-])("a stop lets the engine's client clean up if the container %s", async (_, firstStop) => {
+])("lets the engine's CLI finish its cleanup on stop if the container %s", async (_, firstStop) => {
   expect(await stopWhileStarting(firstStop)).toBe('clean')
 })
 
-test('a stop signals the client if the engine is broken', async () => {
+test("signals the engine's CLI on stop if the engine is broken", async () => {
   expect(await stopWhileStarting('echo "Error: database is corrupt" >&2; exit 125')).toBe('signalled')
 })

@@ -30,7 +30,7 @@ const ENGINES = { podman: () => privatePodman({ hasNetwork: false }), docker: us
 const start = ({ command, env }: Invocation) =>
   spawn(command[0]!, command.slice(1), { env: environmentWith(env), stdio: ['pipe', 'pipe', 'inherit'] })
 
-describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker'] as const)('under %s', engine => {
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker'] as const)('engine %s', engine => {
   let close: () => Promise<void>
   beforeAll(async () => {
     close = await ENGINES[engine]()
@@ -81,7 +81,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     ['65532', 'no /etc/passwd', WITHOUT_ACCOUNTS, '65532:0'],
     ['web', 'a linked /etc/passwd', LINKED, '33:44'],
     ['web:www', 'a linked /etc/group', LINKED, '33:55'],
-  ])('gives FLEET_DATA to the ids that USER %s has with %s', { timeout: 90_000 }, async (User, _with, files, ids) => {
+  ])('gives FLEET_DATA to the uid and gid of USER %s with %s', { timeout: 90_000 }, async (User, _with, files, ids) => {
     const { data, runtime, instanceOf } = await appOf(files, { User })
     const command = 'touch $FLEET_DATA/file && echo $(id -u):$(id -G)'
     expect(await text(start(await runtime.invocation(instanceOf({ command }))).stdout)).toBe(`${ids}\n`)
@@ -89,7 +89,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     expect(`${uid}:${gid}`).toBe(ids.split(' ')[0])
   })
 
-  it('refuses a name in an image without /etc/passwd', { timeout: 90_000 }, async () => {
+  it('rejects a user name when the image has no /etc/passwd', { timeout: 90_000 }, async () => {
     const { runtime, instanceOf } = await appOf(WITHOUT_ACCOUNTS, { User: 'app' })
     await expect(runtime.activate(instanceOf({}))).rejects.toThrow(/image has no user "app"/)
   })

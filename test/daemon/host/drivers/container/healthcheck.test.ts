@@ -8,17 +8,17 @@ const checksOf = (healthcheck: settings.Healthcheck | undefined, shell = ['/bin/
   imageChecks({ healthcheck, shell }, ['exec'])
 
 describe("an image's HEALTHCHECK", () => {
-  it("runs CMD as it is, and CMD-SHELL in the image's shell", () => {
+  it("runs CMD directly and CMD-SHELL in the image's shell", () => {
     expect(checksOf({ Test: ['CMD', '/check', 'a b'] })[0]!.argv).toEqual(['exec', '/check', 'a b'])
     expect(checksOf({ Test: ['CMD-SHELL', 'a | b'] }, ['bash', '-c'])[0]!.argv).toEqual(['exec', 'bash', '-c', 'a | b'])
   })
 
   it.each([undefined, {}, { Test: [] }, { Test: ['NONE'] }, { Test: ['CMD'] }, { Test: ['HTTP', '/'] }])(
-    'is no check as %j',
+    'creates no check for %j',
     healthcheck => expect(checksOf(healthcheck)).toEqual([]),
   )
 
-  it("has Docker's defaults, and keeps its times within bounds", () => {
+  it("applies Docker's defaults and clamps durations", () => {
     const Test = ['CMD', 'true']
     expect(checksOf({ Test, Interval: 0, Retries: 0 })).toMatchObject([{ interval: 30e3, timeout: 30e3, failures: 3 }])
     expect(checksOf({ Test, Timeout: 5 * SECOND_NS, Retries: 7 })).toMatchObject([{ timeout: 5000, failures: 7 }])
@@ -38,20 +38,20 @@ describe("an image's HEALTHCHECK", () => {
     return reached
   }
 
-  it('passes within a second of a working container, although its interval is 30 s', () => {
+  it('passes within a second of the container becoming ready, despite a 30 s interval', () => {
     expect(verdicts({}, second => second >= 34.5)).toEqual({ passing: 35 })
   })
 
-  it('fails no sooner than in Docker, which tries last after the start period and all retries', () => {
+  it('fails only after the start period and all retries, as Docker does', () => {
     expect(verdicts({}, () => false)).toEqual({ failing: 92 })
     expect(verdicts({ StartPeriod: 60 * SECOND_NS }, () => false)).toEqual({ failing: 152 })
   })
 
-  it('ends the start period with the first success, and then keeps its interval', () => {
+  it('ends the start period at the first success and then uses the normal interval', () => {
     expect(verdicts({ StartPeriod: 500 * SECOND_NS }, second => second < 10)).toEqual({ passing: 0, failing: 90 })
   })
 
-  it('keeps its start interval', () => {
+  it('honours StartInterval', () => {
     expect(verdicts({ StartInterval: 10 * SECOND_NS }, second => second > 1)).toEqual({ passing: 10 })
   })
 })

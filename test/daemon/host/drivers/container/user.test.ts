@@ -19,7 +19,7 @@ it.each([
   ['4321:staff', 4321, 50],
   [':staff', 0, 50],
   ['1000680000:2147483647', 1_000_680_000, 2_147_483_647],
-])('reads USER "%s" as %i:%i', async (user, uid, gid) => {
+])('resolves USER "%s" to %i:%i', async (user, uid, gid) => {
   expect(await resolveUser(user, async path => FILES[path])).toEqual({ uid, gid })
 })
 
@@ -32,6 +32,6 @@ it.each([
   await expect(resolveUser(user, async path => FILES[path])).rejects.toThrow(message)
 })
 
-it.each(['', 'root', '0', '7:8'])('reads no file of the image for USER "%s"', async user => {
+it.each(['', 'root', '0', '7:8'])('resolves USER "%s" without reading files from the image', async user => {
   await resolveUser(user, () => Promise.reject(new Error('a file was read')))
 })

@@ -40,19 +40,19 @@ describe("a program's log", () => {
     await eventually('the writer to end', async () => (await writers()).length === 0 && textOf(path).endsWith(text))
   }
 
-  it('continues across runs, each of which starts on a new line', async () => {
+  it('appends to the log across restarts, starting each run on a new line', async () => {
     for (const text of ['one\n', 'killed in the mid', 'three\n']) await run(text)
     expect(textOf(path)).toBe('one\nkilled in the mid\nthree\n')
   })
 
-  it('rotates a file that an old release left over the limit', async () => {
+  it('rotates an oversized log left by an old release', async () => {
     appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, '\n'))
     await run('new\n')
     expect(textOf(path)).toBe('new\n')
     expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 1)
   })
 
-  it('loses nothing while its writer is replaced', async () => {
+  it('loses no output while the log writer is replaced', async () => {
     const descriptor = await log.open()
     writeSync(descriptor, 'one\n')
     await untilLogged('one\n')
@@ -63,7 +63,7 @@ describe("a program's log", () => {
     closeSync(descriptor)
   })
 
-  it('keeps its one writer across a restart of the daemon', async () => {
+  it('keeps a single log writer across a daemon restart', async () => {
     const descriptor = await log.open()
     await log.release()
     writeSync(descriptor, 'one\n')
@@ -77,7 +77,7 @@ describe("a program's log", () => {
     closeSync(descriptor)
   })
 
-  it('is created again after it was deleted', async () => {
+  it('recreates a deleted log file', async () => {
     const descriptor = await log.open()
     writeSync(descriptor, 'old\n')
     await untilLogged('old\n')
@@ -86,7 +86,7 @@ describe("a program's log", () => {
     closeSync(descriptor)
   })
 
-  it('is rotated for an adopted program that writes to the file itself', async () => {
+  it('rotates the log of an adopted program that writes to the file directly', async () => {
     await run('from a run with a pipe\n')
     const file = openSync(path, 'a')
     const program = spawn('sleep', ['600'], { cwd: place.directory, stdio: ['ignore', file, file] })
@@ -96,7 +96,7 @@ describe("a program's log", () => {
     await eventually('the rotation', () => statSync(`${path}.1`).size > MAX_LOG_BYTES && statSync(path).size === 0)
   })
 
-  it('shows readers whole lines in order, and an exact count of the rest, while it rotates', async () => {
+  it('returns whole lines in order during rotation, with an exact count of missed lines', async () => {
     const descriptor = await log.open()
     const script = 'BEGIN { for (i = 1; i <= 20000; i++) printf "%-4999d\\n", i }'
     const program = spawn('awk', [script], { stdio: ['ignore', descriptor, 'ignore'] })
@@ -115,7 +115,7 @@ describe("a program's log", () => {
     expect(readFileSync(`${path}.1`).length).toBeLessThanOrEqual(MAX_LOG_BYTES)
   })
 
-  it('leaves no piece of a secret in its tail, wherever that begins', async () => {
+  it('redacts a secret wherever the start of the log tail cuts it', async () => {
     appendFileSync(path, 'token=QWERTY\nZXCVB end\n')
     for (let bytes = 5; bytes < 30; bytes++)
       expect(await log.tail(bytes, text => text.replaceAll('QWERTY\nZXCVB', '***'))).toMatch(/^[^A-Z]* end\n$/)

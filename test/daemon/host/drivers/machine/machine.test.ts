@@ -18,7 +18,7 @@ import { kernelOf, PretendDisk, rootOf } from '../../../../support/pretend-disk.
 import { eventually } from '../../../../support/wait.ts'
 import { hostIn, image, type Lab, lab, never, node, parse, quiet } from '../support.ts'
 
-// The driver with systemd-boot's entries on a pretended disk. Most cases are faults that other updaters have had.
+// Tests the driver with systemd-boot entries on a fake disk. Most cases are bugs that other updaters have had.
 
 const kernel = vi.hoisted(() => ({ cmdline: '', boot: 0, hasCommitted: false }))
 vi.mock('node:fs/promises', async original => {
@@ -121,7 +121,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('a trial has a timer, a reboot on panic and no blessing, and the commit removes them', async () => {
+test('a trial boot sets a timer, panic=1 and masks bless-boot until it is committed', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -133,27 +133,27 @@ test('a trial has a timer, a reboot on panic and no blessing, and the commit rem
   expect(kernel.cmdline).toMatch(/ ro quiet$/)
 })
 
-test('a fallback is reported as a failure, with the system that has booted', async () => {
+test('reports a failed trial and the booted image after a fallback', async () => {
   await install('v1')
   await panicWith('v2')
   expect(driver.current().digest).toBe(image('v1'))
   expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
 })
 
-test('a failed trial does not count against the next image, even if nothing has cleared it', async () => {
+test("an uncleared failed trial does not affect the next image's trial", async () => {
   await panicWith('v1')
   await tryOut('v2')
   expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
 })
 
-test('a reboot after the commit starts no rollback', async () => {
+test('does not roll back on a reboot after the commit', async () => {
   await tryOut('v1')
   await driver.system!.trial!.commit()
   expect(await boot()).toBe('v1')
   expect(driver.system!.report()).toEqual({ token, state: 'committed' })
 })
 
-test('power cuts never use up the tries of the good system', async () => {
+test('keeps booting the known-good system after repeated power cuts', async () => {
   await install('v1')
   await stage('v2')
   await flip('v2')
@@ -162,7 +162,7 @@ test('power cuts never use up the tries of the good system', async () => {
   expect(boots).toEqual(['v2', 'v1', 'v1', 'v1', 'v1'])
 })
 
-test('an update from the fallback overwrites the system that was left, and not the one that works', async () => {
+test('an update after a fallback overwrites the abandoned slot, not the running one', async () => {
   await install('v1')
   await install('v2')
   expect(await boot({ chosen: 'fleetd-b' })).toBe('v1')
@@ -171,7 +171,7 @@ test('an update from the fallback overwrites the system that was left, and not t
   expect(driver.current().digest).toBe(image('v1'))
 })
 
-test('nothing is written during a trial, even if its record is lost', async () => {
+test('refuses to stage an image during a trial boot, even if the state file is lost', async () => {
   await tryOut('v1')
   await expect(stage('v2')).rejects.toThrow('the other slot is the only good one')
   rmSync(join(place.directory, 'layer/machine.json'))
@@ -180,7 +180,7 @@ test('nothing is written during a trial, even if its record is lost', async () =
   expect(disk.systemIn('a').name).toBe('installed')
 })
 
-test('a system that was chosen by hand stays until the choice is withdrawn', async () => {
+test('refuses to stage an image while loader.conf pins a default entry', async () => {
   await install('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'timeout 0\r\ndefault  fleetd-a.conf\r\n')
   await boot({ chosen: 'fleetd-a' })
@@ -189,21 +189,21 @@ test('a system that was chosen by hand stays until the choice is withdrawn', asy
   await install('v1')
 })
 
-test('a default entry that is set after staging keeps the trial from being armed', async () => {
+test('refuses to start a trial if a default boot entry was set after staging', async () => {
   await stage('v1')
   writeFileSync(join(disk.esp, 'loader/loader.conf'), 'default fleetd-*\n')
   await expect(flip('v1')).rejects.toThrow('chooses a default entry')
   expect(readdirSync(disk.entries).filter(file => file.includes('+'))).toEqual([])
 })
 
-test('a full boot partition is found before anything is written', async () => {
+test('detects a full boot partition before writing anything', async () => {
   vi.mocked(statfs).mockResolvedValueOnce({ ...statfsSync(disk.esp), bavail: 1 })
   await expect(stage('v1')).rejects.toMatchObject({ code: 'no-space' })
   expect(driver.holds()).toEqual([])
   expect(await boot()).toBe('installed')
 })
 
-test('every later system keeps the machine id of the first', async () => {
+test('preserves the machine id across system updates', async () => {
   const id = `systemd.machine_id=${`${kernel.boot}`.padStart(32, 'f')}`
   for (const name of NAMES) {
     await install(name)
@@ -211,7 +211,7 @@ test('every later system keeps the machine id of the first', async () => {
   }
 })
 
-test('the installed system can be restored until it is overwritten, and its own entry never boots another', async () => {
+test('can restore the original OS until it is overwritten, then disables its boot entry', async () => {
   await install('v1')
   await install('installed')
   expect(driver.current()).toMatchObject({ digest: undefined, previous: image('v1') })
@@ -221,7 +221,7 @@ test('the installed system can be restored until it is overwritten, and its own 
   await expect(stage('installed')).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('a slot that has changed since it was written is written again', async () => {
+test('rewrites a slot that was modified after it was written', async () => {
   await install('v1')
   await install('v2')
   writeFileSync(disk.path('b'), rootOf({ name: 'edited' }))
@@ -238,7 +238,7 @@ test('a tainted system is reinstalled in the other slot, and a failed reinstall 
   expect(driver.current()).toMatchObject({ slot: 'b', marks: [{ why: 'manual' }] })
 })
 
-test('a machine does not reboot again if its boot loader does not go back', async () => {
+test('avoids a reboot loop when the boot loader ignores a rollback', async () => {
   await tryOut('v1')
   await flip('installed', true)
   writeFileSync(join(disk.entries, 'stuck.conf'), `linux /fleetd/b/vmlinuz\noptions root=${disk.path('b')}\n`)
@@ -246,7 +246,7 @@ test('a machine does not reboot again if its boot loader does not go back', asyn
   await expect(flip('installed', true)).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('the way back survives a root= that the new image answers to as well', async () => {
+test('falls back correctly when the old root= also matches the new image', async () => {
   const link = disk.path('uuid-of-a')
   symlinkSync(disk.path('a'), link)
   writeFileSync(join(disk.entries, 'installed.conf'), `linux /vmlinuz\ndevicetree /board.dtb\noptions root=${link}\n`)
@@ -258,21 +258,21 @@ test('the way back survives a root= that the new image answers to as well', asyn
   expect([await boot({ panics: true }), await boot()]).toEqual(['v1', 'installed'])
 })
 
-test('an entry that a reset has left empty is written again before the other slot is given up', async () => {
+test('rewrites a boot entry emptied by a reset before overwriting the other slot', async () => {
   await install('v1')
   writeFileSync(join(disk.entries, 'fleetd-b.conf'), '')
   await stage('v2')
   expect(await boot()).toBe('v1')
 })
 
-test('a flip that is called off leaves nothing armed', async () => {
+test('boots the old system after a cancelled update', async () => {
   await stage('v1')
   await flip('v1')
   await driver.undrain(never)
   expect(await boot()).toBe('installed')
 })
 
-test('a machine that has booted from neither slot does not start', async () => {
+test('refuses to start when the machine booted from neither slot', async () => {
   mkdirSync(disk.path('other'))
   kernel.cmdline = `root=${disk.path('other')}`
   await expect(restart()).rejects.toThrow('was booted from neither')

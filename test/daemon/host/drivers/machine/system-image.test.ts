@@ -19,7 +19,7 @@ test.each([
   ['rootfs.ext4', 'bzImage', 'initramfs.cpio.gz'],
   ['image.root-x86-64.raw', 'image.vmlinuz', 'image.initrd'],
   ['root.squashfs', 'vmlinuz-6.1.0-30-amd64', 'initrd.img-6.1.0-30-amd64'],
-])('finds %s, %s and %s', (...names) => {
+])('recognizes %s, %s and %s as root file system, kernel and initrd', (...names) => {
   const found = partsOf({ [names[0]]: root, [names[1]]: kernel, [names[2]]: root, 'README.md': root })
   expect([found.root.path, found.kernel.path, found.initrd?.path]).toEqual(names)
 })
@@ -37,12 +37,12 @@ test.each([
   expect(() => partsOf(files)).toThrow(reason)
 })
 
-test('another boot loader takes any kernel that is not known to be foreign', () => {
+test('without EFI, accepts any kernel that is not known to be for another architecture', () => {
   expect(partsOf({ 'root.img': root, zImage: root }, false).kernel.path).toBe('zImage')
   expect(() => partsOf({ 'root.img': root, Image: withAt(0x38, 'ARMd') }, false)).toThrow('is for arm64')
 })
 
-test("a trial runs the system's own init with its arguments, and overrides its panic setting", () => {
+test('a trial boot preserves init and its arguments, and overrides the panic setting', () => {
   const line = trialOptions(wordsOf('root=/dev/sda2 panic=0 init=/lib/init a="b c" -- verbose'), 60).join(' ')
   expect(line).toMatch(/^root=\/dev\/sda2 a="b c" panic=1 \S+ init=\/bin\/sh -- -c "[^"]* & exec \/lib\/init verbose"$/)
 })

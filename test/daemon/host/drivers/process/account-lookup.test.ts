@@ -19,7 +19,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true })
 })
 
-test('keeps an answer for a minute', async () => {
+test('caches an account lookup for a minute', async () => {
   await lookUp('id', '-u', 'shop')
   answer = '1001'
   expect([await lookUp('id', '-u', 'shop'), await lookUp('id', '-g', 'shop')]).toEqual(['1000', '1001'])
@@ -27,7 +27,7 @@ test('keeps an answer for a minute', async () => {
   expect(await lookUp('id', '-u', 'shop')).toBe('1001')
 })
 
-test('asks again as soon as a local account file has changed', async () => {
+test('invalidates the cache when a local account file changes', async () => {
   await lookUp('id', '-u', 'shop')
   answer = undefined
   appendFileSync(join(directory, 'passwd'), 'changed\n')

@@ -10,7 +10,7 @@ import { lab, textOf } from '../support.ts'
 
 const CGROUPS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
 
-/** A plain directory in place of the delegated group. */
+/** A plain directory in place of the delegated cgroup. */
 function delegated(controllers: string): string {
   const { directory, close } = lab()
   onTestFinished(close)
@@ -19,7 +19,7 @@ function delegated(controllers: string): string {
   return directory
 }
 
-test.skipIf(lacks('root'))("writes the limits in the kernel's units, and reads its count of kills", async () => {
+test.skipIf(lacks('root'))("writes cgroup limits in the kernel's units and reads the OOM kill count", async () => {
   const parent = delegated('cpu memory')
   const group = new LimitGroup('app-shop', parent)
   const path = (await group.create({ memory: 1 << 29, cpus: 1.5 }))!
@@ -31,7 +31,7 @@ test.skipIf(lacks('root'))("writes the limits in the kernel's units, and reads i
   }
 })
 
-test.skipIf(lacks('root'))('names a missing controller only if a limit needs it', async () => {
+test.skipIf(lacks('root'))('reports a missing cgroup controller only if a limit needs it', async () => {
   const group = new LimitGroup('app-shop', delegated('cpu'))
   expect(await group.problem({ cpus: 1 })).toBeUndefined()
   expect(await group.problem({ memory: 1 << 29 })).toContain('has no memory controller')
@@ -39,7 +39,7 @@ test.skipIf(lacks('root'))('names a missing controller only if a limit needs it'
 })
 
 test.skipIf(lacks('root', { name: 'a cgroup2 file system', isMet: () => CGROUPS !== undefined }))(
-  "another user's program starts inside its group, and removing that kills it",
+  "starts another user's program inside its cgroup, and kills it when the cgroup is removed",
   async () => {
     const name = `fleetd-test-${process.pid}`
     const [group, cgroup] = [new LimitGroup(name, CGROUPS), join(CGROUPS!, name)]

@@ -12,7 +12,7 @@ afterEach(() => {
     try {
       process.kill(-child.pid!, 'SIGKILL')
     } catch {
-      // It has ended.
+      // It has already exited.
     }
   }
 })
@@ -30,7 +30,7 @@ const isGroupAlive = ({ pid }: ProcessIdentity): boolean =>
     .some(info => info?.group === pid && !info.hasEnded)
 
 describe('a process group', () => {
-  it('is alive while its leader is gone and a member is left, and can still be ended', async () => {
+  it('detects and signals a group whose leader has exited', async () => {
     const [child, identity] = await leader('sleep 600 & sleep 0.05')
     await ended(child)
     expect(isGroupAlive(identity)).toBe(true)
@@ -38,18 +38,18 @@ describe('a process group', () => {
     await eventually('the group to be gone', () => !isGroupAlive(identity))
   })
 
-  it('is not signalled when its number belongs to a later process', async () => {
+  it('does not signal a group whose id was reused by a later process', async () => {
     const [child, identity] = await leader('exec sleep 600')
     const earlier: ProcessIdentity = { pid: identity.pid, startTime: String(Number(identity.startTime) - 1) }
     await signalGroup(earlier, 'SIGKILL')
-    // Were it signalled, it would end of that and not of this.
+    // If SIGKILL had been sent, the child would not exit with SIGINT.
     const end = new Promise(resolve => child.once('exit', (_, signal) => resolve(signal)))
     await signalGroup(identity, 'SIGINT')
     expect(await end).toBe('SIGINT')
     expect(isGroupAlive(identity)).toBe(false)
   })
 
-  it('is found by the environment of its leader, and not by that of other members', async () => {
+  it("finds a group's leader, not its children, by an environment variable", async () => {
     const value = randomUUID()
     const [, identity] = await leader('sleep 600 & wait', { ...process.env, TEST_RUN: value })
     expect(await findByEnvironment('TEST_RUN', value)).toEqual(identity)

@@ -9,7 +9,7 @@ import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never, quiet, runningIn, textOf } from '../support.ts'
 
-/** A server with one worker, which it ends 200 ms after a signal. Both record the signals that they get. */
+/** A server that stops its one worker 200 ms after a signal. Both record the signals that they receive. */
 const SERVER = `
 sub note { open my $file, '>>', $ENV{NOTES}; print $file "@_\\n" }
 my $name = 'main';
@@ -56,13 +56,13 @@ test.each([
   ['runs in a script with a trap', `bash -c 'trap : TERM; perl server.pl; true'`],
   ['runs under a wrapper that passes no signal on', `exec perl -e 'system "perl server.pl; true"'`],
   ['has a helper that ignores the signal', `(trap '' TERM; exec sleep 600) & perl server.pl`],
-])('only the server gets the signal, and has time to finish, if it %s', async (_, line) => {
+])('signals only the server and lets it shut down gracefully when it %s', async (_, line) => {
   await (await start(line)).stop(GRACE_MS)
   expect(noted()).toEqual(['main TERM', 'done'])
   expect(runningIn(place.directory)).toEqual([])
 })
 
-test('a helper in daemon mode gets the signal after the main process has exited', async () => {
+test('signals a daemonized helper after the main process has exited', async () => {
   const program = await start('(setsid perl server.pl &); exec sleep 600')
   await program.stop(GRACE_MS)
   expect(noted()).toEqual(['main TERM', 'done'])
@@ -73,13 +73,13 @@ test('killMode all signals the workers too', async () => {
   expect(noted().sort()).toEqual(['done', 'main QUIT', 'worker QUIT'])
 })
 
-test('a daemon that no longer knows the layer stops the program with its own signal', async () => {
+test("stops a removed layer's program with its recorded stop signal", async () => {
   await (await start('perl server.pl', { signal: 'SIGQUIT', mode: 'main' })).release()
   await open().endLeftover(GRACE_MS)
   expect(noted()).toEqual(['main QUIT', 'done'])
 })
 
-test('an adopted program is stopped with the stopSignal of its settings', async () => {
+test('stops an adopted program with its configured stopSignal', async () => {
   const command = `perl ${place.directory}/server.pl`
   const config = { driver: 'process', command, env: { NOTES: notes }, stopSignal: 'quit' }
   const first = driverOf(place.directory, config)
@@ -94,7 +94,7 @@ test('an adopted program is stopped with the stopSignal of its settings', async 
   expect(noted()).toEqual(['main QUIT', 'done'])
 })
 
-test('the program gets its stop signal although finding its processes takes longer than the stop timeout', async () => {
+test('sends the stop signal even if the process scan outlasts the stop timeout', async () => {
   const graceMs = 1_500
   const program = await start('exec perl server.pl')
   const { scan } = RunProcesses.prototype

@@ -21,7 +21,7 @@ const event: fc.Arbitrary<Event> = fc.oneof(
   fc.integer({ min: 0, max: 60_000 }).map(time => ({ do: 'pass' as const, time })),
 )
 
-/** The host as the machine sees it: at most one process group, which begins, ends and is killed. */
+/** Models the host for the state machine: at most one process group, which can start, exit and be killed. */
 function world(machine: Supervisor, events: readonly Event[]): string[] {
   const wrong: string[] = []
   let now = 0
@@ -119,8 +119,8 @@ function world(machine: Supervisor, events: readonly Event[]): string[] {
   return wrong
 }
 
-describe('the supervisor machine', () => {
-  it('never begins a run beside another or after a stop, and always comes back, whatever happens in whatever order', () => {
+describe('supervisor state machine', () => {
+  it('never overlaps runs or starts after a stop, and always restarts, in any event order', () => {
     fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(createSupervisor(seededRandom(seed)), events)).toEqual([])
@@ -129,7 +129,7 @@ describe('the supervisor machine', () => {
     )
   })
 
-  it('is found out by that test when it believes what is said of an earlier run', () => {
+  it('the property test catches a supervisor that accepts events from an earlier run', () => {
     const gullible = (seed: number): Supervisor => {
       const machine = createSupervisor(seededRandom(seed))
       return {
@@ -146,7 +146,7 @@ describe('the supervisor machine', () => {
     expect(found.failed).toBe(true)
   })
 
-  it('is found out by that test when it loses its wake', () => {
+  it('the property test catches a supervisor that drops its timers', () => {
     const sleepy = (seed: number): Supervisor => {
       const machine = createSupervisor(seededRandom(seed))
       return { view: machine.view, step: (now, input) => machine.step(now, input).filter(e => e.type !== 'wakeAt') }
@@ -160,7 +160,7 @@ describe('the supervisor machine', () => {
     expect(found.failed).toBe(true)
   })
 
-  it('doubles the wait from 200 ms to 30 s with jitter down to its half', () => {
+  it('doubles the restart delay from 200 ms to 30 s, with up to half as jitter', () => {
     fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 1_000 }), (seed, failures) => {
         const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 30))
@@ -171,7 +171,7 @@ describe('the supervisor machine', () => {
     )
   })
 
-  /** The wait after a program has run for each of these lengths in turn. */
+  /** Returns the restart delay after each of these consecutive uptimes. */
   const waits = (ranFor: readonly number[]): number[] => {
     const machine = createSupervisor(seededRandom(1))
     let now = 0
@@ -189,18 +189,18 @@ describe('the supervisor machine', () => {
     })
   }
 
-  it('waits longer after each quick end, and begins anew after a run of 10 s', () => {
+  it('increases the backoff after each early exit and resets it after 10 s of uptime', () => {
     const [first, , third, afterLong] = waits([0, 9_999, 9_999, 10_000])
     expect(first).toBeLessThanOrEqual(200)
     expect(third).toBeGreaterThanOrEqual(400)
     expect(afterLong).toBeLessThanOrEqual(200)
   })
 
-  it('never waits more than 30 s', () => {
+  it('caps the restart delay at 30 s', () => {
     expect(Math.max(...waits(Array(40).fill(0)))).toBeLessThanOrEqual(30_000)
   })
 
-  it('sends SIGKILL when the grace is over and not before', () => {
+  it('sends SIGKILL only when the grace period expires', () => {
     const machine = createSupervisor(seededRandom(1))
     machine.step(millis(0), { type: 'start' })
     machine.step(millis(0), { type: 'spawned', run: 1 })

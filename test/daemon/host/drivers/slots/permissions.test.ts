@@ -48,13 +48,13 @@ describe.skipIf(lacks('root'))("changes to an app's directories", () => {
   })
 
   const changes = {
-    'opening writable paths': (round: number) => openPaths(slot, { writable: ['own'], ignored: [] }, owner(round)),
-    'handing over FLEET_DATA': (round: number) => prepareData(slot, owner(round)),
-    'handing over private files': (round: number) => handOverPrivateFiles(slot, owner(round)),
+    'granting write access': (round: number) => openPaths(slot, { writable: ['own'], ignored: [] }, owner(round)),
+    'chowning FLEET_DATA': (round: number) => prepareData(slot, owner(round)),
+    'chowning private files': (round: number) => handOverPrivateFiles(slot, owner(round)),
     'opening a slot for a hotfix': () => makeWritable(slot),
   }
 
-  it.each(Object.entries(changes))('%s stays inside while a directory turns into a link', async (_, change) => {
+  it.each(Object.entries(changes))('%s changes nothing outside the slot during a symlink race', async (_, change) => {
     const before = stateOutside()
     swapper = spawn(process.execPath, ['-e', SWAPPER], { cwd: join(slot, 'own') })
     await once(swapper.stdout!, 'data')
@@ -63,7 +63,7 @@ describe.skipIf(lacks('root'))("changes to an app's directories", () => {
     expect(stateOutside()).toEqual(before)
   })
 
-  it.each(Object.entries(changes))('%s leaves alone a file that is also linked outside', async (_, change) => {
+  it.each(Object.entries(changes))('%s skips a file that is hard-linked outside the slot', async (_, change) => {
     const before = stateOutside()
     linkSync(join(outside, 'file-0'), join(slot, 'own/hard'))
     await change(0)
@@ -71,7 +71,7 @@ describe.skipIf(lacks('root'))("changes to an app's directories", () => {
     expect(statSync(join(slot, 'own/hard')).uid).toBe(0)
   })
 
-  it('hands over links and names that are not UTF-8 with FLEET_DATA', async () => {
+  it('chowns links and files with non-UTF-8 names in FLEET_DATA', async () => {
     const latin1 = Buffer.from(join(slot, 'caf\u00e9'), 'latin1')
     writeFileSync(latin1, '')
     linkSync(join(slot, 'own/inner/file-0'), join(slot, 'own/hard'))

@@ -34,21 +34,21 @@ async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Dono
   await slots.use(image(name))
 }
 
-test('a program that could write to its slot gets files only from the slot that is discarded', async () => {
+test('reuses files only from the evicted slot when the program can write to its slot', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
   expect(calls).toEqual(['write', 'write', 'move'])
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test('the discarded slot is deleted first if the disk has no room for both', async () => {
+test('deletes the evicted slot first if the disk has no room for both', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, () => Promise.reject(new FleetError('no-space', 'full')))
   expect(calls.slice(2)).toEqual(['move', 'write'])
   expect(slots.current().digest).toBe(image('v3'))
 })
 
-test('a reinstall takes nothing from other slots, and no slot takes anything from a tainted one', async () => {
+test('does not reuse files during a reinstall or from a tainted slot', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await taint()
   await install('v2')
@@ -58,14 +58,14 @@ test('a reinstall takes nothing from other slots, and no slot takes anything fro
   expect(calls.slice(2)).toEqual(['write', 'write', 'write'])
 })
 
-test('a hotfix that starts while files are being linked makes the new slot start again', async () => {
+test('unpacks again without hard links if a hotfix starts during linking', async () => {
   await install('v1', SHARING)
   await install('v2', SHARING, taint)
   expect(calls).toEqual(['write', 'link', 'write'])
   expect(statSync(fileOf('b')).nlink).toBe(1)
 })
 
-test('a slot that root has written to through a shared file is unpacked again, or kept if that fails', async () => {
+test('repairs a slot that was modified through a hard link, and keeps it if the repair fails', async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   const repair = (unpack: (directory: string) => Promise<void>) => slots.repair(image('v1'), unpack, never)
   const failing = () => Promise.reject(new Error('no chunks'))
@@ -79,14 +79,14 @@ test('a slot that root has written to through a shared file is unpacked again, o
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test('the current slot can stop sharing', async () => {
+test("unshare replaces the current slot's hard links with copies", async () => {
   for (const name of ['v1', 'v2']) await install(name, SHARING)
   expect(statSync(fileOf('b')).nlink).toBe(2)
   await slots.unshare()
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('only a slot that was just filled without private files is known to have none', async () => {
+test('assumes that a slot may have private files unless it was just unpacked without any', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

@@ -41,7 +41,7 @@ describe('slots', () => {
       return [name, role, ...(held === undefined ? [] : [held])].join(' ')
     })
 
-  it('hold what was unpacked, read-only to everybody, with its right to run', async () => {
+  it('makes unpacked files read-only and preserves execute bits', async () => {
     const slots = await open()
     const before = statSync('/etc/hostname').mode
     await slots.fill(image('v1'), content('v1'), never)
@@ -52,14 +52,14 @@ describe('slots', () => {
     expect(layout(slots, 'v1')).toEqual(['a kept v1', 'b empty'])
   })
 
-  it('use a slot that holds the image already, without unpacking it', async () => {
+  it('reuses a slot that already holds the image without unpacking again', async () => {
     const slots = await open()
     await slots.fill(image('v1'), content('v1'), never)
     await slots.fill(image('v1'), () => Promise.reject(new Error('unpacked again')), never)
     expect(slots.find(image('v1'))).toBe('a')
   })
 
-  it('take a marked slot for none that holds its image: that is unpacked afresh, and the mark goes with the flip', async () => {
+  it("reinstalls a tainted slot's image into another slot, which starts untainted", async () => {
     const drift = { why: 'drift', reason: 'data (content)', by: '', at: 1 as Millis, due: 0 as Millis } as const
     const slots = await open()
     await install(slots, 'v1')
@@ -74,7 +74,7 @@ describe('slots', () => {
     expect(again.current().since).toBeGreaterThan(0)
   })
 
-  it('go back to a marked slot where no other holds the image, and find the mark still there', async () => {
+  it('rolls back to a tainted slot if no other has the image, and keeps the taint', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await slots.mark(() => [{ why: 'manual', reason: 'x', by: '', at: 1 as Millis, due: 0 as Millis }])
@@ -84,7 +84,7 @@ describe('slots', () => {
     expect(slots.current()).toMatchObject({ slot: 'a', marks: [{ why: 'manual' }] })
   })
 
-  it('fill an empty slot first, then the oldest that is neither current nor previous', async () => {
+  it('fills an empty slot first, then the oldest that is neither current nor previous', async () => {
     const slots = await open(3)
     for (const name of ['v1', 'v2', 'v3', 'v4']) await install(slots, name)
     expect(layout(slots, 'v1', 'v2', 'v3', 'v4')).toEqual(['a kept v1', 'b kept v2', 'c previous v3', 'd current v4'])
@@ -96,7 +96,7 @@ describe('slots', () => {
     expect(layout(slots, 'v3', 'v4', 'v6', 'v7')).toEqual(['a kept v7', 'b kept v6', 'c previous v3', 'd current v4'])
   })
 
-  it('give up the previous one when there is no other', async () => {
+  it('overwrites the previous slot when no other is available', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -105,7 +105,7 @@ describe('slots', () => {
     expect(slots.current().previous).toBeUndefined()
   })
 
-  it('are the same after a restart', async () => {
+  it('restores slot state after a restart', async () => {
     const slots = await open(2)
     for (const name of ['v1', 'v2', 'v3']) await install(slots, name)
     await slots.use(image('v2'))
@@ -117,8 +117,8 @@ describe('slots', () => {
 
   it.each([
     ['unpacking fails', () => Promise.reject(new Error('bad archive'))],
-    ['it is cancelled when all is unpacked', undefined],
-  ])('stay empty, on disk too, when %s', async (_, unpack) => {
+    ['staging is cancelled after unpacking', undefined],
+  ])('leaves the slot empty, in memory and on disk, when %s', async (_, unpack) => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -135,7 +135,7 @@ describe('slots', () => {
     expect(slots.find(image('v3'))).toBe('a')
   })
 
-  it('say on disk that a slot is empty before it is touched', async () => {
+  it('persists a slot as empty before overwriting it', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -151,7 +151,7 @@ describe('slots', () => {
     expect(Object.keys(JSON.parse(seen).slots)).toEqual(['b'])
   })
 
-  it('lose nothing when one is made current while another is filled', async () => {
+  it('keeps both changes when one slot is activated while another is being filled', async () => {
     const slots = await open(2)
     await install(slots, 'v1')
     await install(slots, 'v2')
@@ -166,7 +166,7 @@ describe('slots', () => {
     expect(layout(await open(2), 'v1', 'v2', 'v3')).toEqual(['a current v1', 'b previous v2', 'c kept v3'])
   })
 
-  it('forget the one whose directory is gone, and say which', async () => {
+  it('drops and reports a slot whose directory is missing', async () => {
     await install(await open(), 'v1')
     await unseal(path('a'))
     await rm(path('a'), { recursive: true })
@@ -175,7 +175,7 @@ describe('slots', () => {
     expect(slots.current().digest).toBeUndefined()
   })
 
-  it('are given up at a restart that allows fewer, save for the current and the previous', async () => {
+  it('removes excess slots when keep is lowered, except the current and previous ones', async () => {
     const slots = await open(4)
     for (const name of ['v1', 'v2', 'v3', 'v4', 'v5']) await install(slots, name)
     const fewer = await open(1)
@@ -188,7 +188,7 @@ describe('slots', () => {
     expect(existsSync(path('c'))).toBe(false)
   })
 
-  it('are swept clean of what a crash left behind', async () => {
+  it('removes a partly unpacked slot after a crash', async () => {
     const slots = await open()
     await install(slots, 'v1')
     await mkdir(path('b/half'), { recursive: true })
@@ -200,16 +200,16 @@ describe('slots', () => {
   })
 
   it.each([
-    ['is no JSON', 'slots?'],
-    ['names a slot that is not there', '{"slots":{},"current":"a","previous":null}'],
-    ['leads out of its directory', '{"slots":{"../x":{"image":"","order":1}},"current":null,"previous":null}'],
-    ['holds no digest', '{"slots":{"a":{"image":"xyz","order":1}},"current":null,"previous":null}'],
-  ])('are not made up from a state that %s', async (_, text) => {
+    ['is not JSON', 'slots?'],
+    ['names a missing slot', '{"slots":{},"current":"a","previous":null}'],
+    ['contains a path traversal', '{"slots":{"../x":{"image":"","order":1}},"current":null,"previous":null}'],
+    ['has an invalid digest', '{"slots":{"a":{"image":"xyz","order":1}},"current":null,"previous":null}'],
+  ])('rejects a state file that %s', async (_, text) => {
     await writeFile(join(place.directory, 'slots.json'), text)
     await expect(createSlots(place.directory, () => 1).load()).rejects.toMatchObject({ code: 'corrupt' })
   })
 
-  it('refuse to make an image current that none holds', async () => {
+  it('refuses to activate an image that no slot holds', async () => {
     await expect((await open()).use(image('v9'))).rejects.toMatchObject({ code: 'not-found' })
   })
 })

@@ -41,7 +41,7 @@ const workloadOf = (kind: 'tree' | 'oci', run: object): Workload =>
 const instanceOf = (workload: Workload): Promise<ProgramInstance> =>
   runtimes.instance(workload, { image, slot: join(dir, 'slots/a'), variables: {}, given: {} }, AbortSignal.any([]))
 
-test("fills in a program's secrets, inherited values and defaults, and leaves run.env as it is", async () => {
+test('expands secrets, inherited values and defaults without modifying run.env', async () => {
   vi.stubEnv('PATH', '/usr/bin')
   const envTemplates = {
     PATH: './bin:${PATH}',
@@ -58,22 +58,25 @@ test("fills in a program's secrets, inherited values and defaults, and leaves ru
   expect(JSON.stringify(run)).not.toContain(PASSWORD)
 })
 
-test.each(['DAEMON_TOKEN', 'TZ', 'constructor'])('refuses a program that uses %s, which it lacks', async name => {
-  vi.stubEnv('DAEMON_TOKEN', 'private')
-  vi.stubEnv('TZ', undefined)
-  const workload = workloadOf('tree', { envTemplates: { COPY: `\${${name}}` } })
-  await expect(runtimes.verify(workload)).rejects.toThrow(`it uses \${${name}}, which is not set here`)
-  await expect(instanceOf(workload)).rejects.toThrow('cannot set the variable COPY')
-})
+test.each(['DAEMON_TOKEN', 'TZ', 'constructor'])(
+  'rejects a template that references the unavailable variable %s',
+  async name => {
+    vi.stubEnv('DAEMON_TOKEN', 'private')
+    vi.stubEnv('TZ', undefined)
+    const workload = workloadOf('tree', { envTemplates: { COPY: `\${${name}}` } })
+    await expect(runtimes.verify(workload)).rejects.toThrow(`it uses \${${name}}, which is not set here`)
+    await expect(instanceOf(workload)).rejects.toThrow('cannot set the variable COPY')
+  },
+)
 
-test('refuses a malformed template, and a value that no program could be given', async () => {
+test('rejects a malformed template and an invalid environment value', async () => {
   expect(() => workloadOf('tree', { envTemplates: { A: '${' } })).toThrow('cannot apply')
   const workload = workloadOf('tree', { envTemplates: { A: '$PASSWORD'.repeat(20_000) } })
   await expect(instanceOf(workload)).rejects.toThrow('longer than 128 KiB')
 })
 
 test.skipIf(lacks('root', ...PODMAN_NEEDS))(
-  "a container inherits its image's variables, and a secret in a variable is in no argument",
+  "a container inherits its image's variables, and expanded secrets stay out of its argv",
   async () => {
     onTestFinished(await privatePodman({ hasNetwork: false }))
     await writeFiles(join(dir, 'slots/a'), await busyboxImage({}, { Env: ['PATH=/bin', 'OPTIONS=-Da=b'] }))

@@ -4,7 +4,7 @@ import { DEFAULT_RUN } from '../../../../../daemon/host/drivers/workload.ts'
 
 const [OLD, NEW, VPN] = ['10.0.0.1', '10.0.0.2', '100.64.0.1'] as const
 
-/** A program on a host whose best address is the first. */
+/** Starts a program on a host that prefers the first of these addresses. */
 async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', recorded?: Record<string, string>) {
   const tags: Record<string, string> = { FLEET_TAG_PORT: '80', FLEET_TAG_PORT_TLS: '443' }
   let usable = addresses
@@ -16,7 +16,7 @@ async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', re
     tags,
     given: await follower.begin(run, recorded),
     restart: async () => (await follower.begin(run)).FLEET_ADDRESS,
-    /** The first thing that is asked for while the host has these addresses. */
+    /** Returns the first action that the follower requests while the host has these addresses. */
     async during(seconds: number, next: string[]) {
       usable = next
       for (const end = now + seconds * 1000; now < end; now += 1000) {
@@ -28,7 +28,7 @@ async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', re
   }
 }
 
-test.each([[[]], [[OLD]]])('moves from %j to a new lease once that has lasted', async addresses => {
+test.each([[[]], [[OLD]]])('restarts a program once an address change from %j is stable', async addresses => {
   const program = await started(addresses)
   expect(await program.during(4, [NEW])).toBe('nothing')
   expect(await program.during(4, [NEW])).toBe('restart')
@@ -36,7 +36,7 @@ test.each([[[]], [[OLD]]])('moves from %j to a new lease once that has lasted', 
   expect(await program.during(100, [NEW])).toBe('nothing')
 })
 
-test('ignores variables that the settings do not name', async () => {
+test('ignores changes to variables that the run settings do not reference', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT_TLS')
   program.tags.FLEET_TAG_PORT = '81'
   expect(await program.during(100, [NEW])).toBe('nothing')
@@ -46,7 +46,7 @@ test('never restarts a program to move it to loopback', async () => {
   expect(await (await started([OLD])).during(1000, [])).toBe('nothing')
 })
 
-test('gives a new run the lost address at first, and loopback after a long outage', async () => {
+test('keeps the lost address for restarts during a short outage, then falls back to loopback', async () => {
   const program = await started([OLD])
   await program.during(20, [])
   expect(await program.restart()).toBe(OLD)
@@ -63,19 +63,19 @@ test('moves to a second interface when the link stays down, but not while it fla
   expect(await program.during(35, [VPN])).toBe('restart')
 })
 
-test('needs a permit while the old address works, and none once it is gone', async () => {
+test('requires a permit for an address change only while the old address still works', async () => {
   const program = await started([OLD])
   expect(await program.during(100, [NEW, OLD])).toBe('permit')
   expect(await program.during(10, [NEW])).toBe('restart')
 })
 
-test('judges an adopted program by the address that it was started with', async () => {
+test('restarts an adopted program whose original address is gone', async () => {
   const program = await started([NEW], undefined, { FLEET_ADDRESS: OLD })
   expect(program.given).toEqual({ FLEET_ADDRESS: OLD })
   expect(await program.during(35, [NEW])).toBe('restart')
 })
 
-test('needs a permit for a changed tag, and keeps running without a removed one', async () => {
+test('requests a restart permit when a referenced tag changes, but not when it is removed', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT')
   delete program.tags.FLEET_TAG_PORT
   expect(await program.during(100, [OLD])).toBe('nothing')

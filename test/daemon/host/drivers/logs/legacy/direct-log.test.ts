@@ -16,14 +16,14 @@ describe('the log of a program that an old release started', () => {
   })
   afterEach(() => place.close())
 
-  it('is truncated even if it cannot be copied', async () => {
+  it('truncates the log even if it cannot be copied', async () => {
     appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
     mkdirSync(`${path}.1`)
     await indexAndRotate(path, quiet)
     expect(statSync(path).size).toBe(0)
   })
 
-  it('is rotated at its limit while the program goes on writing to the same file', async () => {
+  it('rotates the log at its size limit while the program keeps writing to it', async () => {
     const descriptor = openSync(path, 'a')
     appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES, 'x'))
     writeSync(descriptor, 'the last line before\n')
@@ -35,7 +35,7 @@ describe('the log of a program that an old release started', () => {
     expect(textOf(path)).toBe('the first line after\n')
   })
 
-  it('is indexed as it grows', async () => {
+  it('indexes the log as it grows', async () => {
     appendFileSync(path, '')
     await indexAndRotate(path, quiet)
     const stop = watchDirectLog(path, quiet)
