@@ -9,7 +9,7 @@ let dir: string
 let warnings: string[]
 const log = { warn: (_: unknown, message: string) => warnings.push(message) } as unknown as Logger
 
-/** A `systemd-notify` that runs `script`, found before any other. */
+/** Puts a fake `systemd-notify` that runs `script` first on the PATH. */
 const program = (script: string): void => {
   writeFileSync(join(dir, 'systemd-notify'), `#!/bin/sh\n${script}\n`)
   chmodSync(join(dir, 'systemd-notify'), 0o755)
@@ -26,7 +26,7 @@ afterEach(() => {
   rmSync(dir, { recursive: true, force: true })
 })
 
-it('tells systemd, at the socket that systemd named', async () => {
+it('sends notifications to NOTIFY_SOCKET', async () => {
   program(`echo "$NOTIFY_SOCKET $*" >> ${dir}/told`)
   await notify('READY=1', log)
   await notify('STOPPING=1', log)
@@ -34,7 +34,7 @@ it('tells systemd, at the socket that systemd named', async () => {
   expect(warnings).toEqual([])
 })
 
-it('says when a reload began, as Type=notify-reload wants it', async () => {
+it('sends MONOTONIC_USEC with RELOADING=1, as Type=notify-reload requires', async () => {
   program(`echo "$*" >> ${dir}/told`)
   const before = process.hrtime.bigint() / 1_000n
   await notify('RELOADING=1', log)
@@ -42,14 +42,14 @@ it('says when a reload began, as Type=notify-reload wants it', async () => {
   expect(BigInt(at!) >= before && BigInt(at!) <= process.hrtime.bigint() / 1_000n).toBe(true)
 })
 
-it('asks nobody where no service manager listens', async () => {
+it('does nothing when NOTIFY_SOCKET is unset', async () => {
   program(`echo asked >> ${dir}/told`)
   vi.stubEnv('NOTIFY_SOCKET', undefined)
   await notify('READY=1', log)
   expect(() => readFileSync(join(dir, 'told'))).toThrow(/ENOENT/)
 })
 
-it('says in the log that the program is missing, or failed, and goes on', async () => {
+it('logs a warning and continues when systemd-notify is missing or fails', async () => {
   vi.stubEnv('PATH', dir)
   await notify('READY=1', log)
   expect(warnings).toEqual([expect.stringMatching(/there is no systemd-notify to tell systemd READY=1/)])
@@ -59,7 +59,7 @@ it('says in the log that the program is missing, or failed, and goes on', async 
   expect(warnings[1]).toBe('could not tell systemd READY=1')
 })
 
-it('says that it is ready until systemd has heard, which would end it otherwise', async () => {
+it('retries READY=1 until it is delivered', async () => {
   program(`echo tried >> ${dir}/told; [ $(wc -l < ${dir}/told) -ge 2 ]`)
   await notifyReady(log)
   expect(readFileSync(join(dir, 'told'), 'utf8')).toBe('tried\ntried\n')
