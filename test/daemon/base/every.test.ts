@@ -4,7 +4,7 @@ import { everySeconds } from '../../../daemon/base/every.ts'
 beforeEach(() => void vi.useFakeTimers({ now: 10_400 }))
 afterEach(() => void vi.useRealTimers())
 
-test('calls just after whole seconds, until it is stopped', () => {
+test('runs the callback periodically, aligned to whole seconds, until stopped', () => {
   const calls: number[] = []
   const stop = everySeconds(3, () => calls.push(Date.now()))
   vi.advanceTimersByTime(9_000)
@@ -13,7 +13,7 @@ test('calls just after whole seconds, until it is stopped', () => {
   expect(calls).toEqual([13_001, 16_001, 19_001])
 })
 
-test('can be stopped by its own work', () => {
+test('allows the callback to stop its own timer', () => {
   const work = vi.fn(() => stop())
   const stop = everySeconds(1, work)
   vi.advanceTimersByTime(5_000)

@@ -4,7 +4,7 @@ import { allowHeapGrowth } from '../../../daemon/base/heap-headroom.ts'
 
 vi.mock('node:v8')
 
-test('the heap has room until ten seconds after it was last given some', () => {
+test('allows heap growth for ten seconds after the latest request', () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   allowHeapGrowth()

@@ -1,4 +1,4 @@
-// Logs a few lines and dies without saying goodbye, so that only what was written at once is seen.
+// Logs a few lines and kills itself, so that only synchronous writes appear.
 import { createLog } from '../../../daemon/base/log.ts'
 import { FleetError } from '../../../protocol/index.ts'
 

@@ -8,7 +8,7 @@ const logged = async () => {
   return { log, tap, lines, listener: (line: DaemonLogLine) => void lines.push(line) }
 }
 
-test('who listens gets lines at its own level, of loggers made before and after, until it ends', async () => {
+test('a listener receives lines at its level from all child loggers until it unsubscribes', async () => {
   const { log, tap, lines, listener } = await logged()
   const before = log.child({ layer: 'app' })
   log.info('nobody listens')
@@ -28,7 +28,7 @@ test('who listens gets lines at its own level, of loggers made before and after,
   expect(before.level).toBe('error')
 })
 
-test('two listeners each get their own level', async () => {
+test("filters lines by each listener's own log level", async () => {
   const { log, tap, lines, listener } = await logged()
   const other: DaemonLogLine[] = []
   tap.listen('trace', listener)
@@ -39,7 +39,7 @@ test('two listeners each get their own level', async () => {
   expect(other.map(({ message }) => message)).toEqual(['w'])
 })
 
-test('a listener that logs does not hear itself', async () => {
+test('does not send a listener the lines that it logs itself', async () => {
   const { log, tap, lines, listener } = await logged()
   tap.listen('info', line => {
     listener(line)

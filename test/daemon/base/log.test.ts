@@ -5,14 +5,14 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect, it } from 'vitest'
 
-/** What a process that logs and is then killed has left on stderr and stdout. */
+/** Returns the stderr and stdout of a process that logs and is then killed. */
 async function logged(level: string, format: string): Promise<{ stderr: string; stdout: string }> {
   const child = spawn(process.execPath, ['--import', 'tsx', join(import.meta.dirname, 'log-child.ts'), level, format])
   const [stderr, stdout] = await Promise.all([text(child.stderr), text(child.stdout), once(child, 'exit')])
   return { stderr, stdout }
 }
 
-it('writes an object a line to stderr, and has it out before a crash', async () => {
+it('writes JSON lines to stderr synchronously, so that they survive a crash', async () => {
   const { stderr, stdout } = await logged('info', 'json')
   expect(stdout).toBe('')
   const lines = stderr
@@ -26,7 +26,7 @@ it('writes an object a line to stderr, and has it out before a crash', async () 
   for (const { time } of lines) expect(new Date(time as string).toISOString()).toBe(time)
 })
 
-it('writes lines for people to stderr, without colours where there is no terminal', async () => {
+it('writes pretty logs to stderr, without colours when it is not a terminal', async () => {
   const { stderr, stdout } = await logged('debug', 'pretty')
   expect(stdout).toBe('')
   expect(stderr).toContain('a detail')
@@ -35,7 +35,7 @@ it('writes lines for people to stderr, without colours where there is no termina
   expect(stderr).not.toContain('\u001b')
 })
 
-it.each(['json', 'pretty'])('ends nothing when the file that %s goes to is on a full disk', async format => {
+it.each(['json', 'pretty'])('does not crash when %s logs are written to a full disk', async format => {
   const script = join(import.meta.dirname, 'log-child.ts')
   const full = openSync('/dev/full', 'w')
   const child = spawn(process.execPath, ['--import', 'tsx', script, 'info', format], {
@@ -43,6 +43,6 @@ it.each(['json', 'pretty'])('ends nothing when the file that %s goes to is on a 
   })
   const [code, signal] = await once(child, 'exit')
   closeSync(full)
-  // It ends itself so, behind its last line.
+  // The child sends itself SIGKILL after its last log line.
   expect({ code, signal }).toEqual({ code: null, signal: 'SIGKILL' })
 })

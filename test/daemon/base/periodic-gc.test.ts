@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { startPeriodicGc } from '../../../daemon/base/periodic-gc.ts'
 import { eventually } from '../../support/wait.ts'
 
-test('what the heap holds is known from the last collection on, and SIGUSR2 asks for one', async () => {
+test('runs a garbage collection on SIGUSR2 and records the heap size afterwards', async () => {
   let collected = 0
   const tidy = startPeriodicGc(() => {
     collected += 1
@@ -16,7 +16,7 @@ test('what the heap holds is known from the last collection on, and SIGUSR2 asks
   expect(process.listenerCount('SIGUSR2')).toBe(0)
 })
 
-test('what it does by itself collects garbage', async () => {
+test('the default collector frees unreachable objects', async () => {
   const tidy = startPeriodicGc()
   const garbage = new WeakRef({})
   await new Promise(setImmediate)

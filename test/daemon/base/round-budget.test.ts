@@ -29,11 +29,11 @@ async function roundsOf(durationsMs: number[]) {
   return rounds.filter(steps => steps.length > 0)
 }
 
-test('in a large fleet a long step ends its round of the event loop, and short ones share one', async () => {
+test('in a large fleet, yields to the event loop after a long step but not after short ones', async () => {
   expect(await roundsOf([20, 20, 1, 1, 20, 1])).toEqual([[0], [1], [2, 3, 4], [5]])
 })
 
-test('in a small fleet no step waits', async () => {
+test('never yields to the event loop in a small fleet', async () => {
   fleet.isLarge = false
   expect(await roundsOf([20, 20, 20])).toEqual([[0, 1, 2]])
 })

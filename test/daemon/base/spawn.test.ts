@@ -25,17 +25,17 @@ const launchOf = (command: string[], more: Partial<Launch> = {}): Launch => ({ c
 const start = async (command: string[], more?: Partial<Launch>) => (await prepareSpawn(launchOf(command, more)))(STDIO)
 const outputOf = async (command: string[], more?: Partial<Launch>) => text((await start(command, more)).stdout!)
 
-test('a program inherits no file of an open database', async () => {
+test("a child does not inherit the database's file descriptors", async () => {
   expect(await outputOf(['ls', '/proc/self/fd'])).toBe('0\n1\n2\n3\n')
 })
 
-test('without bash, the files of an open database are replaced with /dev/null', async () => {
+test('without bash, replaces inherited database descriptors with /dev/null', async () => {
   const listing = await text(spawnDirectly(launchOf(['/bin/ls', '-l', '/proc/self/fd']), STDIO).stdout!)
   expect(listing).toMatch(/ \d\d+ -> \/dev\/null/)
   expect(listing).not.toContain(directory)
 })
 
-test('a program gets exactly its variables, and no value is in an argument', async () => {
+test('passes exactly the given environment, without exposing values in argv', async () => {
   const env = {
     ...{ '-u': 'x', 'a.b': '', FLEET_ENV_1: 'own', IFS: ':', UID: '7', BASH_ENV: '/missing', KEY: 'hunter2' },
     TEXT: `two  words\n"quoted" \\c # \${FLEET_ENV_0} $HOME é`,
@@ -51,7 +51,7 @@ test('the name of a program may contain "="', async () => {
   expect(await outputOf(['./a=b', 'hello'], { cwd: directory })).toBe('hello\n')
 })
 
-test('a missing program is named', async () => {
+test('reports the name of a missing program', async () => {
   await expect(start(['no-such-program'])).rejects.toThrow('cannot find no-such-program in PATH')
   await expect(start(['./server'])).rejects.toThrow('cannot find ./server (ENOENT)')
 })
@@ -59,20 +59,20 @@ test('a missing program is named', async () => {
 describe.skipIf(lacks('root', 'setpriv'))('a program that runs as another user', () => {
   const status = (more: Partial<Launch>) => outputOf(['/bin/cat', '/proc/self/status'], { account: NOBODY, ...more })
 
-  test('has no group and no capability of root', async () => {
+  test("drops root's groups and capabilities", async () => {
     const stdout = await status({})
     for (const ids of ['Uid', 'Gid']) expect(stdout).toContain(`${ids}:\t65534\t65534\t65534\t65534\n`)
     for (const set of ['Prm', 'Eff', 'Amb']) expect(stdout).toContain(`Cap${set}:\t0000000000000000\n`)
     expect(stdout).toMatch(/^Groups:\s*$/m)
   })
 
-  test('can be given low ports as its only capability, and kept from gaining more', async () => {
+  test('can grant only CAP_NET_BIND_SERVICE and block new privileges', async () => {
     const stdout = await status({ lowPorts: true, noNewPrivileges: true })
     for (const set of ['Prm', 'Eff', 'Amb']) expect(stdout).toContain(`Cap${set}:\t0000000000000400\n`)
     expect(stdout).toContain('NoNewPrivs:\t1\n')
   })
 
-  test('has its variables only after the change of user', async () => {
+  test('applies the environment only after dropping privileges', async () => {
     const child = await start(['/bin/true'], { account: NOBODY, env: { LD_PRELOAD: '/missing.so' } })
     // The dynamic loader complains once for each program that sees the variable.
     expect((await text(child.stderr!)).match(/missing\.so/g)).toHaveLength(1)

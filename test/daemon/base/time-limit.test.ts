@@ -2,13 +2,13 @@ import { expect, test } from 'vitest'
 import { timeLimit } from '../../../daemon/base/time-limit.ts'
 import { amongCollections } from '../../support/collect.ts'
 
-/** Waits for the end of a signal that nobody but the listener knows of. */
+/** Waits for a signal to abort without keeping a reference to it. */
 const ended = (signal: AbortSignal): Promise<string> =>
   new Promise(resolve => {
     signal.addEventListener('abort', () => resolve((signal.reason as Error).name), { once: true })
   })
 
-test('a time limit holds though garbage is collected before, alone, with another signal and as a part of a further one', async () => {
+test('a timeout signal survives garbage collection, alone or combined with other signals', async () => {
   const [stopping, further] = [new AbortController(), new AbortController()]
   const all = [
     ended(timeLimit(300)),
@@ -18,7 +18,7 @@ test('a time limit holds though garbage is collected before, alone, with another
   expect(await amongCollections(Promise.all(all))).toEqual(['TimeoutError', 'TimeoutError', 'TimeoutError'])
 })
 
-test('another signal ends it first', () => {
+test('aborts before the timeout when the parent signal aborts', () => {
   const stopping = new AbortController()
   const limit = timeLimit(60_000, stopping.signal)
   stopping.abort(new Error('stopped'))

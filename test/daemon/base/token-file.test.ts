@@ -19,11 +19,11 @@ const file = (content: string, mode = 0o600): string => {
 }
 const read = async (path: string): Promise<string> => tokenIn(await readTokenFile(path, 'tests'), 'tests')
 
-test('a token is what the file holds, without the line end', async () => {
+test('reads a token without its trailing newline', async () => {
   expect(await read(file('correct horse\n'))).toBe('correct horse')
 })
 
-test('a file that others can read, one with no token and one that is not there are refused', async () => {
+test('rejects a token file that is group-readable, blank, too long or missing', async () => {
   await expect(read(file('secret', 0o640))).rejects.toThrow('can be read by others (mode 640); run: chmod 600')
   await expect(read(file(' \n'))).rejects.toThrow('should hold a token')
   await expect(read(file('x'.repeat(513)))).rejects.toThrow('should hold a token')
@@ -32,7 +32,7 @@ test('a file that others can read, one with no token and one that is not there a
   await expect(read(dir)).rejects.toThrow()
 })
 
-test('a token that guards a door to other hosts is long, and fit for a header', async () => {
+test('rejects a bearer token that is too short or not valid in an HTTP header', async () => {
   const bearer = async (content: string): Promise<string> =>
     bearerIn(await readTokenFile(file(content), 'tests'), 'tests')
   expect(await bearer(`${'ab12'.repeat(8)}\n`)).toBe('ab12'.repeat(8))

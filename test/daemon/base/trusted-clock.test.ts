@@ -8,7 +8,7 @@ const HOUR = 3_600_000
 const TODAY = 1_800_000_000_000
 const quiet = { warn: () => undefined } as never
 
-/** A host whose wall clock anybody may set, and whose disk outlives its daemon. */
+/** A fake host with a settable wall clock and a disk that survives daemon restarts. */
 function host() {
   const disk = new Map<string, Uint8Array>()
   let wall = TODAY
@@ -33,7 +33,7 @@ function host() {
   }
 }
 
-test('a clock that was set back while the host was off changes nothing: time goes on from the latest that it has shown', async () => {
+test('resumes from the last saved time when the system clock was set back during downtime', async () => {
   const device = host()
   const before = await device.start()
   before.signed((TODAY - 100 * DAY) as Millis)
@@ -45,7 +45,7 @@ test('a clock that was set back while the host was off changes nothing: time goe
   expect(latest()).toBe(TODAY + 5_000)
 })
 
-test('what operators have signed counts, however wrong the clock of the host is', async () => {
+test('advances to an operator-signed timestamp when the system clock is behind', async () => {
   const device = host()
   device.set(0)
   const latest = await device.start()
@@ -56,7 +56,7 @@ test('what operators have signed counts, however wrong the clock of the host is'
   expect((await device.start())()).toBe(TODAY + 1_000)
 })
 
-test('a clock that stood far in the future for a while shuts out nothing once it is right', async () => {
+test('recovers after the system clock was temporarily set far into the future', async () => {
   const device = host()
   const before = await device.start()
   before.signed(TODAY as Millis)
@@ -67,7 +67,7 @@ test('a clock that stood far in the future for a while shuts out nothing once it
   expect((await device.start())()).toBe(TODAY + DAY)
 })
 
-test('it never goes back within a year of what operators signed, whatever is done to the clock between starts', async () => {
+test('stays monotonic across restarts and clock changes within a year of the last signed time', async () => {
   const step = fc.oneof(
     fc.record({ type: fc.constant('set' as const), to: fc.integer({ min: -300, max: 300 }) }),
     fc.record({ type: fc.constant('pass' as const), ms: fc.nat(DAY) }),
@@ -96,20 +96,23 @@ test('it never goes back within a year of what operators signed, whatever is don
   )
 })
 
-test.each([false, true])('a lead of two hours runs out without going back (restart: %s)', async restart => {
-  const device = host()
-  device.set(TODAY + 2 * HOUR)
-  let latest = await device.start()
-  // As when this host founded the fleet.
-  latest.signed(millis(TODAY + 2 * HOUR))
-  if (restart) await latest.stop()
-  device.set(TODAY)
-  if (restart) latest = await device.start()
-  device.pass(HOUR)
-  expect(latest()).toBe(TODAY + 2 * HOUR)
-  device.pass(2 * HOUR)
-  expect(latest()).toBe(TODAY + 3 * HOUR)
-})
+test.each([false, true])(
+  'pauses instead of going back when a two-hour-fast clock is corrected (restart: %s)',
+  async restart => {
+    const device = host()
+    device.set(TODAY + 2 * HOUR)
+    let latest = await device.start()
+    // As when this host founded the fleet.
+    latest.signed(millis(TODAY + 2 * HOUR))
+    if (restart) await latest.stop()
+    device.set(TODAY)
+    if (restart) latest = await device.start()
+    device.pass(HOUR)
+    expect(latest()).toBe(TODAY + 2 * HOUR)
+    device.pass(2 * HOUR)
+    expect(latest()).toBe(TODAY + 3 * HOUR)
+  },
+)
 
 test('a known plan expires on time although the clock is set back', async () => {
   const device = host()
@@ -120,7 +123,7 @@ test('a known plan expires on time although the clock is set back', async () => 
   expect(latest()).toBeGreaterThan(TODAY + HOUR)
 })
 
-test('setting the clock back again and again does not stop the time', async () => {
+test('keeps advancing when the system clock is repeatedly set back', async () => {
   const device = host()
   const latest = await device.start()
   for (let hour = 0; hour < 24; hour++) {
@@ -130,7 +133,7 @@ test('setting the clock back again and again does not stop the time', async () =
   expect(latest()).toBe(TODAY + DAY)
 })
 
-test('a correction lasts across a restart, and stops at the newest signed time', async () => {
+test('persists a clock correction, but never goes back before the newest signed timestamp', async () => {
   const device = host()
   device.set(TODAY + 30 * DAY)
   const latest = await device.start()

@@ -3,7 +3,7 @@ import { inTurn, mapInTurns, nextTurn, sortInTurns } from '../../../daemon/base/
 
 afterEach(() => vi.restoreAllMocks())
 
-test('tasks that run at the same time share one turn in each round of the event loop', async () => {
+test('concurrent tasks share one time slice per event loop iteration', async () => {
   let mapped = 0
   // Each item takes a millisecond.
   vi.spyOn(performance, 'now').mockImplementation(() => mapped)
@@ -21,7 +21,7 @@ test('tasks that run at the same time share one turn in each round of the event 
   expect(await results).toEqual([1, 2, 3].map(() => items.map(item => 2 * item)))
 })
 
-test('work that arrives in a burst waits for later rounds, in order', async () => {
+test('defers a burst of work to later event loop iterations, in order', async () => {
   const done: (number | string)[] = []
   const busy = (at: number) => () => {
     for (const until = performance.now() + 9; performance.now() < until; );
@@ -33,7 +33,7 @@ test('work that arrives in a burst waits for later rounds, in order', async () =
   expect(done).toEqual([0, 'returned', 1, 2])
 })
 
-test('a task gets its turn without waiting for a backlog', async () => {
+test('nextTurn resolves without waiting for the backlog of queued work', async () => {
   let done = 0
   vi.spyOn(performance, 'now').mockImplementation(() => 5 * done)
   const backlog = Promise.all(Array.from({ length: 100 }, () => inTurn(() => done++)))
@@ -59,15 +59,15 @@ async function roundsUntil(work: () => Promise<unknown>, roundMs: number): Promi
   return endedIn
 }
 
-test('the next turn is not in the round of the event loop that asks for it', async () => {
+test('nextTurn resolves in a later event loop iteration', async () => {
   expect(await roundsUntil(nextTurn, 0)).toBe(2)
 })
 
-test('a turn skips one busy round, and no more', async () => {
+test('nextTurn waits only one extra iteration when the event loop is busy', async () => {
   expect(await roundsUntil(nextTurn, 100)).toBe(3)
 })
 
-test.each([0, 256, 257, 3_000])('sorting %i items in turns keeps equal ones in their order', async length => {
+test.each([0, 256, 257, 3_000])('sortInTurns is a stable sort for %i items', async length => {
   const items = Array.from({ length }, (_, at) => ({ at, key: (at * 7_919) % 101 }))
   const byKey = (a: { key: number }, b: { key: number }) => a.key - b.key
   expect(await sortInTurns(items, byKey)).toEqual(items.toSorted(byKey))

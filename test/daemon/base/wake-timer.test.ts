@@ -9,7 +9,7 @@ function timer() {
   return { wakes, ...createWakeTimer(Date.now, () => wakes.push(Date.now())) }
 }
 
-test('only the latest time counts, and none after a cancel', () => {
+test('fires only at the most recently set time, and not after a cancel', () => {
   const { wakes, set, cancel } = timer()
   set(100)
   set(300)
@@ -20,7 +20,7 @@ test('only the latest time counts, and none after a cancel', () => {
   expect(wakes).toEqual([300])
 })
 
-test('a time that is months away wakes after an hour, not at once', () => {
+test('caps a delay of months at one hour instead of firing immediately', () => {
   const { wakes, set } = timer()
   set(90 * 86_400_000)
   vi.runAllTimers()

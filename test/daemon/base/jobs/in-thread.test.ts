@@ -26,7 +26,7 @@ test('a job runs in another thread and can call the daemon', async () => {
   expect(result.threadId).not.toBe(threadId)
 })
 
-test('errors keep their class, code and detail in both directions', async () => {
+test('errors keep their class, code and detail across the thread boundary in both directions', async () => {
   const refused = await run('refuse', echo, never).catch(error => error)
   expect(refused).toBeInstanceOf(FleetError)
   expect(refused).toMatchObject({ code: 'refused', message: 'no', detail: { generation: 8 } })
@@ -35,13 +35,13 @@ test('errors keep their class, code and detail in both directions', async () => 
   await expect(run('hello', { ask }, never)).rejects.toMatchObject({ name: 'FleetError', code: 'no-space' })
 })
 
-test('an abort ends a job that never yields', async () => {
+test('aborting terminates a job that never yields', async () => {
   const abort = new AbortController()
   const ask = () => void setImmediate(() => abort.abort())
   await expect(run('spin', { ask }, abort.signal)).rejects.toMatchObject({ name: 'AbortError' })
 })
 
-test('a thread that exits or cannot start fails the call', async () => {
+test('rejects when the worker thread exits or cannot start', async () => {
   await expect(run('exit', echo, never)).rejects.toThrow('ended without a result')
   await expect(inThread(pathToFileURL(join(directory, 'absent.mjs')))('', {}, never)).rejects.toThrow('absent.mjs')
 })

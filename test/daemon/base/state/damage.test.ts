@@ -37,7 +37,7 @@ afterEach(() => {
 })
 
 describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
-  it('is restored from its spare copy, and reported', async () => {
+  it('restores the file from its spare copy and reports the damage', async () => {
     const files = ['state/pins', 'state/fleet', 'state/intent/app', 'state/local/web', 'layers/app/slots.json']
     const before = files.map(file => readFileSync(at(file)))
     for (const file of [...files, 'state/epoch']) damage(at(file))
@@ -48,7 +48,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     })
   })
 
-  it('reads as absent if it has no spare copy, and is still reported after a restart', async () => {
+  it('treats a file without a spare copy as absent, and still reports it after a restart', async () => {
     for (const file of ['state/time', 'state/pins', 'spare/state+pins']) damage(at(file))
     await visit(async dir => {
       for (const name of ['time', 'pins']) expect(await dir.readFile(name)).toBeUndefined()
@@ -56,7 +56,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(await visit(found)).toMatchObject({ 'state/time': false, 'state/pins': false })
   })
 
-  it('never makes the epoch go back, even twice and with a clock in 1970', async () => {
+  it('keeps the epoch increasing after repeated damage, even with the clock at 1970', async () => {
     vi.spyOn(Date, 'now').mockReturnValue(0)
     let last = 1
     for (let round = 0; round < 2; round++) {
@@ -67,7 +67,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     }
   })
 
-  it('does not cost the key or the default for releases if it is a marker', async () => {
+  it('keeps the node key and the acceptsReleases default when marker files are damaged', async () => {
     const key = readFileSync(at('node.key'))
     for (const file of ['format', 'accepts-releases']) damage(at(file))
     expect(await visit(dir => dir.acceptsReleases)).toBe(true)
@@ -75,7 +75,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(Number(readFileSync(at('format'), 'utf8'))).toBe(1)
   })
 
-  it("is never replaced by a copy if it is a voter's state", async () => {
+  it("never restores a voter's ledger state from a copy", async () => {
     damage(at('state/ledger/web'))
     await visit(async dir => {
       expect(await dir.ledger.load('web').catch(error => error.code)).toBe(way === 'deleted' ? undefined : 'corrupt')
@@ -83,25 +83,28 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     })
   })
 
-  it.each(['CURRENT', 'MANIFEST', '.ldb', '.log'])('leaves a database that works if it is its %s', async kind => {
-    await visit(dir => dir.db.put('other', bytes('value')))
-    damage(at(`db/${readdirSync(at('db')).find(name => name.includes(kind))}`))
-    await visit(async dir => {
-      await dir.db.put('new', bytes('value'))
-      const names = (await dir.db.list('')).map(([name]) => name)
-      expect(names).toContain('new')
-      if (names.length < 3) expect(Object.keys(await found(dir)).join()).toContain('db')
-    })
-  })
+  it.each(['CURRENT', 'MANIFEST', '.ldb', '.log'])(
+    'recovers a usable database after damage to its %s file',
+    async kind => {
+      await visit(dir => dir.db.put('other', bytes('value')))
+      damage(at(`db/${readdirSync(at('db')).find(name => name.includes(kind))}`))
+      await visit(async dir => {
+        await dir.db.put('new', bytes('value'))
+        const names = (await dir.db.list('')).map(([name]) => name)
+        expect(names).toContain('new')
+        if (names.length < 3) expect(Object.keys(await found(dir)).join()).toContain('db')
+      })
+    },
+  )
 })
 
-it('does not bring back a file that was removed on purpose', async () => {
+it('does not restore a file that was deleted deliberately', async () => {
   await visit(dir => dir.intent.save('app', null))
   expect(await visit(dir => dir.intent.load('app'))).toBeUndefined()
   expect(await visit(found)).toEqual({})
 })
 
-it('ignores the spare copies after a run of a fleetd that does not keep them', async () => {
+it('ignores stale spare copies after running a fleetd version that does not update them', async () => {
   cpSync(at('spare'), at('stale'), { recursive: true })
   await visit(dir => dir.intent.save('app', null))
   cpSync(at('stale'), at('spare'), { recursive: true })
@@ -114,7 +117,7 @@ it('restores a file that is damaged while the daemon runs', () =>
     expect(await dir.readFile('pins')).toEqual(bytes('pins'))
   }))
 
-it('keeps a bounded number of damaged files', () =>
+it('limits the number of quarantined files', () =>
   visit(async dir => {
     for (let count = 0; count < 135; count++) {
       writeFileSync(at(`bad${count}`), 'bad')
@@ -124,7 +127,7 @@ it('keeps a bounded number of damaged files', () =>
     expect(existsSync(at('bad134'))).toBe(false)
   }))
 
-it('does not let a voter forget that it voted when all its files are deleted', async () => {
+it("reports a corrupt ledger, not an empty one, when all of a voter's files are deleted", async () => {
   await visit(dir => dir.writeDurably('voted', bytes('web')))
   for (const file of ['state/voted', 'spare/state+voted', 'state/ledger/web']) rmSync(at(file))
   await visit(() => undefined)

@@ -50,7 +50,7 @@ const open = async (at = path): Promise<DataDir> => {
   opened.push(dir)
   return dir
 }
-/** Opens it, and closes it again. */
+/** Opens the data directory, runs the callback and closes it. */
 const visit = async (work: (dir: DataDir) => Promise<void> = async () => undefined): Promise<void> => {
   const dir = await openDataDir(path)
   try {
@@ -80,7 +80,7 @@ const everyFile = (): Record<string, string> =>
   )
 
 describe('a data directory', () => {
-  it('is made for its owner alone, with a key that stays', async () => {
+  it('creates the directory with owner-only permissions and a persistent node key', async () => {
     await visit()
     expect(statSync(path).mode & 0o777).toBe(0o700)
     expect(statSync(join(path, 'node.key')).mode & 0o777).toBe(0o600)
@@ -91,13 +91,13 @@ describe('a data directory', () => {
     expect(keys.size).toBe(1)
   })
 
-  it('of another user is left alone by root, who would write what that one can never read', async () => {
+  it("refuses to open another user's directory as root", async () => {
     await visit()
-    // Inherited where systemd has started the terminal.
+    // A terminal that systemd started inherits this variable.
     vi.stubEnv('INVOCATION_ID', undefined)
     const isRoot = process.geteuid!() === 0
     if (isRoot) chownSync(join(path, 'node.key'), 1234, 1234)
-    // Whoever runs this and is not root is the other user, and root is whom they are taken for.
+    // Without root, the current user owns the directory and the process pretends to be root.
     else vi.spyOn(process, 'geteuid').mockReturnValue(0)
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
@@ -107,7 +107,7 @@ describe('a data directory', () => {
     expect(everyFile()).toEqual(before)
   })
 
-  it('counts its starts, and one more for a start that was killed', async () => {
+  it('increments the epoch on every start, including a start that is killed', async () => {
     await visit(async dir => expect(dir.epoch).toBe(1))
     const child = run('open-child.ts', path)
     expect(await firstLine(child)).toMatchObject({ epoch: 2 })
@@ -116,7 +116,7 @@ describe('a data directory', () => {
     await visit(async dir => expect(dir.epoch).toBe(3))
   })
 
-  it('keeps what it is given, through a restart', async () => {
+  it('persists every store across a restart', async () => {
     const node = nodeIdOf(generateKeyPair().publicKey)
     const fleet = { chain: [bytes('policy 1'), bytes('policy 2')], certificate: bytes('certificate') }
     const peers = [[node, ['/ip4/192.0.2.1/tcp/7946' as Address]]] as const
@@ -154,7 +154,7 @@ describe('a data directory', () => {
     })
   })
 
-  it('puts concurrent writes of one name in the order in which they were asked for', async () => {
+  it('applies concurrent writes to one file in call order', async () => {
     const dir = await open()
     const writes = Array.from({ length: 50 }, (_, n) => dir.ledger.save('web', contentOf(n)))
     await dir.ledger.save('other', bytes('meanwhile'))
@@ -162,7 +162,7 @@ describe('a data directory', () => {
     expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(49)))
   })
 
-  it('finishes writes that are under way before it closes, and takes none after', async () => {
+  it('finishes pending writes on close and rejects later ones', async () => {
     const dir = await openDataDir(path)
     const writes = Array.from({ length: 10 }, (_, n) => dir.ledger.save('web', contentOf(n)))
     await dir.close()
@@ -171,21 +171,21 @@ describe('a data directory', () => {
     await visit(async again => expect(await again.ledger.load('web')).toEqual(Uint8Array.from(contentOf(9))))
   })
 
-  it('keeps what is named like a file that is being written', async () => {
+  it('does not mistake a name ending in .new for a temporary file', async () => {
     const dir = await open()
     await dir.ledger.save('web.new', bytes('x'))
     expect(await dir.ledger.groups()).toEqual(['web.new'])
   })
 
-  it('takes no name that leads elsewhere', async () => {
+  it('rejects path traversal and other invalid state file names', async () => {
     const dir = await open()
     for (const name of ['../node.key', '/etc/passwd', 'a/b/c', '.hidden', '', 'a/', 'ledger/..', 'x~new'])
       expect(() => dir.writeDurably(name, bytes('x'))).toThrow(/invalid state file name/)
   })
 })
 
-describe('a second daemon on the same directory', () => {
-  it('is refused in the same process and in another, naming the directory and the pid', async () => {
+describe('directory lock', () => {
+  it("rejects a second open from any process, and reports the directory and the holder's pid", async () => {
     const dir = await open()
     const message = `${path} is in use by another fleetd (pid ${process.pid}); stop it, or use another --data-dir`
     await expect(openDataDir(path)).rejects.toMatchObject({ code: 'conflict', message })
@@ -196,7 +196,7 @@ describe('a second daemon on the same directory', () => {
     await expect(dir.ledger.save('web', bytes('still mine'))).resolves.toBeUndefined()
   })
 
-  it('gets the directory at once when the first was killed with -9', async () => {
+  it('acquires the lock immediately after its holder is killed with SIGKILL', async () => {
     const child = run('open-child.ts', path)
     const { pid } = await firstLine(child)
     await expect(openDataDir(path)).rejects.toThrow(`(pid ${pid})`)
@@ -205,7 +205,7 @@ describe('a second daemon on the same directory', () => {
     await visit(async dir => expect(dir.epoch).toBe(2))
   })
 
-  it('is not told the pid of a process that has nothing to do with it', async () => {
+  it('omits a stale pid from the lock error', async () => {
     const dir = await open()
     writeFileSync(join(path, 'fleetd.pid'), `${process.ppid} 1\n`)
     expect(await firstLine(run('open-child.ts', path))).toEqual({
@@ -215,8 +215,8 @@ describe('a second daemon on the same directory', () => {
   })
 })
 
-describe('kill -9 in the middle of writes', () => {
-  it('leaves each value whole, and never one older than the last that was acknowledged', async () => {
+describe('crash safety', () => {
+  it('never tears a value or loses an acknowledged write on SIGKILL', async () => {
     let last = 0
     for (let round = 0; round < 4; round++) {
       const child = run('write-child.ts', path, String(last + 1))
@@ -224,7 +224,7 @@ describe('kill -9 in the middle of writes', () => {
       const lines = createInterface({ input: child.stdout! })
       lines.on('line', line => {
         acknowledged = Number(line)
-        // Each round at another place in the stream of writes.
+        // Kill the child at a different write in each round.
         if (acknowledged >= last + 5 + round * 7) child.kill('SIGKILL')
       })
       await once(lines, 'close')
@@ -242,7 +242,7 @@ describe('kill -9 in the middle of writes', () => {
     }
   })
 
-  it('shows a value that was overwritten in place, as it would be with no temporary file', async () => {
+  it('detects a torn in-place write as corruption', async () => {
     await visit(dir => dir.ledger.save('web', contentOf(1)))
     const file = join(path, 'state/ledger/web')
     const torn = Buffer.concat([readFileSync(file).subarray(0, 30_000), Buffer.from(contentOf(2)).subarray(0, 20_000)])
@@ -252,9 +252,9 @@ describe('kill -9 in the middle of writes', () => {
     })
   })
 
-  it('makes a directory whose first start was cut short anew', async () => {
+  it('reinitializes a directory after an interrupted first start', async () => {
     await visit()
-    // As it is when the crash came right before `format` was written.
+    // Simulate a crash just before `format` was written.
     rmSync(path, { recursive: true })
     mkdirSync(join(path, 'state'), { recursive: true, mode: 0o700 })
     writeFileSync(join(path, 'node.key'), Buffer.alloc(32, 7))
@@ -264,8 +264,8 @@ describe('kill -9 in the middle of writes', () => {
   })
 })
 
-describe('a directory of a newer version', () => {
-  it('is refused with both versions, and not touched', async () => {
+describe('format version', () => {
+  it('rejects a directory in a newer format without modifying it, and reports both versions', async () => {
     await visit(dir => dir.ledger.save('web', bytes('x')))
     writeFileSync(join(path, 'format'), '3\n')
     const before = everyFile()
@@ -277,7 +277,7 @@ describe('a directory of a newer version', () => {
   })
 })
 
-describe('what is damaged or missing', () => {
+describe('damaged or missing files', () => {
   const flip = (name: string, at: number): void => {
     const file = join(path, name)
     const content = readFileSync(file)
@@ -298,7 +298,7 @@ describe('what is damaged or missing', () => {
     ['state/ledger/web', dir => dir.ledger.load('web'), /is damaged/],
   ]
 
-  it.each(stores)('%s: one flipped bit or a lost end is named, with what can be done', async (name, load, way) => {
+  it.each(stores)('reports a flipped bit or truncation in %s as corruption', async (name, load, way) => {
     await fill()
     const loseSpares = (): void => rmSync(join(path, 'spare'), { recursive: true })
     const good = readFileSync(join(path, name))
@@ -310,7 +310,7 @@ describe('what is damaged or missing', () => {
         await expect(load(dir)).rejects.toThrow(way)
       })
       writeFileSync(join(path, name), good)
-      at += 9 // every tenth byte: of the mark, of the checksum, and of the content
+      at += 9 // every tenth byte, which covers the marker, the checksum and the content
     }
     for (const length of [0, 10, 72, good.length - 1]) {
       writeFileSync(join(path, name), good.subarray(0, length))
@@ -321,7 +321,7 @@ describe('what is damaged or missing', () => {
     await visit(async dir => void (await expect(load(dir)).resolves.toBeDefined()))
   })
 
-  it('does not take one group’s ledger for that of another', async () => {
+  it('rejects a ledger file that was copied from another group', async () => {
     await fill()
     copyFileSync(join(path, 'state/ledger/web'), join(path, 'state/ledger/db'))
     await visit(async dir => {
@@ -330,7 +330,7 @@ describe('what is damaged or missing', () => {
     })
   })
 
-  it('does not make a new key for a directory that has lost its own', async () => {
+  it('refuses to open without node.key instead of generating a new key', async () => {
     await fill()
     renameSync(join(path, 'node.key'), join(base, 'aside'))
     await expect(openDataDir(path)).rejects.toMatchObject({ code: 'corrupt' })
@@ -339,7 +339,7 @@ describe('what is damaged or missing', () => {
     await visit(async dir => expect(dir.epoch).toBe(2))
   })
 
-  it('does not start afresh when format and start counter are gone but a promise is there', async () => {
+  it('keeps the node key and epoch when the format and epoch files are missing', async () => {
     await fill()
     const key = readFileSync(join(path, 'node.key'))
     rmSync(join(path, 'format'))
@@ -348,7 +348,7 @@ describe('what is damaged or missing', () => {
     expect(readFileSync(join(path, 'node.key'))).toEqual(key)
   })
 
-  it('is not another node because of one flipped bit in its key', async () => {
+  it('rejects a node key that has a flipped bit or is truncated', async () => {
     await fill()
     flip('node.key', 5)
     await expect(openDataDir(path)).rejects.toThrow(/node\.key does not match the rest of this data directory/)
@@ -356,14 +356,17 @@ describe('what is damaged or missing', () => {
     await expect(openDataDir(path)).rejects.toThrow(/node\.key is damaged \(31 bytes instead of 32\)/)
   })
 
-  it.each(['', 'x', '0\n', '1.5', '-1\n', '1 2', '99999999999'])('rewrites a format of %j', async format => {
-    await fill()
-    writeFileSync(join(path, 'format'), format)
-    await visit(async dir => expect(await dir.damage.list()).toMatchObject([{ file: 'format', problem: 'damaged' }]))
-    expect(readFileSync(join(path, 'format'), 'utf8')).toBe('1\n')
-  })
+  it.each(['', 'x', '0\n', '1.5', '-1\n', '1 2', '99999999999'])(
+    'repairs a format file that contains %j',
+    async format => {
+      await fill()
+      writeFileSync(join(path, 'format'), format)
+      await visit(async dir => expect(await dir.damage.list()).toMatchObject([{ file: 'format', problem: 'damaged' }]))
+      expect(readFileSync(join(path, 'format'), 'utf8')).toBe('1\n')
+    },
+  )
 
-  it('lets the directory go again after each refusal', async () => {
+  it('releases the lock after a failed open', async () => {
     await fill()
     flip('node.key', -1)
     await expect(openDataDir(path)).rejects.toThrow(/node\.key does not match/)
@@ -371,7 +374,7 @@ describe('what is damaged or missing', () => {
     await visit()
   })
 
-  it('says so when the directory cannot be one', async () => {
+  it('reports an error when the data directory path is a file', async () => {
     writeFileSync(path, 'a file')
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'unavailable',
@@ -379,7 +382,7 @@ describe('what is damaged or missing', () => {
     })
   })
 
-  it('warns when others can look in', async () => {
+  it('warns when other users can access the directory', async () => {
     const warnings: unknown[] = []
     const log = { warn: (...args: unknown[]) => warnings.push(args[1]) } as never
     await (await openDataDir(path, log)).close()
@@ -391,7 +394,7 @@ describe('what is damaged or missing', () => {
 })
 
 describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
-  it('is said so, keeps the old content, and is over once there is space', async () => {
+  it('reports no-space, keeps the old content, and recovers once space is freed', async () => {
     const small = join(base, 'small')
     mkdirSync(small)
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512k', 'tmpfs', small])
@@ -411,7 +414,7 @@ describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
       rmSync(filler)
       await dir.ledger.save('web', contentOf(3))
       expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(3)))
-      // LevelDB would take writes again, and lose them.
+      // LevelDB would accept further writes and then lose them.
       await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/is read-only after a failed write/)
       await dir.close()
       const again = await openDataDir(join(small, 'data'))

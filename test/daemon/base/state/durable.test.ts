@@ -8,7 +8,7 @@ import { writeDurably } from '../../../../daemon/base/state/durable.ts'
 import { openFiles } from '../../../../daemon/base/state/files.ts'
 import { createSpares } from '../../../../daemon/base/state/spares.ts'
 
-/** The step of a write that the disk refuses, and with what. What was done before is noted in `steps`. */
+/** The write step that fails, and its error code. `steps` records the steps so far. */
 const disk = vi.hoisted(() => ({
   fails: undefined as { step: string; code: string } | undefined,
   steps: [] as string[],
@@ -51,7 +51,7 @@ afterEach(() => {
 })
 
 describe('a durable write', () => {
-  it('is on disk before it has the name, and the name before it is acknowledged', async () => {
+  it('syncs the file before the rename, and the directory before returning', async () => {
     disk.steps = []
     await writeDurably(join(dir, 'a'), 'content')
     expect(disk.steps).toEqual(['open', 'write', 'sync', 'rename', 'open folder', 'sync folder'])
@@ -65,7 +65,7 @@ describe('a durable write', () => {
     ['sync', 'EIO', 'unavailable'],
     ['rename', 'ENOSPC', 'no-space'],
     ['open', 'EROFS', 'unavailable'],
-  ])('keeps the old content when %s fails with %s, and says %s', async (step, code, expected) => {
+  ])('keeps the old content when %s fails with %s, and reports %s', async (step, code, expected) => {
     const path = join(dir, 'a')
     await writeDurably(path, 'old content')
     disk.fails = { step, code }
@@ -81,12 +81,12 @@ describe('a durable write', () => {
     expect(readFileSync(path, 'utf8')).toBe('new content')
   })
 
-  it('is not acknowledged when its name may not be on disk', async () => {
+  it('fails when the directory sync fails', async () => {
     disk.fails = { step: 'sync folder', code: 'EIO' }
     await expect(writeDurably(join(dir, 'a'), 'x')).rejects.toMatchObject({ code: 'unavailable' })
   })
 
-  it('does not keep later writes of the name from being done', async () => {
+  it('a failed write does not block later writes to the same file', async () => {
     const damage = createDamageLog(dir, undefined)
     const files = await openFiles(join(dir, 'state'), [], createSpares(dir, damage), damage)
     await files.writeDurably('a', Uint8Array.of(1))

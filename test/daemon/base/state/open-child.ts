@@ -1,4 +1,4 @@
-// Opens a data directory, says what it got, and keeps it until it is killed or its input ends.
+// Opens a data directory, prints the result, and holds the lock until it is killed or stdin closes.
 import { openDataDir } from '../../../../daemon/base/state/index.ts'
 
 const [path] = process.argv.slice(2)

@@ -13,7 +13,7 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true }))
 const write = (name: string, text: string): void => writeFileSync(join(dir, name), text)
 
-test('fleetd.pid holds one number while the data directory is open, and is removed afterwards', async () => {
+test('writes only the pid to fleetd.pid, and removes the file when the data directory closes', async () => {
   const open = await openDataDir(dir)
   expect(readFileSync(join(dir, 'fleetd.pid'), 'utf8')).toBe(`${process.pid}\n`)
   expect(await readLivePid(dir)).toBe(process.pid)
@@ -21,13 +21,13 @@ test('fleetd.pid holds one number while the data directory is open, and is remov
   expect(readdirSync(dir).filter(name => name.startsWith('fleetd.'))).toEqual([])
 })
 
-test('a pid that another process has taken over is not reported', async () => {
+test('ignores a pid that another process has reused', async () => {
   await writePidFile(dir)
   write('fleetd.start', `${process.pid} 1\n`)
   expect(await readLivePid(dir)).toBeUndefined()
 })
 
-test('a pid without a start time of its own is not reported', async () => {
+test('ignores a pid without a matching start time', async () => {
   await writePidFile(dir)
   write('fleetd.pid', `${process.ppid}\n`)
   expect(await readLivePid(dir)).toBeUndefined()
@@ -35,7 +35,7 @@ test('a pid without a start time of its own is not reported', async () => {
   expect(await readLivePid(dir)).toBeUndefined()
 })
 
-test('the two numbers of fleetd 0.1 are understood, whatever a newer daemon left before the downgrade', async () => {
+test('reads the fleetd 0.1 pid file format, ignoring files left from before a downgrade', async () => {
   await writePidFile(dir)
   write('fleetd.pid', `${process.ppid} ${(await identify(process.ppid))!.startTime}\n`)
   expect(await readLivePid(dir)).toBe(process.ppid)

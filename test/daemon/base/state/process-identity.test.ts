@@ -4,7 +4,7 @@ import { expect, it } from 'vitest'
 import { identify, isAlive } from '../../../../daemon/base/state/index.ts'
 import { eventually } from '../../../support/wait.ts'
 
-it('knows a living process, and that it is gone once it ended', async () => {
+it('reports a process as alive until it exits', async () => {
   const child = spawn('sleep', ['60'])
   const identity = await identify(child.pid!)
   expect(identity).toMatchObject({ pid: child.pid })
@@ -15,13 +15,13 @@ it('knows a living process, and that it is gone once it ended', async () => {
   expect(await identify(child.pid!)).toBeUndefined()
 })
 
-it('does not take another process with the same pid for the one that was meant', async () => {
+it('detects pid reuse by comparing start times', async () => {
   const self = await identify(process.pid)
   expect(await isAlive(self!)).toBe(true)
   expect(await isAlive({ pid: process.pid, startTime: String(Number(self!.startTime) - 1) })).toBe(false)
 })
 
-it('reads a process whose name looks like the end of its name', async () => {
+it('identifies a process whose name contains parentheses', async () => {
   const child = spawn('bash', ['-c', 'printf "x) Z 1 (" > /proc/$$/comm; echo named; read'])
   await once(child.stdout, 'data')
   const identity = await eventually('the process to be seen', () => identify(child.pid!))
@@ -30,7 +30,7 @@ it('reads a process whose name looks like the end of its name', async () => {
   await once(child, 'exit')
 })
 
-it('takes a process that ended and was not reaped for gone', async () => {
+it('treats a zombie process as dead', async () => {
   // The child's parent is stopped, and so does not reap it.
   const parent = spawn('bash', ['-c', 'sleep 60 & echo $!; kill -STOP $$'])
   const [line] = await once(parent.stdout, 'data')

@@ -1,4 +1,4 @@
-// Writes ever newer values of one name, and says each number once its promise has resolved.
+// Writes successive versions of one value, and prints each version number once its write has resolved.
 import { openDataDir } from '../../../../daemon/base/state/index.ts'
 import { contentOf } from './content.ts'
 
