@@ -7,7 +7,7 @@ import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { DEBIAN_NEEDS, installed } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 
-// The container file, built on the Debian that the package's test boots.
+// Builds the Containerfile on the same Debian image that the package tests boot.
 
 const isSkipped = lacks(...DEBIAN_NEEDS, 'podman')
 
@@ -22,20 +22,20 @@ const podman = (...args: string[]): string =>
     },
   )
 afterAll(() => {
-  // Its layers are mounts of podman's until it is told to let them go.
+  // podman keeps the image layers mounted until it is told to release them.
   if (!isSkipped) podman('rmi', '--all', '--force')
   rmSync(dir, { recursive: true, force: true })
 })
 
 test.skipIf(isSkipped)(
-  'the container file builds, and what it builds runs as user fleetd',
+  'the Containerfile builds an image that runs the daemon as user fleetd',
   async () => {
     const context = join(dir, 'context')
     mkdirSync(join(context, 'packaging'), { recursive: true })
     cpSync(resolve(import.meta.dirname, '../../packaging/Containerfile'), join(context, 'packaging/Containerfile'))
     await makeDeb({ version: '0.9.0', architecture: ownArchitecture(), out: join(context, 'packages') })
     podman('import', '--quiet', installed(), 'localhost/debian')
-    // In a chroot and on this network: a container of its own needs more than a test may count on.
+    // Uses a chroot and the host network, because full isolation needs privileges that a test may not have.
     const deb = `packages/fleetd_0.9.0_${ownArchitecture()}.deb`
     const build = ['build', '--isolation', 'chroot', '--network', 'host', '--build-arg', 'BASE=localhost/debian']
     build.push('--build-arg', `DEB=${deb}`)

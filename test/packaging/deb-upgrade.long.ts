@@ -20,14 +20,14 @@ import {
   userOf,
 } from './debian-host.ts'
 
-// The real package of version 0.1 is upgraded to this one, on a Debian that was booted for it.
+// Upgrades the real 0.1 package to this version on a freshly booted Debian system.
 
 const SERVE = "#!/usr/bin/env node\nrequire('node:http').createServer((_, reply) => reply.end('served')).listen(8080)\n"
 const DROP_IN = '[Service]\nReadWritePaths=/srv\nCapabilityBoundingSet=CAP_NET_RAW\nAmbientCapabilities=CAP_NET_RAW\n'
 const SANDBOX =
   /^(User|Group|UMask|NoNewPrivileges|\w*Capabilit\w+|Protect\w+|Private\w+|Restrict\w+|SystemCall\w+|Read\w+Paths|LockPersonality|StateDirectory\w*|Environment)=/
 
-describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { timeout: 120_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   let oldDeb: string
@@ -39,7 +39,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     const { id, fleet } = fleetctlJson<{ id: string; fleet: string }>(debian, 'info')
     return { id, fleet }
   }
-  /** What systemd allows the daemon, and what the kernel says that it has. */
+  /** The daemon's privileges, as configured in systemd and as reported by the kernel. */
   const powers = (): string[] => [
     ...debian
       .run('systemctl', 'show', 'fleetd')
@@ -49,7 +49,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     /argv\[\]=[^;]+/.exec(unitProperty(debian, 'ExecStart'))![0],
     debian.run('grep', '-E', '^(Uid|Gid|Cap|NoNewPrivs)', `/proc/${daemonPid(debian)}/status`),
   ]
-  /** Debian 12 has no package of a Node that is new enough. */
+  /** Debian 12's Node package is too old. */
   const installOld = (): void => installDeb(debian, oldDeb, '--force-depends')
   const untilServed = () => eventually('the program to answer', () => served(debian, 8080) === 'served')
 
@@ -80,7 +80,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     rmSync(out, { recursive: true, force: true })
   })
 
-  test("keeps its state, its running program, its sandbox and the administrator's drop-in through two upgrades", async () => {
+  test('preserves state, the running program, the sandbox and drop-ins across two upgrades', async () => {
     expect(before.powers).toEqual(expect.arrayContaining(['User=fleetd', 'AmbientCapabilities=cap_net_raw']))
     const running = program()
     expect(running).toHaveLength(1)
@@ -99,7 +99,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     expect(debian.run(SET_MODE)).toBe('unprivileged\n')
   })
 
-  test('runs as root after set-mode, as the same node with the same program and drop-in', async () => {
+  test('set-mode root runs the daemon as root and keeps its identity, program and drop-in', async () => {
     debian.run(SET_MODE, 'root')
     expect(userOf(debian, daemonPid(debian))).toBe('root')
     expect(unitProperty(debian, 'ExecStart')).toContain('fleetd-launcher')
@@ -110,7 +110,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
   })
 
-  test('stays unprivileged if it was removed but not purged, even without its data directory', () => {
+  test('keeps the unprivileged mode when 0.1 was removed but not purged', () => {
     debian.run('dpkg', '-P', 'fleetd')
     installOld()
     debian.run('dpkg', '-r', 'fleetd')
@@ -119,7 +119,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { time
     expect(powers()).toEqual(before.powers)
   })
 
-  test("adds no drop-in to a unit of the administrator's", () => {
+  test("does not override an administrator's custom unit with a drop-in", () => {
     debian.run('dpkg', '-P', 'fleetd')
     put(debian, 'etc/systemd/system/fleetd.service', '[Service]\nExecStart=/bin/sleep infinity\n')
     installDeb(debian, newDeb)

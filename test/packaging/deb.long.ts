@@ -21,7 +21,7 @@ import {
   userOf,
 } from './debian-host.ts'
 
-// A new installation of the Debian package, on a Debian that was booted for it.
+// Installs the Debian package on a freshly booted Debian system.
 
 const ROLLOUT = { minHealthy: '1s', deadline: '30s' }
 
@@ -73,7 +73,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     rmSync(out, { recursive: true, force: true })
   })
 
-  test('starts the daemon as root through its launcher, enabled, and logs to the journal', () => {
+  test('enables the unit, starts the daemon as root through the launcher and logs to the journal', () => {
     installDeb(debian, deb)
     expect(unitProperty(debian, 'ActiveState')).toBe('active')
     expect(unitProperty(debian, 'UnitFileState')).toBe('enabled')
@@ -91,13 +91,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
       expect(existsSync(inside(`usr/share/${file}`)), file).toBe(true)
   })
 
-  test('has a valid unit with little exposure', () => {
+  test('the unit passes systemd-analyze verify and has an exposure score below 3.5', () => {
     expect(debian.run('systemd-analyze', 'verify', '--man=no', 'fleetd.service')).toBe('')
     const { output } = debian.attempt('systemd-analyze', 'security', '--no-pager', 'fleetd.service')
     expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
   })
 
-  test('changes its mode before it belongs to a fleet, and refuses an unknown mode', () => {
+  test('set-mode switches the user of an unclaimed daemon and rejects an unknown mode', () => {
     expect(debian.attempt(SET_MODE, 'rooot')).toMatchObject({ code: 2, output: expect.stringMatching(/^usage/) })
     for (const [mode, user] of Object.entries({ unprivileged: 'fleetd', root: 'root' })) {
       debian.run(SET_MODE, mode)
@@ -105,7 +105,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     }
   })
 
-  test('refuses the unprivileged mode while that would drop an upgraded daemon', () => {
+  test('set-mode rejects the unprivileged mode while the launcher runs an upgraded daemon', () => {
     const current = '/var/lib/fleetd/layers/agent/launch/current'
     debian.run('ln', '-s', '/usr/bin/fleetd', current)
     const attempt = debian.attempt(SET_MODE, 'unprivileged')
@@ -114,10 +114,10 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(debian.run(SET_MODE)).toBe('root\n')
   })
 
-  test('runs nginx as www-data on port 80, out of reach of the key and the socket', () => {
+  test('runs nginx as www-data on port 80 without access to the node key or API socket', () => {
     debian.run('fleetctl', 'init')
     put(debian, 'root/web/nginx.conf', NGINX_CONF)
-    // A private file, which has to follow the program's user.
+    // A private file, which must be owned by the program's user.
     put(debian, 'root/web/html/index.html', 'served', 0o600)
     const run = {
       command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr',
@@ -136,7 +136,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
       expect(debian.attempt('runuser', '-u', 'www-data', '--', 'test', '-r', `/var/lib/fleetd/${file}`).code).toBe(1)
   })
 
-  test('may change only the cgroups of its programs, which outlast its restart', () => {
+  test("the daemon can modify only its programs' cgroups, which survive a daemon restart", () => {
     const group = '/sys/fs/cgroup/system.slice/fleetd-programs.service/app-probe'
     const inSandbox = (script: string) =>
       debian.attempt(
@@ -165,7 +165,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     )
   })
 
-  test('reloads through the launcher without procps', async () => {
+  test('systemctl reload works through the launcher without /bin/kill', async () => {
     const daemon = daemonPid(debian)
     put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\ntag: { reloaded: again }\n')
     debian.run('mv', '/bin/kill', '/root/kill')
@@ -179,7 +179,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(served(debian, 80)).toBe('served')
   })
 
-  test('keeps its mode, identity, configuration and running program through an upgrade', async () => {
+  test('an upgrade preserves the mode, identity, configuration and running program', async () => {
     debian.run('systemctl', 'revert', 'fleetd')
     deb = await makeDeb({ version: '1.1.0', architecture: ownArchitecture(), out })
     installDeb(debian, deb)
@@ -190,7 +190,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(served(debian, 80)).toBe('served')
   })
 
-  test('restarts a daemon that was killed, which adopts its program', async () => {
+  test('systemd restarts a killed daemon, which adopts the running program', async () => {
     const pid = daemonPid(debian)
     debian.run('kill', '-9', pid)
     await eventually(
@@ -260,7 +260,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(canWrite()).toBe(false)
   })
 
-  test("gives a release its files back after they were the daemon's in the unprivileged mode", async () => {
+  test("restores a release's file ownership after switching from unprivileged to root mode", async () => {
     debian.run(SET_MODE, 'unprivileged')
     expect(pidsOf(debian, '^nginx: master')).not.toContain(program)
     debian.run(SET_MODE, 'root')
@@ -268,7 +268,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(userOf(debian, nginx()[0]!)).toBe('www-data')
   })
 
-  test('stops the programs when it is removed, and is the same node when it is installed again', async () => {
+  test('removing the package stops programs, and reinstalling it keeps the node ID', async () => {
     debian.run('dpkg', '-r', 'fleetd')
     expect(unitProperty(debian, 'ActiveState')).toBe('inactive')
     await eventually('the program to end', () => nginx().length === 0)
@@ -280,7 +280,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     await untilServed()
   })
 
-  test('leaves nothing but the user when it is purged', async () => {
+  test('purging the package removes everything except the fleetd user', async () => {
     debian.run('dpkg', '-P', 'fleetd')
     await eventually('the program to end', () => nginx().length === 0)
     const others = ['-not', '-path', '/var/log/journal/*']

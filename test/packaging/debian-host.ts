@@ -1,4 +1,4 @@
-// What the tests of the Debian package do on a booted Debian.
+// Utilities for testing the Debian package on a booted Debian guest.
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
@@ -17,7 +17,7 @@ export function installDeb(debian: Debian, file: string, ...flags: string[]): vo
   debian.run('dpkg', '--force-confold', ...flags, '-i', `/root/${basename(file)}`)
 }
 
-/** The Debian has no network, so this machine's apt downloads the packages into it. */
+/** The guest has no network, so the host's apt downloads the packages into it. */
 export function installFromMirror(debian: Debian, ...packages: string[]): void {
   const settings = [
     `Dir::State "${debian.root}/var/lib/apt";`,
@@ -26,7 +26,7 @@ export function installFromMirror(debian: Debian, ...packages: string[]): void {
     `Dir::Etc::SourceList "${debian.root}/etc/apt/sources.list";`,
     `Dir::Etc::SourceParts "${debian.root}/etc/apt/sources.list.d";`,
     `Dir::Etc::TrustedParts "${debian.root}/etc/apt/trusted.gpg.d";`,
-    // This machine's hooks would act on this machine.
+    // The host's apt hooks would modify the host.
     '#clear APT::Update;',
   ]
   put(debian, 'root/apt.conf', `${settings.join('\n')}\n`)
@@ -53,7 +53,7 @@ export const daemonPid = (debian: Debian): string =>
 
 export const userOf = (debian: Debian, pid: string): string => debian.run('ps', '-o', 'user=', '-p', pid).trim()
 
-/** The body of the answer to `GET /` on a port of the Debian's loopback. */
+/** The response body of `GET /` on a loopback port of the guest. */
 export function served(debian: Debian, port: number): string {
   const get = `exec 3<>/dev/tcp/127.0.0.1/${port} && printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3`
   return debian.run('bash', '-c', get).split('\r\n\r\n')[1] ?? ''

@@ -8,7 +8,7 @@ test.each([
   ['25.0.0', '2026-06-01'],
   ['26.1.0', '2029-04-30'],
   ['27.0.0', '2030-04-30'],
-])('a package with Node %s gets a warning after %s', (version, lastDay) => {
+])('warns about packaging Node %s after its end of life on %s', (version, lastDay) => {
   const end = Date.parse(`${lastDay}T23:59:59Z`)
   expect(endOfLifeWarning(version, new Date(end))).toBeUndefined()
   expect(endOfLifeWarning(version, new Date(end + 1000))).toMatch(

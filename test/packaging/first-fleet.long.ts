@@ -8,7 +8,7 @@ import { MANIFEST, ROOT } from '../../packaging/project.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 
-// The README's way from nothing to nginx: three Debian 12 hosts that have only systemd and sshd, set up from a fourth.
+// Follows the README to deploy nginx on three Debian 12 hosts with only systemd and sshd, from a fourth machine.
 
 const README = readFileSync(join(ROOT, 'README.md'), 'utf8')
 const COMMANDS = /^## From nothing to a fleet[\s\S]*?```sh\n([\s\S]*?)\n```/m
@@ -32,7 +32,7 @@ const CLIENT = `
     }
   console.log(JSON.stringify(totals))`
 
-describe.skipIf(lacks(...DEBIAN_NEEDS))('a fleet from nothing', () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () => {
   const machines: Debian[] = []
   let laptop: Debian
   let hosts: Debian[]
@@ -42,7 +42,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a fleet from nothing', () => {
   const packageOf = (version: string, out: string) =>
     makeDeb({ version, architecture: ownArchitecture(), out: checkout(out) })
 
-  /** The laptop has no internet, so the two commands that build and download run outside, into its files. */
+  /** The laptop has no internet access, so the build and download commands run outside it and write to its disk. */
   async function type(command: string) {
     if (command === 'npm run package:deb') return packageOf(MANIFEST.version, 'packages')
     if (command === 'examples/nginx/fetch') return execFileSync(checkout(command), { encoding: 'utf8' })
@@ -88,7 +88,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a fleet from nothing', () => {
     }
   }, 600_000)
 
-  test('one command upgrades fleetd on all three while nginx keeps answering', async () => {
+  test('fleetctl upgrade upgrades three hosts without a failed nginx request', async () => {
     const file = basename(await packageOf(NEXT_VERSION, 'next'))
     const programs = () => hosts.map(host => host.run('pgrep', '-x', 'nginx'))
     const before = programs()

@@ -27,19 +27,19 @@ test.each([
   ['directly', []],
   ["by pnpm's shim", ['/bin/sh']],
   ...(hasBusyBox ? [['by BusyBox', ['busybox', 'sh']] as [string, string[]]] : []),
-])('started %s, the daemon keeps its pid and arguments and gets its tuning', (_how, shell) => {
+])('when started %s, the daemon keeps its pid and arguments and gets its memory flags', (_how, shell) => {
   const args = ['--name', 'a b', '', '$HOME', '*']
   const { pid, stdout, stderr } = run([...shell, join(dir, 'plain/fleetd.js'), ...args])
   expect(stderr).toBe('')
   expect(JSON.parse(stdout)).toEqual({ pid, args, arenas: '1', flags: expect.arrayContaining(['--optimize-for-size']) })
 })
 
-test('the daemon prefers the Node beside its real file', () => {
+test('the daemon prefers the bundled Node, even when started through a symlink', () => {
   expect(run([join(dir, 'link')]).stdout).toBe('own node\n')
   expect(run(['sh', 'fleetd.js'], join(dir, 'bundled')).stdout).toBe('own node\n')
 })
 
-test('Node runs the file too', () => {
+test('the daemon script also runs when passed directly to node', () => {
   expect(JSON.parse(run([process.execPath, join(dir, 'link'), 'x']).stdout)).toEqual(
     expect.objectContaining({ flags: [], args: ['x'] }),
   )

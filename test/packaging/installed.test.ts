@@ -9,11 +9,11 @@ import { MANIFEST } from '../../packaging/project.ts'
 const LOCKED = { '': { version: '0' }, a: { version: '2' }, b: { version: '1' }, c: { version: '1', optional: true } }
 
 test.each([
-  ['nothing', false, undefined],
-  ['an older version', false, { a: { version: '1' }, b: { version: '1' } }],
-  ['a package too few', false, { a: { version: '2' } }],
-  ['all but what is optional', true, { a: { version: '2' }, b: { version: '1' } }],
-])('a checkout that has %s is installed: %s', (_what, expected, packages) => {
+  ['no packages', false, undefined],
+  ['an outdated package', false, { a: { version: '1' }, b: { version: '1' } }],
+  ['a missing package', false, { a: { version: '2' } }],
+  ['all non-optional packages', true, { a: { version: '2' }, b: { version: '1' } }],
+])('isInstalled for a checkout with %s returns %s', (_what, expected, packages) => {
   const checkout = mkdtempSync(join(tmpdir(), 'fleetd-checkout-'))
   onTestFinished(() => rmSync(checkout, { recursive: true }))
   writeFileSync(join(checkout, 'package-lock.json'), JSON.stringify({ packages: LOCKED }))
@@ -23,7 +23,7 @@ test.each([
   expect(isInstalled(checkout)).toBe(expected)
 })
 
-test('this checkout is not installed again for every start', () => {
+test("detects that this checkout's dependencies are already installed", () => {
   expect(isInstalled(join(import.meta.dirname, '../..'))).toBe(true)
 })
 
@@ -31,7 +31,7 @@ test('the package has no runtime dependencies, which would break a global instal
   expect(MANIFEST).not.toHaveProperty('dependencies')
 })
 
-test('bundled libraries and their dependencies count as shipped, and tools do not', () => {
+test('counts bundled libraries and their dependencies as shipped, but not build tools', () => {
   const shipped = parts().flatMap(({ path, dev }) => (dev ? [] : [path.replace('node_modules/', '')]))
   expect(shipped).toEqual(expect.arrayContaining(['libp2p', 'classic-level', 'node-gyp-build']))
   for (const tool of ['vitest', 'vite', 'esbuild', 'typescript']) expect(shipped).not.toContain(tool)

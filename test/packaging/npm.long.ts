@@ -36,7 +36,7 @@ const packed = (): Promise<string> =>
   (packing ??= run(repository, ['npm', 'pack', '--silent', '--pack-destination', dir]).then(name => join(dir, name)))
 
 test(
-  'installed with npm from a git URL, the programs deploy the example',
+  'an npm install from a git URL can deploy the example app',
   async () => {
     const prefix = join(dir, 'from git')
     await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`])
@@ -47,7 +47,7 @@ test(
 )
 
 test(
-  'npm pack in a fresh clone gives the programs, their man pages and licences, and nothing else',
+  'npm pack in a fresh clone includes only the programs, man pages and licences',
   async () => {
     const files = (await run(dir, ['tar', '-tzf', await packed()]))
       .split('\n')
@@ -67,7 +67,7 @@ test(
 )
 
 test(
-  'installed with npm from that tarball, the programs deploy the example',
+  'an npm install from the packed tarball can deploy the example app',
   async () => {
     const prefix = join(dir, 'from-pack')
     await run(dir, ['npm', 'install', '--global', '--offline', '--prefix', prefix, await packed()])
@@ -78,7 +78,7 @@ test(
 )
 
 test(
-  'installed with pnpm, the programs deploy the example',
+  'a pnpm install can deploy the example app',
   async () => {
     const home = join(dir, 'pnpm-home')
     await run(dir, ['npm', 'install', '--prefix', join(dir, 'pnpm'), PNPM])

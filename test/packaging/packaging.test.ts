@@ -11,7 +11,7 @@ import { lacks } from '../support/needs.ts'
 
 const DEBIAN = resolve(import.meta.dirname, '../../packaging/debian')
 
-test('a licence that was not agreed to is named; one of several that may be chosen is enough', () => {
+test('reports disallowed licences and accepts an OR expression with one allowed licence', () => {
   const part = (licence: string | undefined, dev = false) => ({
     path: 'node_modules/it',
     version: '1.0.0',
@@ -39,7 +39,7 @@ test('the man page of fleetctl has every command and flag that --help has', () =
   }
 })
 
-test.skipIf(lacks('groff'))('groff has no complaint about the man pages', () => {
+test.skipIf(lacks('groff'))('groff renders the man pages without warnings', () => {
   for (const page of [fleetctl(), fleetd()]) {
     const { status, stderr } = spawnSync('groff', ['-ww', '-man', '-Tutf8', '-z'], { input: page, encoding: 'utf8' })
     expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
@@ -47,7 +47,7 @@ test.skipIf(lacks('groff'))('groff has no complaint about the man pages', () => 
 })
 
 test.skipIf(lacks('systemd-analyze'))(
-  'systemd-analyze gives the unit less than 3 of 10 points of exposure, and would notice one that is open',
+  "the unit's systemd-analyze exposure is below 3, and above 3 without its hardening",
   () => {
     const dir = mkdtempSync(join(tmpdir(), 'fleetd-unit-'))
     const exposure = (unit: string): number => {
@@ -70,6 +70,6 @@ test.skipIf(lacks('systemd-analyze'))(
   },
 )
 
-test("the daemon's bundle is ASCII, since one other character doubles the memory that V8 keeps its source in", () => {
+test('the daemon bundle is pure ASCII, so V8 stores its source at one byte per character', () => {
   expect(readFileSync(FLEETD, 'utf8').match(/.{0,40}\P{ASCII}/u)?.[0]).toBeUndefined()
 })

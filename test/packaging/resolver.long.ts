@@ -31,7 +31,7 @@ cgroup_manager = "cgroupfs"
 `
 
 describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox'))(
-  'names on a host from "host add"',
+  'DNS on a host set up by "host add"',
   { timeout: 400_000 },
   () => {
     const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
@@ -91,7 +91,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       rmSync(out, { recursive: true, force: true })
     }, 120_000)
 
-    test('resolve for programs with no further step', async () => {
+    test('programs resolve .fleet names without further setup', async () => {
       await debian.shell(`laptop/usr/bin/fleetctl host add root@${HOST} --group prod --package new.deb
         fleetctl context use local`)
       put(debian, 'root/db/version', '1')
@@ -103,25 +103,25 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       expect(debian.run('fleetctl', '--format', 'json', 'info')).not.toContain('169.254.53.53')
     })
 
-    test('are not served to a neighbour', () => {
+    test('refuses DNS queries from other machines on the LAN', () => {
       router.run('ip', 'route', 'add', '169.254.53.53', 'via', HOST)
       for (const name of [FLEET_NAME, OTHER_NAME])
         expect(router.run('dig', '@169.254.53.53', name)).toContain('REFUSED')
     })
 
-    test('resolve again after a DHCP client has replaced resolv.conf', async () => {
+    test('resolves .fleet names again after a DHCP client replaces resolv.conf', async () => {
       put(debian, 'etc/resolv.conf.new', RESOLV_CONF)
       debian.run('mv', '/etc/resolv.conf.new', '/etc/resolv.conf')
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
-    test('keep resolving while fleetd is stopped', () => {
+    test('keeps resolving names while fleetd is stopped', () => {
       debian.run('systemctl', 'stop', 'fleetd')
       expect(both()).toEqual([HOST, OUTSIDE])
       debian.run('systemctl', 'start', 'fleetd')
     })
 
-    test('are reported by doctor while the resolver is stopped, which leaves other names working', async () => {
+    test('doctor reports a stopped resolver, and names outside .fleet still resolve', async () => {
       debian.run('systemctl', 'stop', 'fleetd-resolver')
       expect([resolvConf(), ...both()]).toEqual([RESOLV_CONF, '', OUTSIDE])
       expect(doctor()).toContain('names under .fleet do not resolve on alpha')
@@ -129,7 +129,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
-    test('can be turned off, and an upgrade keeps them off', async () => {
+    test('a disabled resolver stays disabled after a package upgrade', async () => {
       debian.run(SET_RESOLVER, 'off')
       await debian.shell('dpkg -i new.deb')
       expect([debian.run(SET_RESOLVER), resolvConf(), ...both()]).toEqual(['off\n', RESOLV_CONF, '', OUTSIDE])
@@ -137,7 +137,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
-    test('are left off, with the cause, if another name server has the port', async () => {
+    test('set-resolver on fails with EADDRINUSE if another server uses port 53', async () => {
       debian.run(SET_RESOLVER, 'off')
       const listen = "require('net').createServer().listen(53, '0.0.0.0')"
       debian.run('systemd-run', '--unit=other-dns', '/root/laptop/usr/lib/fleetd/node', '-e', listen)
@@ -149,17 +149,17 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
-    test('resolve in a Docker container', async () => {
+    test('resolves .fleet names in a Docker container', async () => {
       const settings = { 'storage-driver': 'vfs', iptables: false, 'exec-opts': ['native.cgroupdriver=cgroupfs'] }
       put(debian, 'etc/docker/daemon.json', JSON.stringify(settings))
       installFromMirror(debian, 'docker.io')
       await deployContainer('in-docker')
     })
 
-    test('resolve through systemd-resolved, which keeps its own servers and its file', async () => {
+    test('resolves .fleet names through systemd-resolved and keeps its servers and resolv.conf', async () => {
       put(debian, 'etc/systemd/resolved.conf.d/site.conf', `[Resolve]\nDNS=${ROUTER}\nDomains=example.com\n`)
       installFromMirror(debian, 'systemd-resolved')
-      // Until then, D-Bus does not know its user.
+      // D-Bus does not know systemd-resolved's user until it is reloaded.
       debian.run('sh', '-ec', 'systemctl reload dbus; systemctl restart systemd-resolved; resolvectl')
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
       expect(resolvConf().match(/^nameserver.*/gm)).toEqual(['nameserver 127.0.0.53'])
@@ -167,7 +167,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await expect.poll(both, SOON).toEqual([HOST, OUTSIDE])
     })
 
-    test('resolve in a podman container', async () => {
+    test('resolves .fleet names in a podman container', async () => {
       put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
       const storage = 'driver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"'
       put(debian, 'etc/containers/storage.conf', `[storage]\n${storage}\n`)
@@ -175,7 +175,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       await deployContainer('in-podman')
     })
 
-    test('leave nothing behind when the package is removed', async () => {
+    test("removing the package restores the host's DNS configuration", async () => {
       debian.run('rm', '/etc/resolv.conf')
       put(debian, 'etc/resolv.conf', RESOLV_CONF)
       await expect.poll(resolvConf, SOON).toContain('169.254.53.53')

@@ -11,7 +11,7 @@ import { ARM_BINARY, fakeArmNode } from './support.ts'
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-runtime-'))
 afterAll(() => rmSync(dir, { recursive: true }))
 
-test('the libraries and symbol versions of 32-bit and 64-bit binaries are read', () => {
+test('reads the libraries and symbol versions of 32-bit and 64-bit ELF binaries', () => {
   expect(parseElf(readFileSync(ARM_BINARY))).toMatchObject({
     libraries: ['libstdc++.so.6', 'libm.so.6', 'libgcc_s.so.1', 'libc.so.6'],
     versions: expect.arrayContaining(['GCC_3.5', 'GLIBCXX_3.4.29', 'GLIBC_2.34', 'GLIBC_2.4']),
@@ -35,11 +35,11 @@ test.each(['20.19.0', '22.12.0', '26.1.0'])('Node %s is packaged for the archite
   expect(readRuntime(fakeArmNode(dir, version))).toMatchObject({ version, architecture: 'armhf' })
 })
 
-test.each(['18.20.0', '20.9.0', '21.7.0', '22.11.0'])('Node %s is refused', version => {
+test.each(['18.20.0', '20.9.0', '21.7.0', '22.11.0'])('rejects the unsupported Node version %s', version => {
   expect(() => readRuntime(fakeArmNode(dir, version))).toThrow(`it is Node ${version}, and fleetd needs`)
 })
 
-test('a Node that would not run on the host, or has no licence, is refused with the cause', () => {
+test('rejects a Node binary that cannot run on the target host or has no licence file', () => {
   const node = fakeArmNode(dir, '22.12.0')
   expect(() => readRuntime(node, 'arm64')).toThrow(/it is for armhf, not arm64; .* --node/)
   expect(() => readRuntime(dir)).toThrow('it is not a file')

@@ -7,7 +7,7 @@ import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { makeTar } from '../../packaging/tar.ts'
 import { deployHello, fakeArmNode } from './support.ts'
 
-// The packages that bring their own Node, as files.
+// Tests the package files that bundle Node, without installing them.
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
@@ -15,14 +15,14 @@ afterAll(() => rmSync(dir, { recursive: true, force: true }))
 const version = '1.2.3-rc.1'
 const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8' })
 
-test('the programs of the tarball report its version, run on its Node and deploy the example', async () => {
+test("the tarball's programs report their version and deploy the example on the bundled Node", async () => {
   run('tar', '-xf', await makeTar({ version, out: dir }), '-C', dir)
   const bin = join(dir, 'fleetd/bin')
   for (const program of ['fleetd', 'fleetctl']) expect(run(join(bin, program), '--version')).toBe(`${version}\n`)
   expect(await deployHello(bin)).toEqual({ answer: 'Hello from alone\n', executable: join(dir, 'fleetd/node') })
 }, 300_000)
 
-test('the same commit and Node give the same Debian package, whose contents follow from that Node', async () => {
+test("builds a reproducible Debian package that matches the bundled Node's architecture", async () => {
   const node = fakeArmNode(dir, '22.12.0')
   const one = await makeDeb({ version, node, out: join(dir, 'one') })
   const two = await makeDeb({ version, node, out: join(dir, 'two') })
@@ -40,7 +40,7 @@ test('the same commit and Node give the same Debian package, whose contents foll
   expect(readFileSync(join(dir, 'root/usr/share/doc/fleetd/copyright'), 'utf8')).toContain('the licence of this test')
 }, 300_000)
 
-test("without a Node of another architecture, its Debian package depends on the host's, as in 0.1", async () => {
+test('a cross-architecture Debian package without a bundled Node depends on nodejs', async () => {
   const architecture = ownArchitecture() === 'arm64' ? 'armhf' : 'arm64'
   const deb = await makeDeb({ version, architecture, out: join(dir, 'cross') })
   expect(run('dpkg-deb', '--field', deb, 'Architecture')).toBe(`${architecture}\n`)

@@ -21,7 +21,7 @@ const LAYER = {
   hooks: { drain: `sleep ${DRAIN_SECONDS}; ${note('drain')}`, undrain: note('undrain') },
 }
 
-/** Ordered as a network manager is. */
+/** A unit with the same systemd ordering as a network manager. */
 const NETWORK_UNIT = `[Unit]
 Wants=network.target
 Before=network.target
@@ -61,13 +61,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a Debian host', () => {
     rmSync(out, { recursive: true, force: true })
   })
 
-  test('keeps its program through a restart, a stop and an upgrade of the daemon', () => {
+  test('keeps the program running when the daemon restarts, stops or is upgraded', () => {
     for (const verb of ['restart', 'stop', 'start']) debian.run('systemctl', verb, 'fleetd')
     debian.run('dpkg', '-i', '/root/fleetd.deb')
     expect(journal()).toEqual(['start'])
   }, 120_000)
 
-  test('drains and stops its program before the network goes down, and serves again after the reboot', async () => {
+  test('a reboot drains and stops the program before the network goes down, then restarts it', async () => {
     await debian.reboot()
     await eventually('the service to return', () => weight() === 5)
     expect(journal()).toEqual(['start', 'drain', 'stop', 'network-down', 'start', 'undrain'])
