@@ -1,6 +1,6 @@
 import { createEventBus as create, type EventBus } from '../../daemon/cluster/event-bus.ts'
 
-/** Takes the place of daemon/cluster/event-bus.ts in a daemon that answers queries called `echo` with their own payload, as a handler would. */
+/** Replaces daemon/cluster/event-bus.ts, so that the daemon answers `echo` queries with their payload. */
 export function createEventBus(onError: (error: unknown) => void): EventBus {
   const bus = create(onError)
   bus.subscribe(event => {

@@ -10,14 +10,14 @@ import { ask } from '../daemon/api/http/ask.ts'
 import { type Call, callsOf, type Description } from '../daemon/api/http/calls.ts'
 import { sandbox } from '../support/daemons.ts'
 
-// `npm run fuzz:api` sends many more, by another seed each time.
+// `npm run fuzz:api` sends many more, with a new seed each time.
 const CALLS = Number(process.env.API_CALLS ?? 400)
 const SEED = Number(process.env.API_SEED ?? (process.env.API_CALLS === undefined ? 1 : Date.now() % 2 ** 31))
 const STREAM_READ_MS = 20
 /** Only for calls that block on purpose. An answer that takes longer is neither checked nor counted. */
 const ANSWER_TIMEOUT_MS = 10_000
 
-test(`a daemon that is asked ${CALLS} things out of its own description, right and wrong, answers each with no status 500`, async () => {
+test(`never returns 500 for ${CALLS} valid and invalid requests generated from the API schema`, async () => {
   const box = await sandbox()
   try {
     const [daemon] = await box.fleet(1)
@@ -28,7 +28,7 @@ test(`a daemon that is asked ${CALLS} things out of its own description, right a
     const content = join(box.dir, 'content')
     mkdirSync(content)
     writeFileSync(join(content, 'index.html'), 'shop')
-    // Nothing is read but what is here, nobody is dialled but this host, and the daemon stays.
+    // Requests must not read outside the sandbox, dial other hosts or stop the daemon.
     const tame = (name: string, body: unknown): unknown => {
       if (typeof body !== 'object' || body === null) return body
       const reads = name === 'POST /v1/images/build' || name === 'POST /v1/images/import'
@@ -58,7 +58,7 @@ test(`a daemon that is asked ${CALLS} things out of its own description, right a
     agent.destroy()
     if (process.env.API_CALLS !== undefined) console.log(`seed ${SEED}:`, Object.fromEntries(statuses))
     expect(wrong).toEqual([])
-    // Most are refused, and many are not, or nothing behind the first check was reached.
+    // Some requests must succeed, or the fuzzer never got past validation.
     expect(statuses.get('200')).toBeGreaterThan(CALLS / 20)
     expect(statuses.get('400')).toBeGreaterThan(CALLS / 10)
     expect((await ask(address, '/healthz')).status).toBe(200)
@@ -78,7 +78,7 @@ function isProblem(status: number, body: string): boolean {
   }
 }
 
-/** Gives the status and what came of the body in a short while; no status where the answer takes longer. */
+/** Returns the status and the body received before a short timeout. A slower response has no status. */
 function send(socketPath: string, agent: Agent, call: Call): Promise<{ status: number | undefined; body: string }> {
   return new Promise((done, fail) => {
     const headers = call.body === undefined ? {} : { 'content-type': 'application/json' }
@@ -109,10 +109,10 @@ function send(socketPath: string, agent: Agent, call: Call): Promise<{ status: n
     })
     asked.once('error', (error: NodeJS.ErrnoException) => {
       clearTimeout(timer)
-      // The daemon had just closed a connection that was idle for too long: a client asks again.
+      // The daemon has just closed an idle connection. Retry, as a client would.
       if (error.code === 'ECONNRESET' && asked.reusedSocket && status === undefined)
         return void send(socketPath, agent, call).then(done, fail)
-      // One that we left ourselves is settled already.
+      // If the test aborted the request, the promise is already settled.
       fail(new Error(`${call.method} ${call.path} ${call.body}: ${error.message}`, { cause: error }))
     })
     asked.end(call.body)

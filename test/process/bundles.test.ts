@@ -15,7 +15,7 @@ let site: Daemon
 let neighbour: Daemon
 const bundle = (name: string): string => join(box.dir, `${name}.bundle`)
 
-/** Images v1 and v2 of which the second has a little more, as bundles; then the origin goes, and two others begin that never see it. */
+/** Exports v1 and v2 as bundles, kills the origin, and starts two nodes that never contact it. */
 beforeAll(async () => {
   box = await sandbox()
   ;[origin] = (await box.fleet(1)) as [Daemon]
@@ -37,7 +37,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box?.close())
 
-test('a node that never saw the origin takes its image out of a file and gives it to its LAN', async () => {
+test('imports a bundle without contacting its origin, and serves the image to peers', async () => {
   const refused = await site.ctl('image', 'import', bundle('delta'))
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringContaining('was exported with --since image') })
   const { digest } = await site.json<Imported>('image', 'import', bundle('v1'))
@@ -55,14 +55,14 @@ test('a node that never saw the origin takes its image out of a file and gives i
   expect((await neighbour.ctl('image', 'verify', 'disk:v2')).code).toBe(0)
 }, 60_000)
 
-/** Nothing but what is right is on the disk: what is damaged goes when its pack has been written anew. */
+/** Waits until all stored chunks are valid. A corrupt chunk stays on disk until its pack is rewritten. */
 const whole = (daemon: Daemon): Promise<unknown> =>
   eventually('what was damaged to be gone from the disk', () => {
     const { good, wrong } = storedChunks(daemon.dir)
     return good === SIZE && wrong.length === 0
   })
 
-test('a byte that flipped on the disk is named, and comes anew from a peer; where none has it, it is told and comes from the file', async () => {
+test('repairs a corrupt chunk from a peer, or from the bundle if no peer has it', async () => {
   rotChunk(site.dir)
   const mended = await site.ctl('image', 'verify', '--repair', 'disk:v1')
   expect(mended.stdout, mended.stderr).toContain('repaired 1 from peers')
@@ -84,7 +84,7 @@ test('a byte that flipped on the disk is named, and comes anew from a peer; wher
   await whole(site)
 })
 
-test('a bundle that was cut, changed or is none is refused in a sentence', async () => {
+test('rejects a truncated, tampered, invalid or missing bundle with a clear error', async () => {
   const changed = readFileSync(bundle('v1'))
   changed[400]! ^= 1
   writeFileSync(bundle('changed'), changed)

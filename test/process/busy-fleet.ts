@@ -5,7 +5,7 @@ import type { EvidenceList, MembersResult, RolloutStatusView } from '../../proto
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-/** Six real daemons with something of everything that fleetctl can show: long names, a rollout that stands in its middle, a hotfix, a failed host. */
+/** Six real daemons with state for every fleetctl view: long names, an active rollout, a hotfix and a failed host. */
 export interface BusyFleet {
   readonly box: Sandbox
   readonly first: Daemon
@@ -15,9 +15,9 @@ export interface BusyFleet {
   /** A host that has a hotfix, and waits for its wave. */
   readonly fixed: string
   readonly failed: string
-  /** What was there before the hotfix. */
+  /** The evidence that was saved before the hotfix. */
   readonly evidence: string
-  /** Lets the one that drains go on. */
+  /** Unblocks the draining host. */
   release(): void
 }
 
@@ -31,7 +31,7 @@ const COUNT = 6
 
 export async function busyFleet(): Promise<BusyFleet> {
   const box = await sandbox()
-  // Daemons outlive the test that started them when nobody ends them.
+  // The daemons would otherwise outlive the test.
   return busy(box).catch(async error => {
     await box.close()
     throw error
@@ -61,7 +61,7 @@ async function busy(box: Sandbox): Promise<BusyFleet> {
           driver: 'process',
           command: ['sleep', '3600'],
           stopTimeout: '1s',
-          // The first one of the second version drains until the test lets it go on.
+          // The first host of the second rollout blocks in its drain until the test releases it.
           hooks: { drain: `while test -e ${held}; do sleep 0.2; done`, timeout: '10m' },
           checks: [{ name: 'well', exec: 'true', interval: '1s', timeout: '5s' }],
         },
@@ -131,7 +131,7 @@ async function busy(box: Sandbox): Promise<BusyFleet> {
   }
 }
 
-/** Runs a command of fleetctl, of whose words the first are given with blanks between them; it has to do what it was asked. */
+/** Runs fleetctl with the space-separated `words` followed by `args`. Throws if it fails. */
 async function did(daemon: Daemon, words: string, ...args: string[]): Promise<void> {
   const { code, stderr } = await daemon.ctl(...words.split(' '), ...args)
   if (code !== 0) throw new Error(`fleetctl ${words}: ${code}: ${stderr}`)

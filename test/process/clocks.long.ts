@@ -107,7 +107,7 @@ test('a daemon that booted two hours ahead loses no event, and recovers when its
   await expectRecovery('v1')
 }, 180_000)
 
-test('it also recovers if the clock is corrected while it is stopped', async () => {
+test('a daemon recovers if its skewed clock is corrected while it is stopped', async () => {
   shift(2 * HOUR)
   await fire('ahead-again')
   ahead.kill('SIGTERM')

@@ -27,7 +27,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => box?.close())
 
-test('a peer that flips a bit in one chunk of a hundred is named and banned by everybody, and no wrong byte is stored', async () => {
+test('all receivers ban a peer that sends corrupt chunks, and store none of those chunks', async () => {
   const content = randomBytes(SIZE)
   const file = join(box.dir, 'disk.img')
   writeFileSync(file, content)
@@ -37,7 +37,7 @@ test('a peer that flips a bit in one chunk of a hundred is named and banned by e
   const fetchAll = (daemon: Daemon) => daemon.ctl('--timeout', '120s', '--format', 'json', 'image', 'fetch', digest)
   expect((await fetchAll(corrupter)).code).toBe(0)
 
-  // With the honest holder away, each receiver has to ask the other for its bad chunks sooner or later.
+  // With the honest holder down, every receiver must eventually request a corrupt chunk.
   seed.kill('SIGKILL')
   await seed.exited()
   const fetches = receivers.map(fetchAll)

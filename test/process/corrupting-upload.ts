@@ -1,10 +1,10 @@
 import { serve as serveHonestly } from '../../daemon/images/transfer/upload.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 
-// What is exported here by name goes before what comes along with the rest.
+// Named exports override those of `export *`.
 export * from '../../daemon/images/transfer/upload.ts'
 
-/** Takes the place of daemon/images/transfer/upload.ts in a daemon that flips a bit in one of a hundred chunks that it sends. */
+/** Replaces daemon/images/transfer/upload.ts, so that the daemon flips a bit in 1% of the chunks that it sends. */
 export const serve: typeof serveHonestly = (channel, init) => {
   const readMany: ImageStore['readMany'] = async (refs, into) => {
     const chunks = await init.store.readMany(refs, into)

@@ -88,7 +88,7 @@ async function deployShop(through: Daemon, ...others: string[]): Promise<void> {
   expectExit(result, 0)
 }
 
-describe('a voter with a well-used data directory', () => {
+describe("damage to a voter's data directory", () => {
   let events = 0
   const handled = (name: string): string[] =>
     readFileSync(join(box.dir, `${name}.events`), 'utf8')
@@ -156,7 +156,7 @@ describe('a voter with a well-used data directory', () => {
   }
   const votesAgain = () => until('the vote', () => victim.log().includes('restored the ledger state of group web'))
 
-  test('holds only known kinds of files, and some of each', SLOW, async () => {
+  test('the data directory contains every known kind of file and no others', SLOW, async () => {
     await stop(victim)
     const files = filesOf(victim)
     victim = await victim.restart()
@@ -166,26 +166,30 @@ describe('a voter with a well-used data directory', () => {
     expect(expected.split(' ').filter(start => !files.some(file => file.startsWith(start)))).toEqual([])
   })
 
-  test.each(WAYS)('loses nothing of its own when every file but the key and the spares is %s', SLOW, async (_, how) => {
-    const pid = await bodyAt(1, port, '/pid')
-    const pins = readFileSync(join(victim.dir, 'state/pins'))
-    let spared: string[] = []
-    await survives(() => {
-      spared = ofKind('spared')
-      damage(ofKind('spared', 'replaceable', 'disposable'), how)
-    })
-    await serves()
-    await votesAgain()
-    expect(await bodyAt(1, port, '/pid')).toBe(pid)
-    expect(readFileSync(join(victim.dir, 'state/pins'))).toEqual(pins)
-    const members = await run(victim, 'members')
-    expect(members).toMatch(/n1.*drained/)
-    expect(await run(victim, '--format', 'json', 'members')).toContain('blue')
-    for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: it was restored`))
-    expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
-  })
+  test.each(WAYS)(
+    'recovers all local state when every file but the key and the backup copies is %s',
+    SLOW,
+    async (_, how) => {
+      const pid = await bodyAt(1, port, '/pid')
+      const pins = readFileSync(join(victim.dir, 'state/pins'))
+      let spared: string[] = []
+      await survives(() => {
+        spared = ofKind('spared')
+        damage(ofKind('spared', 'replaceable', 'disposable'), how)
+      })
+      await serves()
+      await votesAgain()
+      expect(await bodyAt(1, port, '/pid')).toBe(pid)
+      expect(readFileSync(join(victim.dir, 'state/pins'))).toEqual(pins)
+      const members = await run(victim, 'members')
+      expect(members).toMatch(/n1.*drained/)
+      expect(await run(victim, '--format', 'json', 'members')).toContain('blue')
+      for (const file of spared) expect(victim.log()).toMatch(new RegExp(`${file} was \\w+: it was restored`))
+      expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
+    },
+  )
 
-  test.each(WAYS)('runs when the files and their spares are %s together', SLOW, async (_, how) => {
+  test.each(WAYS)('starts when both the state files and their backup copies are %s', SLOW, async (_, how) => {
     // Without any trace of `accepts-releases`, the directory counts as one of 0.1 and refuses releases.
     await survives(() =>
       damage(
@@ -232,31 +236,27 @@ describe('a voter with a well-used data directory', () => {
     await serves()
   })
 
-  test(
-    'stops only for its key and its membership, with a remedy that works, and leaves the app running',
-    SLOW,
-    async () => {
-      const { id } = await infoOf(victim)
-      await stop(victim)
-      const key = readFileSync(join(victim.dir, 'node.key'))
-      for (const [, how] of WAYS) {
-        damage(['node.key'], how)
-        await expect(victim.restart()).rejects.toThrow(/node\.key .*; restore/)
-        writeFileSync(join(victim.dir, 'node.key'), key)
-      }
-      damage(['state/fleet', 'spare/state+fleet'], DAMAGES['cut short'])
-      await expect(victim.restart()).rejects.toThrow(/state\/fleet is damaged.*delete it, start fleetd and join again/)
-      await serves()
-      rmSync(join(victim.dir, 'state/fleet'))
-      await expect(victim.restart({ init: true, join: [] })).rejects.toThrow(/state\/fleet is missing.*--join/)
-      victim = await victim.restart({ join: [(await peer.json<{ token: string }>('invite')).token] })
-      expect((await infoOf(victim)).id).toBe(id)
-      await untilAlive(victim, 3)
-    },
-  )
+  test('exits with a remedy only if its key or membership is damaged, and leaves the app running', SLOW, async () => {
+    const { id } = await infoOf(victim)
+    await stop(victim)
+    const key = readFileSync(join(victim.dir, 'node.key'))
+    for (const [, how] of WAYS) {
+      damage(['node.key'], how)
+      await expect(victim.restart()).rejects.toThrow(/node\.key .*; restore/)
+      writeFileSync(join(victim.dir, 'node.key'), key)
+    }
+    damage(['state/fleet', 'spare/state+fleet'], DAMAGES['cut short'])
+    await expect(victim.restart()).rejects.toThrow(/state\/fleet is damaged.*delete it, start fleetd and join again/)
+    await serves()
+    rmSync(join(victim.dir, 'state/fleet'))
+    await expect(victim.restart({ init: true, join: [] })).rejects.toThrow(/state\/fleet is missing.*--join/)
+    victim = await victim.restart({ join: [(await peer.json<{ token: string }>('invite')).token] })
+    expect((await infoOf(victim)).id).toBe(id)
+    await untilAlive(victim, 3)
+  })
 })
 
-describe.skipIf(lacks('root', 'mount', 'prlimit'))('a host that is short of a resource', () => {
+describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => {
   let disk: string
 
   beforeAll(async () => {
@@ -279,7 +279,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('a host that is short of a re
   test.each([
     ['full', fill, () => rmSync(join(disk, 'filler'))],
     ['read-only', remount('ro'), remount('rw')],
-  ])('starts its app on a %s disk, and adopts it once the disk takes writes', SLOW, async (state, harm, repair) => {
+  ])('starts the app on a %s disk, and adopts it once the disk is writable', SLOW, async (state, harm, repair) => {
     await run(victim, 'shutdown')
     await victim.exited()
     await expect(bodyAt(0, port)).rejects.toThrow()
@@ -302,7 +302,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('a host that is short of a re
     for (const socket of leaked) socket.destroy()
   })
 
-  test('outlives a time without descriptors, and so does its app', SLOW, async () => {
+  test('the daemon and its app survive file descriptor exhaustion', SLOW, async () => {
     victim = await victim.restart()
     const pid = await bodyAt(0, port, '/pid')
     const limit = (soft: number) => execFileSync('prlimit', [`--pid=${victim.process.pid}`, `--nofile=${soft}:`])

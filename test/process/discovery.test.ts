@@ -23,7 +23,7 @@ let second: Daemon
 beforeAll(async () => {
   box = await sandbox()
   const config = join(box.dir, 'services.yaml')
-  // One that is well while a file is there, and one that has no layer and no check.
+  // One service is healthy while a file exists. The other has no layer and no check.
   const check = { name: 'there', exec: `test -e ${box.dir}/well`, interval: '50ms', failures: 1 }
   writeFileSync(join(box.dir, 'well'), '')
   writeFileSync(
@@ -44,7 +44,7 @@ beforeAll(async () => {
 })
 afterAll(() => box.close())
 
-test('a daemon gives the metrics that are documented, and no other', async () => {
+test('exports exactly the documented metrics', async () => {
   const { status, body } = await eventually('the promise to have been kept for a while', async () => {
     const found = await fetchFrom(first.socket, '/metrics')
     return found.body.includes('fleet_promise_kept_ratio{promise="mount"} 1') && found
@@ -66,10 +66,10 @@ test('a daemon gives the metrics that are documented, and no other', async () =>
   expect(body).toContain('fleet_members{status="alive"} ')
 })
 
-test('what one daemon offers is seen on another: in the API, for Prometheus, and that it is well no more', async () => {
+test("publishes a peer's service and health through the API, Prometheus discovery and DNS", async () => {
   const shop = async (): Promise<ServiceInstance | undefined> =>
     (await first.json<{ services: ServiceInstance[] }>('services', 'shop')).services[0]
-  // What gossip loses comes with the next comparison, within half a minute.
+  // Anti-entropy repairs lost gossip within 30 s.
   const patience = { seconds: 50 }
   const seen = await eventually(
     'the shop to be well',
@@ -106,7 +106,7 @@ test('what one daemon offers is seen on another: in the API, for Prometheus, and
   await expect(resolver.resolve4('shop.service.fleet')).rejects.toMatchObject({ code: 'ENODATA' })
 }, 120_000)
 
-test('a promise is seen on another daemon, and repaired by its command when there is none to be reached', async () => {
+test('reports a host promise to peers, and runs its repair command while no peer is reachable', async () => {
   const told = async (on: Daemon): Promise<HostPromiseView | undefined> => {
     const { stdout } = await on.ctl('--format', 'json', 'promises', first.name)
     return (JSON.parse(stdout) as PromisesView).promises[0]

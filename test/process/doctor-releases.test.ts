@@ -54,14 +54,14 @@ async function unprivileged(name: string): Promise<Partial<DaemonOptions>> {
   }
 }
 
-test('it says what follows when a daemon that is not root runs a release', async () => {
+test('warns that apps of a non-root daemon can access its key and API socket', async () => {
   const plain = await box.start({ name: 'plain', group: 'web', join: [token], ...(await unprivileged('plain')) })
   expect(await findingOf(plain, 'isolation')).toMatch(
     /\(shop\) run as its own user, .*plain\/node\.key, use its API socket/,
   )
 }, 60_000)
 
-test('it reports a host that refuses the releases of its group, and run settings that wait for a restart', async () => {
+test("reports a host that rejects its group's releases, and settings that need a restart", async () => {
   const layers = (seconds: string) => ({ own: { driver: 'process', command: ['sleep', seconds], stopTimeout: '1s' } })
   const closed = await box.start({
     name: 'closed',

@@ -33,7 +33,7 @@ const fire = async (daemon: Daemon, ...args: string[]): Promise<void> => {
   if (code !== 0) throw new Error(stderr)
 }
 
-test('events of all come to all, once each, in the order of each author', async () => {
+test('delivers every event to every member exactly once, in per-sender order', async () => {
   await Promise.all(
     daemons.map(async (daemon, index) => {
       for (let count = 0; count < 4; count++) await fire(daemon, `from-${index}`, `payload ${count}`)
@@ -48,7 +48,7 @@ test('events of all come to all, once each, in the order of each author', async 
   }
 }, 60_000)
 
-test('a daemon killed with -9 has after its restart what it had, each once, and what was fired meanwhile', async () => {
+test('a killed daemon keeps its events and catches up on missed ones without duplicates', async () => {
   const victim = daemons[2]!
   const before = await eventsOf(victim)
   victim.kill('SIGKILL')
@@ -66,7 +66,7 @@ test('a daemon killed with -9 has after its restart what it had, each once, and 
   expect(last).toMatchObject({ name: 'back', seq: 5, authorName: victim.name })
 }, 60_000)
 
-test('a daemon that joins later can replay what was before it, and is told of nothing twice', async () => {
+test('a late joiner replays earlier events without duplicates', async () => {
   const { token } = await daemons[0]!.json<{ token: string }>('invite')
   daemons.push(await box.start({ name: 'late', join: [token] }))
   await allHave(26)

@@ -3,7 +3,7 @@ import { sandbox } from '../support/daemons.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
-test('a host that was restarted before it met anybody still finds those whom its token names', async () => {
+test('a host restarted before its first contact still joins the peers in its token', async () => {
   const box = await sandbox()
   try {
     const port = await freePort()

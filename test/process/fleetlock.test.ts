@@ -5,7 +5,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// What Zincati would ask of the daemon on its host, of three hosts with a budget of one.
+// Sends Zincati's FleetLock requests to three hosts with a budget of one.
 
 let box: Sandbox
 let hosts: Daemon[]
@@ -51,7 +51,7 @@ async function ask(
   const response = await fetch(`${base}/v1/${what}`, {
     method: 'POST',
     headers,
-    // As bytes: Zincati says nothing of the type of what it sends.
+    // Sent as bytes, because Zincati sets no Content-Type.
     body: new TextEncoder().encode(JSON.stringify({ client_params: { id, group } })),
   })
   const text = await response.text()
@@ -68,7 +68,7 @@ const start = (version: string, ...flags: string[]) =>
     ...['--min-healthy', '100ms', '--deadline', '20s', '--timeout', '60s', ...flags],
   )
 
-test('a host restarts under a permit of its group, one at a time while no plan says otherwise, and holds it until it is back', async () => {
+test('grants one reboot lock at a time by default, and holds it until steady-state', async () => {
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
   expect(await ask(0, 'pre-reboot')).toEqual({ status: 200 })
   expect(await ask(0, 'pre-reboot')).toEqual({ status: 200 })
@@ -84,12 +84,12 @@ test('a host restarts under a permit of its group, one at a time while no plan s
   expect(await held()).toEqual(['n0 reboot'])
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
   expect(await held()).toEqual([])
-  // It may not have heard yet that the first is up again; until then it is right to refuse.
+  // n1 correctly refuses until it learns that n0 is up again.
   await eventually('the second to be let', async () => (await ask(1, 'pre-reboot')).status === 200)
   expect(await ask(1, 'steady-state')).toEqual({ status: 200 })
 }, 60_000)
 
-test('an operator drains a host under the same budget, from another one; nothing restarts it by itself meanwhile', async () => {
+test('a drained host counts against the reboot budget and cannot take a reboot lock', async () => {
   expect((await hosts[0]!.ctl('node', 'drain', 'n1', '--reason', 'new disk', '--timeout', '60s')).code).toBe(0)
   expect(await held()).toEqual(['n1 drain'])
   expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('budget is 1') })
@@ -98,7 +98,7 @@ test('an operator drains a host under the same budget, from another one; nothing
   expect(await held()).toEqual([])
 }, 60_000)
 
-test('a rollout and a restart share the budget: nobody is replaced beside a host that restarts, and none restarts under a rollout', async () => {
+test('a reboot lock blocks a rollout, and an active rollout blocks new reboot locks', async () => {
   expect((await start('v1', '--strategy', 'at-once')).code).toBe(0)
   expect(await ask(1, 'pre-reboot')).toEqual({ status: 200 })
   expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('budget is 1') })
@@ -132,7 +132,7 @@ test('a rollout and a restart share the budget: nobody is replaced beside a host
   expect(watched.list()).toHaveLength(3)
 }, 90_000)
 
-test('nobody restarts beside a host that a bad update has made ill, but that host itself may', async () => {
+test('an unhealthy host blocks the reboots of other hosts, but may reboot itself', async () => {
   writeFileSync(sick(1), '')
   await eventually('the others to see it', async () => {
     const { members } = await hosts[0]!.json<{ members: { name: string; health: string }[] }>('members')
@@ -146,7 +146,7 @@ test('nobody restarts beside a host that a bad update has made ill, but that hos
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
 }, 60_000)
 
-test('what is not the protocol is refused with a reason, and nothing is held for it', async () => {
+test('rejects invalid FleetLock requests with a reason and takes no lock', async () => {
   expect(await ask(2, 'pre-reboot', 'x', { headers: {} })).toMatchObject({ status: 400, kind: 'bad_input' })
   expect(await ask(2, 'pre-reboot', 'x', { group: 'default' })).toMatchObject({
     status: 400,

@@ -29,10 +29,10 @@ async function bothAlive(): Promise<void> {
   })
 }
 
-/** Whole ones: a script may be seen in the middle of writing. */
+/** Complete records only: a script may still be writing. */
 const lines = (): string[] => (existsSync(seen) ? readFileSync(seen, 'utf8').split('\n').slice(0, -1) : [])
 
-test('a user event runs the handler on another host once, with its payload, also after that host was away', async () => {
+test('a user event runs a remote handler once with its payload, even if the host was offline', async () => {
   expect((await asker.ctl('event', 'deploy', 'v1')).code).toBe(0)
   await eventually('the first to be handled', () => lines().join() === 'deploy 1 v1')
   worker.kill('SIGKILL')
@@ -44,7 +44,7 @@ test('a user event runs the handler on another host once, with its payload, also
   expect(lines()).toEqual(['deploy 1 v1', 'deploy 3 v2'])
 }, 60_000)
 
-test('what a handler of a query prints is the response of its host', async () => {
+test("returns a query handler's output as the host's response", async () => {
   await bothAlive()
   const { stdout, code } = await asker.ctl('query', 'load', '--timeout', '5s')
   expect(code).toBe(0)

@@ -32,7 +32,7 @@ afterAll(() => box?.close())
 const build = (path: string, version: string): string[] => ['image', 'build', path, '--name', 'a', '--version', version]
 const manifestFor = (fields: Partial<Manifest>): Manifest => manifestOf([], fields)
 
-test('an upload sends only what the daemon lacks, and has the digest that the path route gives', async () => {
+test('an upload sends only missing chunks, and yields the same digest as a build by path', async () => {
   const dir = workspace('head -c 9000000 /dev/urandom > big; echo key > key; chmod 600 key')
   const built = await first.json<Built>(...build(dir, 'v1'))
   expect(built.newChunks).toBe(built.chunks)
@@ -48,7 +48,7 @@ test('an upload sends only what the daemon lacks, and has the digest that the pa
   expect(await missingBytes(context, measured)).toBe(0)
 })
 
-test('build warns without a terminal about lost modes and a name that became ambiguous', async () => {
+test('build warns about lost file modes and an ambiguous name, even without a terminal', async () => {
   const dir = workspace()
   const empty = await first.ctl(...build(dir, 'twice'))
   expect(empty).toMatchObject({ code: 0, stderr: '' })
@@ -60,12 +60,17 @@ test('build warns without a terminal about lost modes and a name that became amb
   expect(stderr).toContain(`warning: a:twice is now ambiguous: it also names ${empty.stdout.slice(0, 12)};`)
 })
 
-test.skipIf(lacks('xz', 'zstd', 'zip'))('the bundle unpacks every format (needs xz, zstd and zip)', async () => {
-  const dir = workspace('mkdir app; seq 9999 > app/n; cd app; tar cJf ../x .; tar --zstd -cf ../z .; zip -q ../p.zip n')
-  const { digest } = await first.json<Built>(...build(join(dir, 'app'), 'packed'))
-  for (const file of ['x', 'z', 'p.zip'])
-    expect(await first.json(...build(join(dir, file), 'packed'), '--kind', 'tree')).toMatchObject({ digest })
-})
+test.skipIf(lacks('xz', 'zstd', 'zip'))(
+  'the bundled program unpacks every archive format (needs xz, zstd and zip)',
+  async () => {
+    const dir = workspace(
+      'mkdir app; seq 9999 > app/n; cd app; tar cJf ../x .; tar --zstd -cf ../z .; zip -q ../p.zip n',
+    )
+    const { digest } = await first.json<Built>(...build(join(dir, 'app'), 'packed'))
+    for (const file of ['x', 'z', 'p.zip'])
+      expect(await first.json(...build(join(dir, file), 'packed'), '--kind', 'tree')).toMatchObject({ digest })
+  },
+)
 
 test('an image over the quota is refused at once, and no other image is removed for it', async () => {
   const before = await first.json('image', 'list')
@@ -75,7 +80,7 @@ test('an image over the quota is refused at once, and no other image is removed 
   expect(await first.json('image', 'list')).toEqual(before)
 })
 
-test('a file that changes after it was measured fails the upload by name', async () => {
+test('fails an upload and names the file if it changes after it was scanned', async () => {
   const dir = workspace('echo one > file')
   const measured = await measure(context, await openSource(dir, {}, signal))
   sh(dir, 'echo other > file')

@@ -68,14 +68,14 @@ describe('input past a limit', () => {
     expect(await daemon.ctl('--timeout', '30d', 'members')).toMatchObject({ code: 0, stderr: '' })
   })
 
-  test('refuses a duration that ends beyond the calendar', async () => {
+  test('rejects a duration that overflows the date range', async () => {
     const result = await daemon.ctl('invite', '--ttl', '14285000w')
     expectExit(result, 2)
     expect(result.stderr).toContain('at most')
   })
 })
 
-describe('values that are not used as written', () => {
+describe('ignored or adjusted input', () => {
   test.each([
     ['members --group a --group web', '--group is given more than once; only the last value is used'],
     ['members --timeout 1m --timeout 2m', '--timeout is given more than once'],
@@ -97,7 +97,7 @@ describe('values that are not used as written', () => {
     expect(await daemon.ctl(...line.split(' '))).toMatchObject({ code: 0, stderr: '' })
   })
 
-  test('keeps the error of --format json in one document', async () => {
+  test('prints an error as a single document with --format json', async () => {
     const { stderr } = await daemon.ctl('--format', 'json', 'rtt', 'nobody', '--timeout', '1m', '--timeout', '2m')
     expect(JSON.parse(stderr)).toMatchObject({
       error: { code: 'not-found' },
@@ -105,7 +105,7 @@ describe('values that are not used as written', () => {
     })
   })
 
-  test('warns of settings that the plan does not follow', async () => {
+  test('warns about settings that the plan ignores', async () => {
     writeFileSync(file('plan.yaml'), 'canary: 5\nreason: !urgent fix\norderBy: rack\n')
     const result = await daemon.ctl(...START, '--file', file('plan.yaml'), '--sign', file('plan.signed'))
     expectExit(result, 0)

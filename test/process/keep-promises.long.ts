@@ -6,7 +6,7 @@ import type { AuditList, HostPromiseView, PromisesView } from '../../protocol/in
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Promises end to end, with real daemons.
+// End-to-end tests of host promises. Anti-entropy repairs lost gossip within 30 s.
 
 // What gossip loses comes with the next comparison, within half a minute.
 const PATIENCE = { seconds: 60 }
@@ -21,7 +21,7 @@ beforeAll(async () => {
   const look = { interval: '100ms', timeout: '10s', failures: 1 }
   const promises = {
     mount: { exec: `test -e ${dir}/mounted`, ...look, repair: `echo mounting; touch ${dir}/mounted` },
-    // Kept by a program that was just started, and by nothing else.
+    // Only a restart of the program satisfies this promise.
     orders: {
       ...{ exec: `test -e ${dir}/fresh`, ...look, layer: 'app', replace: true },
       repair: { run: 'echo no use; exit 1', attempts: 1, backoff: '100ms' },
@@ -39,7 +39,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-/** As `on` knows it. */
+/** The promise as the daemon `on` sees it. */
 async function promise(on: Daemon, name: string): Promise<HostPromiseView | undefined> {
   const { stdout, stderr } = await on.ctl('--format', 'json', 'promises', host.name)
   if (stdout === '') throw new Error(stderr)
@@ -57,7 +57,7 @@ const reaches = (on: Daemon, name: string, state: HostPromiseView['state']): Pro
 const entries = async (kind: string): Promise<AuditList['entries']> =>
   (await host.json<AuditList>('audit', 'list', '--kind', kind)).entries
 
-test('a promise that no repair mends has the slot put in place afresh, under a permit; others see how it is kept', async () => {
+test("reinstalls the slot when a host promise's repair fails, and reports the state to peers", async () => {
   await reaches(other, 'orders', 'suspended')
   const image = join(box.dir, 'v1')
   mkdirSync(image)
@@ -82,7 +82,7 @@ test('a promise that no repair mends has the slot put in place afresh, under a p
   ])
 }, 120_000)
 
-test('a host that is drained is not held to what it promises, and repairs nothing', async () => {
+test('suspends host promises and their repairs while the host is drained', async () => {
   expect(await host.ctl('node', 'drain', host.name, '--reason', 'new memory')).toMatchObject({ code: 0 })
   await reaches(host, 'mount', 'suspended')
   const before = (await entries('repair')).length
@@ -93,7 +93,7 @@ test('a host that is drained is not held to what it promises, and repairs nothin
   expect(repairs.map(({ detail }) => detail.state)).toEqual(['begun', 'ok'])
 }, 60_000)
 
-test('somebody reports in for a promise, and what was counted survives a kill', async () => {
+test("fleetctl report sets a TTL promise's state, which survives a daemon kill", async () => {
   expect((await promise(host, 'backup'))?.state).toBe('unknown')
   expect((await host.ctl('report', 'backup')).code).toBe(0)
   await reaches(host, 'backup', 'kept')

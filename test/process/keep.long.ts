@@ -28,7 +28,7 @@ import type { Daemon } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { NAMES, type Shops, shops } from './shops.ts'
 
-// What keeps immutable honest, end to end with real daemons in one fleet.
+// End-to-end tests of the audit log, drift detection and taints, on one shared fleet.
 
 let shop: Shops
 let daemons: Daemon[]
@@ -48,7 +48,7 @@ const verify = async (...args: string[]): Promise<{ code: number; logs: AuditVer
 const folderOf = (daemon: Daemon): string => join(daemon.dir, 'audit')
 const newest = (daemon: Daemon): string => join(folderOf(daemon), readdirSync(folderOf(daemon)).sort().at(-1)!)
 
-/** The newest head that the others can show of this node's log. */
+/** The newest head of this node's log that its peers store. */
 async function keptHead(node: string): Promise<number> {
   const { stdout } = await daemons[0]!.ctl('audit', 'export', node)
   const { fleet, heads } = JSON.parse(stdout.slice(0, stdout.indexOf('\n'))) as AuditPage
@@ -74,7 +74,7 @@ function submit(daemon: Daemon, statement: Uint8Array): Promise<{ status: number
 }
 
 describe('the audit log', () => {
-  test('tells each step of a replacement on each node, and why a node runs what it runs', async () => {
+  test('records each update step on each node, and fleetctl why traces it to the plan', async () => {
     expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
     expect((await shop.start('v2', '--max-unavailable', '2', '--reason', 'new prices')).code).toBe(0)
     for (const name of NAMES)
@@ -93,7 +93,7 @@ describe('the audit log', () => {
     expect(stdout).toMatch(/n3, layer app\n.*\n(.*\n)*.*because plan 2 .*new prices \(by [0-9a-f]{12}\)/)
   }, 120_000)
 
-  test('tells what was refused and why: forged, expired, replayed and outdated plans', async () => {
+  test('records why forged, expired, wrong-group and outdated plans were rejected', async () => {
     const draft = await daemons[0]!.json<{ fleet: FleetId }>('policy', 'show')
     const operator = await operatorKey()
     const image = await shop.status()
@@ -129,7 +129,7 @@ describe('the audit log', () => {
     expect(shop.disruptions()).toEqual([])
   }, 180_000)
 
-  test('is good on all nodes, and compared with heads that others keep', async () => {
+  test('verifies every log against the heads that peers store, and detects an edited export', async () => {
     await eventually('every log to be known to others', async () => {
       const { code, logs } = await verify()
       return code === 0 && logs.length === NAMES.length && logs.every(log => log.witnesses >= 3 && log.heads >= 1)
@@ -142,7 +142,7 @@ describe('the audit log', () => {
     expect((await daemons[0]!.ctl('audit', 'verify', '--file', file)).code).toBe(1)
   }, 60_000)
 
-  test('names node and entry of one flipped byte', async () => {
+  test('audit verify reports the node and entry of a corrupt byte', async () => {
     const [, n1] = daemons as [Daemon, Daemon]
     const { entries } = await audit(n1)
     const chosen = entries.find(({ kind }) => kind === 'permit-taken')!
@@ -159,7 +159,7 @@ describe('the audit log', () => {
     expect((await verify('n1')).code).toBe(0)
   }, 60_000)
 
-  test('survives kill -9 with a torn entry, which it says', async () => {
+  test('recovers from a torn entry after kill -9 and records the damage', async () => {
     const n2 = daemons[2]!
     n2.kill('SIGKILL')
     await n2.exited()
@@ -170,7 +170,7 @@ describe('the audit log', () => {
     expect((await verify('n2')).logs[0]).toMatchObject({ name: 'n2', problems: [] })
   }, 60_000)
 
-  test('shows with the heads of others that its end was cut off, also when it grows on', async () => {
+  test('detects truncation from the heads that peers store, even after new entries are appended', async () => {
     const n3 = daemons[3]!
     const last = (await audit(n3)).entries.at(-1)!.seq
     await eventually('others to keep its end', async () => (await keptHead('n3')) >= last)
@@ -208,8 +208,8 @@ const marks = async (daemon: Daemon): Promise<string[]> =>
     .filter(({ kind }) => ['taint', 'drift', 'hotfix'].includes(kind))
     .map(({ kind, detail }) => `${kind} ${detail.why} ${detail.state}`)
 
-describe('what runs', () => {
-  test('is compared with its image: what was changed by hand taints the node, which puts its image in place afresh', async () => {
+describe('drift, taints and hotfixes', () => {
+  test('a drift scan taints a manually edited slot, and the node reinstalls its image', async () => {
     const n1 = daemons[1]!
     const slot = slotOf(n1)
     expect((await daemons[0]!.ctl('drift', 'n1', '--scan')).stdout).toMatch(/matches its image: 1 file/)
@@ -232,7 +232,7 @@ describe('what runs', () => {
     expect(shop.disruptions().map(({ name }) => name)).toEqual(['n1'])
   }, 90_000)
 
-  test('is replaced when an operator says that it is tainted, and only an operator can', async () => {
+  test('reinstalls a node that an operator taints, and rejects a taint from a non-operator', async () => {
     const n2 = daemons[2]!
     const slot = slotOf(n2)
     const other = join(shop.box.dir, 'other.key')
@@ -256,7 +256,7 @@ describe('what runs', () => {
     expect(causes.map(({ layer }) => layer)).toEqual(['app'])
   }, 90_000)
 
-  test('is open for a hotfix until its time is over, and then clean again by itself', async () => {
+  test('allows hotfix edits until the TTL expires, then reinstalls the image', async () => {
     const n3 = daemons[3]!
     const slot = slotOf(n3)
     const fix = (...args: string[]) => daemons[0]!.ctl('hotfix', ...args)
@@ -280,7 +280,7 @@ describe('what runs', () => {
     expect((await fix('list')).stdout).toMatch(/no node has a hotfix/)
   }, 90_000)
 
-  test('is clean again at once when an operator clears its hotfix', async () => {
+  test('reinstalls the image when an operator clears a hotfix', async () => {
     const n3 = daemons[3]!
     const slot = slotOf(n3)
     const fix = (...args: string[]) => daemons[0]!.ctl('hotfix', ...args)
@@ -296,7 +296,7 @@ describe('what runs', () => {
     expect((await fix('list')).stdout).toMatch(/no node has a hotfix/)
   }, 90_000)
 
-  test('goes first in the next rollout where it is tainted, and is replaced though it runs that image', async () => {
+  test('a rollout updates a tainted node first, and reinstalls it even if the image is unchanged', async () => {
     const { image } = await shop.status()
     const hotfix = async (name: string): Promise<void> => {
       const { code } = await daemons[0]!.ctl('hotfix', 'start', name, '--layer', 'app', '--ttl', '1h', '--reason', 'x')
@@ -317,7 +317,7 @@ describe('what runs', () => {
     expect(tokens.indexOf(Math.min(...tokens))).toBe(1)
   }, 120_000)
 
-  test('leaves evidence behind at two others before its slot is given up: what was changed, and how it ended', async () => {
+  test('replicates evidence of drifted and failed slots to two peers', async () => {
     const list = await eventually('every bundle to have its copies', async () => {
       const { evidence } = await daemons[0]!.json<EvidenceList>('evidence', 'list')
       return evidence.length > 0 && evidence.every(({ holders }) => holders.length >= 3) && evidence
@@ -328,7 +328,7 @@ describe('what runs', () => {
     const [changed] = evidence.drift!.differences
     expect(Buffer.from(changed!.content!, 'base64').toString()).toBe('by hand')
 
-    // An image that is not well on n2: its canary goes back, and what it left behind is at others although its node is gone.
+    // The canary fails on n2 and rolls back. Peers still serve its evidence after n2 is killed.
     writeFileSync(shop.sickness('n2'), '')
     const { image } = await shop.status()
     expect(
@@ -353,7 +353,7 @@ describe('what runs', () => {
     daemons[2] = await daemons[2]!.restart()
   }, 120_000)
 
-  test('is told where it is not what the group should run', async () => {
+  test("fleetctl divergence reports a node that does not run its group's target image", async () => {
     await eventually('all to run what they should', async () => (await daemons[0]!.ctl('divergence')).code === 0)
     daemons[3]!.kill('SIGTERM')
     await daemons[3]!.exited()
@@ -372,7 +372,7 @@ describe('what runs', () => {
     daemons[3] = await daemons[3]!.restart()
   }, 120_000)
 
-  test('does not outlive its maximum age', async () => {
+  test('reinstalls a slot that exceeds maxAge', async () => {
     const slot = slotOf(daemons[1]!)
     const app = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s', maxAge: '10s' }
     daemons[1] = await daemons[1]!.restart({ layers: { app } })

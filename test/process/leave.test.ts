@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-test('a stop that comes while a host leaves does not cut that short, and fleetctl returns when all has ended', async () => {
+test('SIGTERM does not interrupt a graceful leave, and fleetctl leave succeeds', async () => {
   const box = await sandbox()
   try {
     const [first, second] = await box.fleet(2)
@@ -23,11 +23,11 @@ test('a stop that comes while a host leaves does not cut that short, and fleetct
   }
 }, 120_000)
 
-test('one Ctrl-C that comes twice, from the terminal and by way of npm, lets it leave', async () => {
+test('leaves gracefully when both the terminal and npm deliver the same Ctrl-C', async () => {
   const box = await sandbox()
   try {
     const daemon = await box.start({ name: 'n0', init: true })
-    // Not before it has taken the first: the kernel would make one of the two.
+    // Wait until the first signal is handled, or the kernel would merge the two.
     const again = (line: Buffer): void => {
       if (line.includes('leaving the fleet')) daemon.kill('SIGINT')
     }

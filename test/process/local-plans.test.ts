@@ -10,7 +10,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => at?.box.close())
 
-test('with nobody in reach a ship takes a plan from a stick and replaces itself, and all agree when it is back', async () => {
+test('an offline device applies a plan from a bundle, and the group converges when it reconnects', async () => {
   const bundle = await at.atSea('v1')
   const { plans } = await at.ship.json<Imported>('image', 'import', bundle)
   expect(plans).toEqual([{ group: 'ships', generation: 1, started: true, reason: '' }])
@@ -20,7 +20,7 @@ test('with nobody in reach a ship takes a plan from a stick and replaces itself,
   await at.inPort()
   await at.reaches(at.shore, 'done')
   await at.shows(at.shore, 'nav:v1')
-  // On a busy machine the ship may take the voter for gone once more, and speak for itself.
+  // On a busy machine the ship may briefly mark the voter failed again, and report its local status.
   await eventually(
     'both to say the same',
     async () => isDeepStrictEqual(await at.status(at.ship), await at.status(at.shore)),

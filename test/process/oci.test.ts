@@ -11,7 +11,7 @@ import { lacks } from '../support/needs.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 
-// The registry as container tools see it: what is pushed to one node is pulled from others, after the first was killed.
+// Tests the OCI registry with real container tools.
 
 let box: Sandbox
 let daemons: Daemon[]
@@ -30,7 +30,7 @@ async function succeeds(program: string, ...args: string[]): Promise<string> {
   return stdout
 }
 const podman = (...args: string[]) => run('podman', ...args)
-/** Where the image `team/shop:v1` is, at the registry of a node. */
+/** The URL of a repository in a node's registry. */
 const at = (index: number, repository = 'team/shop'): string => `docker://${registries[index]}/${repository}`
 
 beforeAll(async () => {
@@ -42,7 +42,7 @@ beforeAll(async () => {
 afterAll(() => box?.close())
 
 describe.skipIf(lacks('skopeo'))('skopeo', () => {
-  test('what it copies in at one node comes out at another with the same digests, all platforms of it', async () => {
+  test('pushes a multi-platform image to one node and pulls identical digests from the others', async () => {
     await succeeds(
       'skopeo',
       'copy',
@@ -67,13 +67,13 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
     expect(tags.Tags).toEqual(['v1'])
   }, 120_000)
 
-  test('what is not there it says so of', async () => {
+  test('reports "manifest unknown" for a missing tag', async () => {
     const { code, stderr } = await run('skopeo', 'inspect', '--tls-verify=false', `${at(1)}:v9`)
     expect(code).not.toBe(0)
     expect(stderr).toContain('manifest unknown')
   })
 
-  test('an image is one of the fleet, and can be verified as any other', async () => {
+  test('a pushed image appears in image list and passes image verify', async () => {
     const { images } = await daemons[0]!.json<{ images: { name: string; version: string; kind: string }[] }>(
       'image',
       'list',
@@ -83,7 +83,7 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
     expect(verified.code).toBe(0)
   })
 
-  test('a mirror of docker.io has what was pushed below that name', async () => {
+  test('serves an image pushed under docker.io/ to mirror requests with ns=docker.io', async () => {
     await succeeds(
       'skopeo',
       'copy',
@@ -100,7 +100,7 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
     expect(without.status).toBe(404)
   })
 
-  test('the node that took the push is killed, and both others still have all of it', async () => {
+  test('peers still serve an image after the node that received the push is killed', async () => {
     for (const daemon of daemons.slice(1))
       await eventually(`${daemon.name} to hold all of it`, async () => {
         const { images } = await daemon.json<{
@@ -114,7 +114,7 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
     expect((await run('diff', '-r', 'layout/blobs', 'after/blobs')).stdout).toBe('')
   })
 
-  test('a node that was killed in the middle of an upload forgets that, and has all that it had acknowledged', async () => {
+  test('a killed node discards partial uploads and keeps acknowledged blobs', async () => {
     const blob = randomBytes(500_000)
     const digest = `sha256:${createHash('sha256').update(blob).digest('hex')}`
     const base = `http://${registries[1]}/v2/crash/blobs`
@@ -143,7 +143,7 @@ describe.skipIf(lacks('root', 'skopeo', ...PODMAN_NEEDS))('podman', () => {
     expect(stdout).toContain(indexDigest)
   })
 
-  test('runs what it has pulled', async () => {
+  test("runs an image pulled from the fleet's registry", async () => {
     const ran = await podman('run', '--rm', '--network', 'none', image())
     expect(ran).toMatchObject({ code: 0, stdout: 'hello from the fleet\n' })
   })
@@ -158,7 +158,7 @@ const HELLO = Buffer.from(
   'hex',
 )
 
-/** An OCI image layout of two platforms, with compressed layers, as `v1`. Gives the digest of its index. */
+/** Writes a two-platform OCI layout with compressed layers, tagged `v1`. Returns the digest of its index. */
 async function writeLayout(directory: string): Promise<string> {
   const blobs = join(directory, 'blobs/sha256')
   await mkdir(blobs, { recursive: true })

@@ -6,7 +6,7 @@ import type { Policy } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Three real daemons whose operator takes a second one beside him, while one of the three is away.
+// A second operator is added while one of three daemons is offline.
 
 let box: Sandbox
 let daemons: Daemon[]
@@ -23,7 +23,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box?.close())
 
-test('a policy with two operators is in force everywhere, also where a host was away, and outlives restarts', async () => {
+test('a two-operator policy reaches every host, including an offline one, and survives restarts', async () => {
   const [first, other, away] = daemons as [Daemon, Daemon, Daemon]
   away.kill('SIGTERM')
   await away.exited()
@@ -43,7 +43,7 @@ test('a policy with two operators is in force everywhere, also where a host was 
   expect((await first.ctl('policy', 'apply', file)).stdout).toMatch(/^policy 2 is in force here/)
   await eventually('the other to have it', async () => (await policyOf(other)).version === 2)
 
-  // The second operator changes it again, by another daemon: whoever was away takes both, in their order.
+  // The second operator changes it again through another daemon. The offline host must apply both in order.
   writeFileSync(file, stringify({ ...parse((await other.ctl('policy', 'show', '--yaml')).stdout), threshold: 2 }))
   const kept = join(box.dir, 'policy.signed')
   await other.json('--key', second, 'policy', 'apply', file, '--sign', kept)
@@ -54,7 +54,7 @@ test('a policy with two operators is in force everywhere, also where a host was 
   expect(await versions()).toEqual([3, 3, 3])
 }, 90_000)
 
-test('from then on one of the two cannot change it alone, and the audit log has both changes', async () => {
+test('one operator cannot change a two-operator policy alone, and policy changes are audited', async () => {
   const [first] = daemons as [Daemon]
   const file = join(box.dir, 'alone.yaml')
   writeFileSync(file, stringify({ ...parse((await first.ctl('policy', 'show', '--yaml')).stdout), threshold: 1 }))

@@ -6,7 +6,7 @@ import { expiryOf, invite } from './members/support.ts'
 let box: Sandbox
 afterEach(() => box?.close())
 
-/** How many members each of them holds for alive. */
+/** How many members each daemon sees as alive. */
 const seen = (daemons: readonly Daemon[]): Promise<number[]> =>
   Promise.all(
     daemons.map(async daemon => {

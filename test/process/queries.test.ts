@@ -52,7 +52,7 @@ const names = (lines: readonly Line[], type: string): string =>
     .sort()
     .join(' ')
 
-test('a query gets an ack from everybody whom its filters let through, a response from each that has one, and totals', async () => {
+test('a query returns acks and responses from the members that match its filters, with totals', async () => {
   const all = await ask(daemons[1]!, 'echo', 'hello', '--timeout', '2s')
   expect(names(all, 'ack')).toBe('n0 n1 n2 n3 n4')
   expect(names(all, 'response')).toBe('n0 n1 n2 n3 n4')
@@ -69,7 +69,7 @@ test('a query gets an ack from everybody whom its filters let through, a respons
   expect(quiet).toEqual([{ type: 'totals', acks: 0, responses: 0 }])
 }, 60_000)
 
-test('a payload of 64 KiB goes there and back', async () => {
+test('round-trips a 64 KiB query payload', async () => {
   const payload = 'x'.repeat(64 * 1024)
   const lines = await ask(daemons[0]!, 'echo', payload, '--node', 'n3', '--timeout', '3s')
   expect(lines.find(line => line.type === 'response')).toMatchObject({ name: 'n3', payload })
@@ -83,7 +83,7 @@ test('a pattern that cannot be evaluated in linear time is refused at once, and 
   expect(stderr).toContain('invalid regular expression')
 })
 
-test('text names each ack and response, and ends with the totals', async () => {
+test('text output lists each ack and response, followed by the totals', async () => {
   const { stdout } = await daemons[0]!.ctl('query', 'echo', 'hi', '--node', 'n2', '--timeout', '1s')
   expect(stdout.trim().split('\n').sort()).toEqual([
     'Ack from n2',
@@ -93,7 +93,7 @@ test('text names each ack and response, and ends with the totals', async () => {
   ])
 })
 
-test('monitor shows a query, a change of a member, and log lines that the daemon itself does not write', async () => {
+test("monitor streams queries, member changes and log lines below the daemon's log level", async () => {
   const child = spawn(process.execPath, [
     ...[FLEETCTL, '--api', `unix:${daemons[4]!.socket}`, '--format', 'json'],
     ...['monitor', '--log-level', 'trace'],
@@ -121,7 +121,7 @@ test('monitor shows a query, a change of a member, and log lines that the daemon
   }
 }, 60_000)
 
-test('a node that lives is not dismissed; one that was killed is, by any member and with no key, and may be pruned', async () => {
+test('force-leave rejects a live node, and lets any member remove or prune a failed node', async () => {
   const [asked, , , , victim] = daemons as [Daemon, Daemon, Daemon, Daemon, Daemon]
   const others = daemons.slice(0, 4)
   const alive = await asked.ctl('force-leave', 'n4')
@@ -129,7 +129,7 @@ test('a node that lives is not dismissed; one that was killed is, by any member 
   expect(alive.stderr).toContain('n4 is alive; run "fleetctl leave" on it')
 
   expect((await asked.ctl('reachability')).code).toBe(0)
-  // Stopped, it is alive by the list for a moment still: that is what reachability is for.
+  // A frozen daemon is still listed as alive for a moment, which reachability must detect.
   victim.kill('SIGSTOP')
   const missing = await asked.ctl('reachability', '--timeout', '1500ms')
   expect(missing.code).toBe(1)

@@ -43,7 +43,7 @@ describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, 
     expect(readFileSync(inCheckout('dist/page/icon.svg'), 'utf8')).toBe('the second build')
   })
 
-  test('leaves the daemon the jobs and the page of its own build', async () => {
+  test('a running daemon keeps the worker jobs and web UI of its own build', async () => {
     const app = writeFiles(join(box.dir, 'app'), { version: '1' })
     expect(await daemon.ctl('image', 'build', app, '--name', 'app', '--version', '1')).toMatchObject({ code: 0 })
     expect(await (await fetch(`http://${web}/icon.svg`)).text()).toContain('<svg')
@@ -60,7 +60,7 @@ describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, 
     expect([daemonsBuild, unused].filter(existsSync)).toEqual([daemonsBuild])
   })
 
-  test('changes nothing if it fails', async () => {
+  test('a failed build changes nothing', async () => {
     const contents = () => [current(), readdirSync(inCheckout('.')), readdirSync(inCheckout('dist'))]
     const before = contents()
     writeFileSync(inCheckout('cli/main.ts'), 'a syntax error')

@@ -24,7 +24,7 @@ async function rollOut(host: Daemon, version: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-test('a single host recovers its damaged ledger, and a host that joins after the signer was removed follows it', async () => {
+test('a single host recovers its ledger, and a new host accepts it after the signer is removed', async () => {
   let [host] = (await box.fleet(1, () => ({ group: 'web', layers }))) as [Daemon]
   await rollOut(host, 'v1')
   const { targets } = await ledgerAt(host)
@@ -62,7 +62,7 @@ test('a single host recovers its damaged ledger, and a host that joins after the
   await expect.poll(() => ledgerAt(late), POLL).toMatchObject({ phase: 'done' })
 }, 180_000)
 
-test('a new host that reaches nobody does not advise a recovery, and refuses one', async () => {
+test('a new host with no reachable peers neither suggests nor allows a ledger recovery', async () => {
   const [founder] = (await box.fleet(1, () => ({ group: 'web' }))) as [Daemon]
   const { token } = await founder.json<{ token: string }>('invite')
   const { id } = await founder.json<{ id: string }>('info')

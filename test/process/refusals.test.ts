@@ -25,7 +25,7 @@ import { lacks, MOUNTS } from '../support/needs.ts'
 import { rotChunk } from '../support/store.ts'
 import { eventually } from '../support/wait.ts'
 
-// What an operator, a disk or a stranger can get wrong: each is told in one sentence, with the exit code for it, and nothing is lost.
+// Bad input and disk faults must each produce a one-line error and the right exit code, and lose no state.
 
 let box: Sandbox
 let daemon: Daemon
@@ -75,7 +75,7 @@ const post = (path: string, body: unknown): Promise<{ status: number; code: stri
     call.end(JSON.stringify(body))
   })
 
-test('an unknown flag of either program is named, with the one that was meant', async () => {
+test('fleetd and fleetctl reject an unknown flag and suggest the closest match', async () => {
   const refused = await run(FLEETD, '--data-dri', '/tmp')
   expect(refused.code).toBe(2)
   expect(sentence(refused)).toMatch(/^fleetd: .*--data-dri.*--data-dir/)
@@ -84,7 +84,7 @@ test('an unknown flag of either program is named, with the one that was meant', 
   expect(sentence(control)).toMatch(/^fleetctl: members: .*--stauts.*--status/)
 })
 
-test('YAML that is none is named with its file and line', async () => {
+test('reports invalid YAML with its file and line', async () => {
   const file = join(box.dir, 'broken.yaml')
   writeFileSync(file, 'name: a\nlayers: {app: [\n')
   const refused = await run(FLEETD, '--config', file, '--check-config')
@@ -92,19 +92,22 @@ test('YAML that is none is named with its file and line', async () => {
   expect(sentence(refused)).toMatch(/broken\.yaml:[23]/)
 })
 
-test.skipIf(lacks('root'))('--check-config names what root could do and this user cannot', async () => {
-  // Root without its capabilities, since another user may be unable to read the checkout.
-  const restricted = ['--bounding-set=-net_bind_service,-dac_override', process.execPath, FLEETD]
-  const locked = join(box.dir, 'locked')
-  mkdirSync(locked, { mode: 0o500 })
-  const flags = ['--check-config', '--data-dir', join(locked, 'data'), '--listen', '127.0.0.1:946']
-  const { status, stderr } = spawnSync('setpriv', [...restricted, ...flags], { encoding: 'utf8' })
-  expect([status, stderr]).toEqual([2, expect.stringContaining(`may not write to ${locked}`)])
-  const firstOpenPort = Number(readFileSync('/proc/sys/net/ipv4/ip_unprivileged_port_start', 'utf8'))
-  expect(stderr.includes('may not listen on port 946')).toBe(firstOpenPort > 946)
-})
+test.skipIf(lacks('root'))(
+  '--check-config reports a directory and a port that the user lacks permission for',
+  async () => {
+    // Root without its capabilities, since another user may be unable to read the checkout.
+    const restricted = ['--bounding-set=-net_bind_service,-dac_override', process.execPath, FLEETD]
+    const locked = join(box.dir, 'locked')
+    mkdirSync(locked, { mode: 0o500 })
+    const flags = ['--check-config', '--data-dir', join(locked, 'data'), '--listen', '127.0.0.1:946']
+    const { status, stderr } = spawnSync('setpriv', [...restricted, ...flags], { encoding: 'utf8' })
+    expect([status, stderr]).toEqual([2, expect.stringContaining(`may not write to ${locked}`)])
+    const firstOpenPort = Number(readFileSync('/proc/sys/net/ipv4/ip_unprivileged_port_start', 'utf8'))
+    expect(stderr.includes('may not listen on port 946')).toBe(firstOpenPort > 946)
+  },
+)
 
-test('a key that is no operator of the fleet signs nothing', async () => {
+test('refuses to sign an invite with a non-operator key', async () => {
   const key = join(box.dir, 'other.key')
   expect((await run(FLEETCTL, '--key', key, 'key', 'new')).code).toBe(0)
   const refused = await run(FLEETCTL, '--api', `unix:${daemon.socket}`, '--key', key, 'invite')
@@ -112,7 +115,7 @@ test('a key that is no operator of the fleet signs nothing', async () => {
   expect(sentence(refused)).toMatch(/other\.key.*operator/)
 })
 
-test('an invite that has expired, one of another fleet and one that was cut off admit nobody, and each says why', async () => {
+test('rejects expired, foreign, forged and truncated invites with a reason', async () => {
   const { token } = await daemon.json<{ token: string }>('invite', '--ttl', '1ms')
   const expired = await run(FLEETD, ...newcomer('late'), '--join', token)
   expect(expired.code).toBe(5)
@@ -122,7 +125,7 @@ test('an invite that has expired, one of another fleet and one that was cut off 
   const stranger = await daemon.ctl('join', formatToken({ ...foreign, bootstrap: [] }))
   expect(stranger.code).toBe(5)
   expect(sentence(stranger)).toMatch(/fleet/)
-  // Signed with a key of its own in the name of our fleet: the chain in the token tells.
+  // Claims our fleet but is signed by another key, which the token's policy chain reveals.
   const invite = sign(INVITE, fleet, Date.now() as Millis, foreign.invite.body, [generateKeyPair()])
   const { chain } = await daemon.json<{ chain: string[] }>('policy', 'show')
   const policies = chain.map(text => Uint8Array.from(Buffer.from(text, 'base64url')))
@@ -137,7 +140,7 @@ test('an invite that has expired, one of another fleet and one that was cut off 
   expect((await daemon.json<{ members: unknown[] }>('members')).members).toHaveLength(1)
 })
 
-test('an invite for another group admits nobody, and another one still does', async () => {
+test("enforces an invite's group and tags, and lets a rejected host join with another invite", async () => {
   const web = await daemon.json<{ token: string }>('invite', '--ttl', '1h', '--group', 'web', '--tag', 'role=web')
   const refused = await run(FLEETD, ...newcomer('mover'), '--group', 'db', '--join', web.token)
   expect(refused.code).toBe(5)
@@ -147,7 +150,7 @@ test('an invite for another group admits nobody, and another one still does', as
   member.kill('SIGINT')
   await member.exited()
 
-  // What an invite demands stays: nobody would take the record of a member without it.
+  // A tag that the invite requires cannot change, because peers would reject the member's record.
   const bound = await box.start({ name: 'bound', join: [web.token] })
   expect(await bound.ctl('tags', '--set', 'role=db')).toMatchObject({
     code: 5,
@@ -160,7 +163,7 @@ test('an invite for another group admits nobody, and another one still does', as
   await bound.exited()
 })
 
-test('a member that is started again needs no good invite any more, and refuses one of another fleet', async () => {
+test('a member restarts with an expired invite, but rejects an invite to another fleet', async () => {
   const { token: expired } = await daemon.json<{ token: string }>('invite', '--ttl', '1ms')
   const member = await box.start({ name: 'settled', join: [await invited()] })
   const again = await member.restart({ join: [expired] })
@@ -176,7 +179,7 @@ const newcomer = (name: string): string[] => [
   ...['--data-dir', join(box.dir, name), '--listen', '127.0.0.1:0', '--no-mdns', '--log-level', 'error'],
 ]
 
-test('a plan that an operator did not sign, one that was changed and one of an older generation change nothing', async () => {
+test('rejects forged, tampered, stale and expired plans without changing the ledger', async () => {
   const operator = parseKeyFile(readFileSync(box.operatorKey, 'utf8'))
   const started = await post('/v1/rollouts', signed(plan(1), operator))
   expect(started.status).toBe(200)
@@ -228,7 +231,7 @@ const signed = (body: Plan, key: KeyPair, at = Date.now()): { statement: string 
   statement: Buffer.from(sign(PLAN, fleet, at as Millis, body, [key]).bytes).toString('base64url'),
 })
 
-test('a chunk that was changed on the disk is found by verify, and named', async () => {
+test('image verify reports a chunk that is corrupt on disk', async () => {
   const file = join(box.dir, 'app.bin')
   writeFileSync(file, Buffer.alloc(300_000, 'some content '))
   const { digest } = await daemon.json<{ digest: string }>('image', 'build', file, '--name', 'app', '--version', '1')
@@ -238,13 +241,13 @@ test('a chunk that was changed on the disk is found by verify, and named', async
   expect(verified.stdout + verified.stderr).toContain(victim.slice(0, 12))
 })
 
-test('a peer that sends garbage instead of a handshake is cut off, and the daemon goes on', async () => {
+test('disconnects a peer that sends garbage instead of a handshake, and keeps running', async () => {
   const garbage = [
     Buffer.from('GET / HTTP/1.1\r\n\r\n'),
     Buffer.alloc(100_000, 0xff),
     Buffer.from('\x13/multistream/1.0.0\n\xff\xff\xff\xff\x0f'),
   ]
-  // All at once: what may still become a handshake has LIMITS.admission for it.
+  // In parallel, because an incomplete handshake stays open for LIMITS.admission.
   await Promise.all(
     garbage.map(
       bytes =>
@@ -259,7 +262,7 @@ test('a peer that sends garbage instead of a handshake is cut off, and the daemo
   await stillItself()
 }, 30_000)
 
-test('a second daemon on the same directory, and one on a taken port, are refused by name', async () => {
+test('refuses to start if the data directory or port is in use, and reports which', async () => {
   const second = await run(FLEETD, '--data-dir', daemon.dir, '--listen', '127.0.0.1:0', '--log-level', 'error')
   expect(second.code).toBe(6)
   expect(sentence(second)).toMatch(new RegExp(`${daemon.dir}.*${daemon.process.pid}`))
@@ -269,7 +272,7 @@ test('a second daemon on the same directory, and one on a taken port, are refuse
   await stillItself()
 })
 
-test('a directory that a newer fleetd has written is not touched', async () => {
+test('rejects a data directory from a newer fleetd without modifying it', async () => {
   const dir = join(box.dir, 'newer')
   const started = await box.start({ name: 'newer', init: true })
   started.kill('SIGTERM')
@@ -282,7 +285,7 @@ test('a directory that a newer fleetd has written is not touched', async () => {
   expect(readdirSync(dir)).toEqual(before)
 }, 30_000)
 
-test('a full disk refuses an image in one sentence, and takes it once there is space', async ({ skip }) => {
+test('image build fails with a one-line error on a full disk, and succeeds once space is freed', async ({ skip }) => {
   skip(lacks(...MOUNTS))
   const dir = join(box.dir, 'small')
   mkdirSync(dir)
@@ -308,7 +311,7 @@ test('a full disk refuses an image in one sentence, and takes it once there is s
     execFileSync('umount', ['--lazy', dir])
   }
 }, 60_000)
-/** Bytes without repetition, the same each time. */
+/** Deterministic pseudo-random bytes. */
 const generateNoise = (seed: number): Uint8Array => {
   const bytes = new Uint8Array(2 ** 20)
   let state = seed + 1

@@ -12,7 +12,7 @@ beforeAll(async () => {
 })
 afterAll(() => place.close())
 
-/** Writes the daemon's file, sends SIGHUP and gives what the log says of it. */
+/** Writes the configuration file, sends SIGHUP and returns the resulting log message. */
 async function reload(daemon: Daemon, text: string): Promise<string> {
   const before = daemon.log().length
   writeFileSync(join(place.dir, `${daemon.name}.yaml`), text)
@@ -27,7 +27,7 @@ async function reload(daemon: Daemon, text: string): Promise<string> {
   })
 }
 
-it('takes up handlers and tags on SIGHUP, names what waits for a restart, and keeps all when the file is bad', async () => {
+it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects an invalid file', async () => {
   const daemon = await place.start({ name: 'n0', init: true })
   const joined = join(place.dir, 'joined')
   const settings = { eventHandler: [`member-join=cat >> ${joined}`], tag: { role: 'db' }, mdns: false, lanOnly: true }
@@ -56,7 +56,7 @@ it('takes up handlers and tags on SIGHUP, names what waits for a restart, and ke
   expect(await (await daemon.restart()).json('info')).toMatchObject({ tags: { by: 'hand' } })
 })
 
-it('is started with what it needs to collect its garbage, and does so on SIGUSR2', async () => {
+it('runs garbage collection on SIGUSR2', async () => {
   const daemon = await place.start({ name: 'n2', init: true, within: GAUGED })
   // Waits for the count of collections to rise.
   const { heap } = await gaugesOf(daemon)

@@ -13,7 +13,7 @@ import { makeCertificate } from '../../daemon/api/http/certificate.ts'
 import { type CtlResult, type Daemon, FLEETD, fleetctl, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// The API over TCP as whoever comes from another host finds it: TLS, a token, and a certificate that is known by its fingerprint.
+// The API over TCP, with TLS, a bearer token and a pinned certificate.
 
 const TOKEN = 'f00dfeed'.repeat(8)
 
@@ -63,7 +63,7 @@ interface Reply {
   readonly problem: { code?: string; detail?: string; id?: string }
 }
 
-/** Asks as a program that trusts the certificate in the data directory, and checks the name in it. */
+/** Sends a request as a client that trusts the daemon's certificate and verifies its host name. */
 const ask = (path: string, headers: Record<string, string>, body?: string): Promise<Reply> =>
   new Promise((done, fail) => {
     const { hostname, port } = new URL(address)
@@ -76,7 +76,7 @@ const ask = (path: string, headers: Record<string, string>, body?: string): Prom
         method: body === undefined ? 'GET' : 'POST',
         ca: readFileSync(certFile()),
         agent: false,
-        // Not what `Host` says, which some tests make up.
+        // Independent of the `Host` header, which some tests forge.
         servername: 'localhost',
       },
       answer => {
@@ -103,7 +103,7 @@ const refusedStart = async (...flags: string[]): Promise<{ code: number; stderr:
   )
 }
 
-test('fleetctl with the token and the fingerprint asks, changes and follows from elsewhere', async () => {
+test('fleetctl reads and writes over TLS with a token and a certificate fingerprint', async () => {
   const asked = await remote('--format', 'json', 'info')
   expect(asked.stderr).toBe('')
   expect(JSON.parse(asked.stdout)).toMatchObject({ id: info.id, apiFingerprint: info.apiFingerprint })
@@ -120,7 +120,7 @@ test('fleetctl with the token and the fingerprint asks, changes and follows from
   expect(JSON.parse(byVariables.stdout)).toMatchObject({ id: info.id })
 })
 
-test('the daemon says its fingerprint at the start, and has the same key and certificate after another', async () => {
+test('logs the certificate fingerprint at startup, and keeps the certificate across restarts', async () => {
   expect(daemon.log()).toContain(info.apiFingerprint)
   expect((await daemon.ctl('info')).stdout).toContain(info.apiFingerprint)
   const certificate = new X509Certificate(readFileSync(certFile()))
@@ -135,7 +135,7 @@ test('the daemon says its fingerprint at the start, and has the same key and cer
   expect((await remote('info')).code).toBe(0)
 })
 
-test('who shows no token or a wrong one is told so in a problem document, and learns nothing', async () => {
+test('returns a 401 problem document for a missing or wrong token', async () => {
   for (const path of ['/v1/info', '/healthz', '/metrics', '/v1/openapi.json', '/nothing']) {
     const { status, headers, problem } = await ask(path, {})
     expect(status).toBe(401)
@@ -155,7 +155,7 @@ test('who shows no token or a wrong one is told so in a problem document, and le
     problem: { code: 'unauthenticated', detail: expect.stringContaining('the token is wrong') },
   })
   expect(await ask('/v1/info', { authorization: `Basic ${TOKEN}` })).toMatchObject({ status: 401 })
-  // Not even read: it is over the limit of every route.
+  // The body exceeds every route's limit, so a 401 shows that it was not read.
   expect(await ask('/v1/tags', {}, 'x'.repeat(100_000))).toMatchObject({ status: 401 })
   expect(await ask('/v1/info', bearer(TOKEN))).toMatchObject({ status: 200, problem: { id: info.id } })
 
@@ -163,13 +163,13 @@ test('who shows no token or a wrong one is told so in a problem document, and le
   expect(none).toMatchObject({ code: 5, stderr: expect.stringMatching(/^fleetctl: info: .*--api-token-file FILE\n$/) })
 })
 
-test('the limits of the socket hold here too', async () => {
+test('enforces the request size limit over TLS', async () => {
   const headers = { ...bearer(TOKEN), 'content-type': 'application/json' }
   const large = await ask('/v1/tags', headers, JSON.stringify({ set: { a: 'x'.repeat(20_000) } }))
   expect(large).toMatchObject({ status: 413, problem: { code: 'too-large' } })
 })
 
-test('a Host that is not ours and a page of another site are refused, token or no token', async () => {
+test('rejects a foreign Host or Origin header even with a valid token', async () => {
   for (const host of ['evil.example', 'evil.example:443', 'alpha.evil.example', '127.0.0.1.evil.example', 'a\tb'])
     expect(await ask('/v1/info', { ...bearer(TOKEN), host })).toMatchObject({ status: 403 })
   expect(await ask('/v1/info', { ...bearer(TOKEN), origin: 'https://evil.example' })).toMatchObject({ status: 403 })
@@ -177,12 +177,12 @@ test('a Host that is not ours and a page of another site are refused, token or n
     expect(await ask('/v1/info', { ...bearer(TOKEN), host })).toMatchObject({ status: 200 })
 })
 
-test('a handshake that nobody goes on with does not hold up a stop', async () => {
+test('a stalled TLS handshake does not delay shutdown', async () => {
   const { hostname, port } = new URL(address)
   const silent = connect(Number(port), hostname)
   silent.on('error', () => undefined)
   await once(silent, 'connect')
-  // It is answered behind that one, so that one has been taken by now.
+  // Connections are accepted in order, so this response shows that the silent one was accepted.
   expect((await ask('/healthz', bearer(TOKEN))).status).toBe(200)
   const since = performance.now()
   daemon = await daemon.restart()
@@ -192,7 +192,7 @@ test('a handshake that nobody goes on with does not hold up a stop', async () =>
   expect(performance.now() - since).toBeLessThan(9_000)
 }, 60_000)
 
-test('plain HTTP gets no answer from the port, and fleetctl says what to use', async () => {
+test('resets plain HTTP connections, and fleetctl suggests the HTTPS address', async () => {
   const { hostname, port } = new URL(address)
   const asked = new Promise((done, fail) => {
     plainRequest({ hostname, port, path: '/v1/info', headers: bearer(TOKEN), agent: false }, done)
@@ -205,7 +205,7 @@ test('plain HTTP gets no answer from the port, and fleetctl says what to use', a
   expect(plain.stderr).toContain(`use --api ${address}`)
 })
 
-test('a certificate that nobody vouches for is refused with its fingerprint, and taken from an authority of this host', async () => {
+test('fleetctl rejects an untrusted certificate with its fingerprint, and accepts a trusted one', async () => {
   const unknown = await fleetctl(['--api', address, '--api-token-file', tokenFile, 'info'])
   expect(unknown.code).toBe(5)
   expect(unknown.stderr).toContain(`pass --api-fingerprint ${info.apiFingerprint}`)
@@ -215,7 +215,7 @@ test('a certificate that nobody vouches for is refused with its fingerprint, and
   expect(trusted).toMatchObject({ code: 0, stderr: '' })
 })
 
-test('an impostor with another certificate is not sent a single byte, and is named', async () => {
+test('fleetctl sends no data to a server whose certificate does not match the fingerprint', async () => {
   let received = 0
   let connections = 0
   const impostor = createServer({ ...makeCertificate(['127.0.0.1'], Date.now()) }, socket => {
@@ -241,7 +241,7 @@ test('an impostor with another certificate is not sent a single byte, and is nam
   expect(noneAtAll).toMatchObject({ code: 2, stderr: expect.stringContaining('SHA-256') })
 })
 
-test('a token that others can read is taken by neither side', async () => {
+test('fleetd and fleetctl reject a world-readable token file', async () => {
   const open = secret('open', TOKEN, 0o644)
   const started = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', open)
   expect(started.code).toBe(5)
@@ -256,14 +256,14 @@ test('a token that others can read is taken by neither side', async () => {
     'info',
   ])
   expect(asked).toMatchObject({ code: 5, stderr: expect.stringContaining('chmod 600') })
-  // It may come yet: systemd starts nobody again who ended with 2.
+  // The file may appear later, and systemd does not restart fleetd after exit code 2.
   const none = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', join(box.dir, 'none'))
   expect(none).toMatchObject({ code: 1, stderr: expect.stringContaining('cannot read the file') })
   const weak = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', secret('weak', 'hunter2'))
   expect(weak).toMatchObject({ code: 2, stderr: expect.stringContaining('openssl rand -hex 32') })
 }, 120_000)
 
-test('an address for other hosts is refused without a token, in a sentence that says what to do', async () => {
+test('refuses to serve the API on a non-loopback address without a token', async () => {
   const refused = await refusedStart('--api', '0.0.0.0:0')
   expect(refused.code).toBe(2)
   expect(refused.stderr).toMatch(
@@ -271,7 +271,7 @@ test('an address for other hosts is refused without a token, in a sentence that 
   )
 }, 60_000)
 
-test('a certificate that is given is shown, and one with the key of another is refused', async () => {
+test('uses a configured certificate, and rejects a mismatched private key', async () => {
   const given = makeCertificate(['fleet.example'], Date.now())
   const cert = secret('given-cert.pem', given.cert)
   const flags = ['--api', '127.0.0.1:0', '--api-token-file', tokenFile, '--api-cert-file', cert, '--api-key-file']
@@ -285,7 +285,7 @@ test('a certificate that is given is shown, and one with the key of another is r
   await second.exited()
 }, 120_000)
 
-test('a certificate that was renewed is shown after a reload, and one that is damaged is not', async () => {
+test('reloads a renewed certificate, and keeps the old one if the new file is invalid', async () => {
   const before = info.apiFingerprint
   const { key, cert } = makeCertificate(['localhost'], Date.now())
   writeFileSync(join(daemon.dir, 'api-key.pem'), key)
@@ -307,8 +307,8 @@ test('a certificate that was renewed is shown after a reload, and one that is da
   writeFileSync(certFile(), cert)
 })
 
-// Last, for it locks this host out.
-test('who guesses is not answered any more for a while, with the right token neither; the socket is', async () => {
+// Must run last, because it locks this host out.
+test('locks out an address after repeated wrong tokens, but still serves the Unix socket', async () => {
   const answers: number[] = []
   for (let guess = 0; guess < 12; guess++) answers.push((await ask('/v1/info', bearer(`${TOKEN}${guess}`))).status)
   expect(answers.at(0)).toBe(401)

@@ -15,7 +15,7 @@ import {
 } from '../../protocol/index.ts'
 import { type Voyage, voyage } from './voyage.ts'
 
-// Plans that a ship carries out by itself, and those that it does not.
+// Locally coordinated plans on a device that goes offline.
 
 let at: Voyage
 beforeAll(async () => {
@@ -23,7 +23,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => at?.box.close())
 
-test('while it is there it goes by itself as well, and tells the ledger of its group; an undo reaches it there', async () => {
+test('an online device applies a local plan, reports to the ledger and follows an undo', async () => {
   for (const version of ['v1', 'v2']) {
     expect(await at.plan(version)).toMatchObject({ code: 0 })
     expect(await at.reaches(at.shore, 'done')).toMatchObject({ ok: 1, total: 1, permits: [] })
@@ -34,7 +34,7 @@ test('while it is there it goes by itself as well, and tells the ledger of its g
   await at.reaches(at.shore, 'rolled-back')
 }, 180_000)
 
-test('an image that fails is taken back by the ship alone, and its group hears of it later', async () => {
+test('an offline device rolls back a failed image, and reports it after reconnecting', async () => {
   await at.ship.json('image', 'import', await at.atSea('v3'))
   expect(await at.reaches(at.ship, 'rolled-back')).toMatchObject({
     ...{
@@ -49,7 +49,7 @@ test('an image that fails is taken back by the ship alone, and its group hears o
   expect((await at.plan('v3')).stderr).toContain('nav:v3 failed in group ships before')
 }, 180_000)
 
-/** The bundle with this plan in the place of its own: frames of a letter, a length and content follow the 16 bytes that say what it is. */
+/** Replaces a bundle's plan. A bundle is a 16-byte header, then frames of a type letter, a length and content. */
 function withPlan(bundle: Buffer, plan: Uint8Array): Buffer {
   let at = 16
   while (bundle.toString('latin1', at, at + 1) !== 'l') at += 5 + bundle.readUInt32BE(at + 1)
@@ -58,7 +58,7 @@ function withPlan(bundle: Buffer, plan: Uint8Array): Buffer {
   return Buffer.concat([bundle.subarray(0, at), head, plan, bundle.subarray(at + 5 + bundle.readUInt32BE(at + 1))])
 }
 
-/** A host whose clock shows yesterday, by all that its daemon can see. */
+/** Preloaded into a daemon to set its clock back by a day. */
 const YESTERDAY = `const real = Date
 const { now } = real
 globalThis.Date = class extends real {
@@ -67,7 +67,7 @@ globalThis.Date = class extends real {
 }
 `
 
-test('a plan that is forged or has expired is refused with its reason, also when the clock is set back', async () => {
+test('rejects a forged or expired plan with a reason, even if the clock is set back', async () => {
   const { fleet } = await at.shore.json<{ fleet: FleetId }>('info')
   const file = await at.atSea('v2')
   const changed = join(at.box.dir, 'changed.bundle')
@@ -92,7 +92,7 @@ test('a plan that is forged or has expired is refused with its reason, also when
   await refuses('expired, by a clock that was set back', { notAfter }, operator, 'expired on')
   expect(await at.status(at.ship)).toMatchObject({ generation: 3, phase: 'rolled-back' })
 
-  // What has not expired is good whatever the clock says.
+  // An unexpired plan is accepted despite the wrong clock.
   await at.ship.json('image', 'import', file)
   await at.shows(at.ship, 'nav:v2')
 }, 180_000)

@@ -6,7 +6,7 @@ import type { DriftReportView, MemberView, RolloutStatusView, ServiceInstance } 
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// What an operator does with single hosts, of three with a budget of two; asked for at the first, done at the others.
+// `fleetctl node` commands on three hosts with a budget of two. All commands go through the first host.
 
 let box: Sandbox
 let hosts: Daemon[]
@@ -60,7 +60,7 @@ const available = async (): Promise<string[]> =>
     .filter(each => each.available)
     .map(each => each.nodeName)
 
-test('a host is drained under the budget until it is undrained, whatever restarts; rollouts skip it, and it follows', async () => {
+test('a drain holds its permit across restarts, and rollouts skip the host until it is undrained', async () => {
   expect(await node('drain', 'n2', '--reason', 'new disk')).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/n2 is drained; put it back into service/),
@@ -102,7 +102,7 @@ test('a host is drained under the budget until it is undrained, whatever restart
   expect(await node('undrain', 'n2')).toMatchObject({ code: 6, stderr: expect.stringMatching(/is not drained/) })
 }, 240_000)
 
-test('a host whose drain hook fails stays in service, and gives its permit back', async () => {
+test('a host whose drain hook fails stays in service and releases its permit', async () => {
   writeFileSync(stuck('n1'), '')
   expect(await node('drain', 'n1', '--reason', 'new disk')).toMatchObject({
     code: 6,
@@ -113,7 +113,7 @@ test('a host whose drain hook fails stays in service, and gives its permit back'
   expect(await member('n1')).toMatchObject({ drained: null })
 }, 120_000)
 
-test('a host is replaced by the images that it runs, afresh, and followed until it is well', async () => {
+test("node replace reinstalls a host's images and waits until it is healthy", async () => {
   const since = async () => (await hosts[0]!.json<DriftReportView>('drift', 'n1')).layers[0]!.since
   const before = await since()
   expect(await node('replace', 'n1', '--reason', 'it answers late')).toMatchObject({
@@ -124,7 +124,7 @@ test('a host is replaced by the images that it runs, afresh, and followed until 
   expect(await held()).toEqual([])
 }, 120_000)
 
-test('a host of a protected group is not replaced before an operator has consented to that, and only that host then', async () => {
+test('updates a host in a protected group only after an operator consents for that host', async () => {
   const file = join(box.dir, 'policy.yaml')
   const policy = parse((await hosts[0]!.ctl('policy', 'show', '--yaml')).stdout)
   writeFileSync(file, stringify({ ...policy, groups: { '*': { protected: true } } }))

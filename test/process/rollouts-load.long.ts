@@ -8,7 +8,7 @@ import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { steadyClient } from './steady-client.ts'
 
-// What clients notice of an undo, whoever asked for it. v1 and v2 serve, v3 answers 500.
+// The effect of manual and automatic rollbacks on clients. v1 and v2 serve, and v3 returns 500.
 
 const NODES = 4
 const DEADLINE = 5_000
@@ -61,10 +61,10 @@ const reaches = (phase: RolloutStatusView['phase']): Promise<RolloutStatusView> 
     },
     { seconds: 90, everyMs: 50 },
   )
-/** The program that a host runs: another one after each replacement and restart. */
+/** Identifies a host's running program. It changes with each replacement or restart. */
 const program = (daemon: Daemon): string => readFileSync(join(daemon.dir, 'layers/app/program.json'), 'utf8')
 
-test('an undo under 200 requests a second fails none of them after one retry', async () => {
+test('an undo at 200 requests per second fails no request if clients retry once', async () => {
   const client = steadyClient(ports, { aSecond: 200 })
   await eventually('the client to be under way', () => client.made() > 100)
   expect((await daemons[0]!.ctl('rollout', 'undo', ...GROUP)).code).toBe(0)
@@ -89,7 +89,7 @@ test('a canary that fails is undone within 10 s of its health deadline, and no o
     reason: expect.stringMatching(`^the canary ${canary!.name} failed: .*answered 500`),
   })
   expect(others).toEqual([])
-  // From the start of its drain on, the deadline and what it took to have the image before in place and well.
+  // From the start of the drain until the previous image is healthy again, including the deadline.
   const took = canary!.end - canary!.begin
   expect(took).toBeGreaterThanOrEqual(DEADLINE)
   expect(took).toBeLessThanOrEqual(DEADLINE + 10_000)

@@ -23,7 +23,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// Plans that must not be obeyed, given to every node, and sent to all of them by a member that has turned bad.
+// Invalid plans, submitted to every node and also broadcast by a rogue member.
 
 let box: Sandbox
 /** Three of group web, and one of group db. */
@@ -105,7 +105,7 @@ const refusals = (daemon: Daemon): string[] =>
     .filter(({ kind }) => kind === 'plan-refused')
     .map(({ text }) => text)
 
-/** What must not change: the ledger, and what each node runs since when. */
+/** The state that must not change: the ledger, the number of disruptions and each node's program. */
 const standing = async (): Promise<unknown> => ({
   ledger: await ledger(),
   down: watched.list().length,
@@ -123,12 +123,18 @@ const changed = (bytes: Uint8Array): Uint8Array => {
   other[Buffer.from(bytes).indexOf('shop:v1')]! ^= 1
   return other
 }
-/** Name, the plan, the answer's status, the reason, and whether a node outside of the group can know. */
+/** Label, plan, HTTP status, reason, and whether a node outside the group can detect the fault. */
 const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
   ['forged', () => signed({}, generateKeyPair()), 403, /not signed by an operator/, true],
-  ['changed', () => changed(signed({})), 403, /does not verify/, true],
+  ['tampered with', () => changed(signed({})), 403, /does not verify/, true],
   ['expired', () => signed({ notAfter: (Date.now() - 1_000) as Millis }), 422, /expired on 20/, true],
-  ['of a lower generation', () => signed({ generation: good.generation }), 409, /is not newer than generation/, false],
+  [
+    'from a stale generation',
+    () => signed({ generation: good.generation }),
+    409,
+    /is not newer than generation/,
+    false,
+  ],
   [
     'for another group',
     () => signed({ roster: [...good.roster, ids.get('n3')!] }),
@@ -139,7 +145,7 @@ const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
 ]
 
 test.each(CASES)(
-  'a plan that is %s is refused wherever it is given',
+  "every node's API rejects a plan that is %s",
   async (_, make, status, reason) => {
     const before = await standing()
     const bytes = make()
@@ -154,7 +160,7 @@ test.each(CASES)(
   60_000,
 )
 
-test('a plan that was carried out is refused when it is given again, everywhere', async () => {
+test('every node rejects a replay of a completed plan', async () => {
   const before = await standing()
   for (const daemon of honest) {
     expect(await submit(daemon, carriedOut)).toMatchObject({
@@ -167,7 +173,7 @@ test('a plan that was carried out is refused when it is given again, everywhere'
 }, 60_000)
 
 test.each(CASES)(
-  'a plan that is %s is refused by everybody when a member sends and proposes it',
+  'peers reject a plan that is %s when a rogue member gossips and proposes it',
   async (_, make, __, reason, all) => {
     const before = await standing()
     const bytes = make()
@@ -177,7 +183,7 @@ test.each(CASES)(
       await eventually(
         `${daemon.name} to tell its audit log`,
         () => refusals(daemon).filter(text => reason.test(text)).length > counts.get(daemon)!,
-        // What gossip loses comes with a later comparison.
+        // Anti-entropy repairs lost gossip later.
         { seconds: 60, seen: () => refusals(daemon) },
       )
     expect(await standing()).toEqual(before)
@@ -185,7 +191,7 @@ test.each(CASES)(
   180_000,
 )
 
-test('two operators are demanded from now on, and a plan that one has signed is refused wherever it is given', async () => {
+test('every node rejects a plan with one signature once the policy requires two', async () => {
   const secondKey = join(box.dir, 'second.key')
   expect((await honest[0]!.ctl('key', 'new', '--key', secondKey)).code).toBe(0)
   const second = parseKeyFile(readFileSync(secondKey, 'utf8'))
@@ -209,11 +215,11 @@ test('two operators are demanded from now on, and a plan that one has signed is 
   expect(await standing()).toEqual(before)
 }, 60_000)
 
-test('a plan that the second operator approves is carried out', async () => {
+test('runs a plan after the second operator approves it', async () => {
   const [first] = honest as [Daemon]
   const file = join(box.dir, 'two.plan')
   const start = ['rollout', 'start', '--layer', 'app', '--image', 'shop:v1', '--group', 'web', '--reason', 'by two']
-  // The one that has turned bad does nothing of it.
+  // Exclude the rogue member.
   const who = ['--select', 'honest=yes', '--min-healthy', '100ms']
   expect(await first.ctl(...start, ...who, '--sign', file)).toMatchObject({ code: 0 })
   const shown = await first.ctl('rollout', 'approve', file, '--dry-run')

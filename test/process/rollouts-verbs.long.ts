@@ -6,7 +6,7 @@ import type { Daemon } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, NAMES, type Shops, shops } from './shops.ts'
 
-// Flags, gates and verbs that the other files of rollouts have not, with real daemons.
+// Rollout flags, gates and commands that the other rollout tests do not cover.
 
 let shop: Shops
 let daemons: Daemon[]
@@ -41,14 +41,14 @@ const back = async (index: number, layers?: Record<string, unknown>): Promise<vo
   await seenAs(NAMES[index]!, 'alive')
 }
 
-test('hosts are chosen by a tag, and the others are left alone', async () => {
+test('--select updates only the hosts with a matching tag', async () => {
   expect((await shop.start('v2', '--select', 'place=7|8', '--detach')).code).toBe(0)
   expect(await shop.reaches('done')).toMatchObject({ total: 2, ok: 2 })
   expect(gone().sort()).toEqual(['n2', 'n3'])
   expect((await member('n0')).layers[0]!.version).toBe('shop:v1')
 }, 60_000)
 
-test('a plan is read from a file, flags win, and what is no strategy is refused with what there is', async () => {
+test('reads a plan from a file, lets flags override it, and rejects an unsupported strategy', async () => {
   const file = join(shop.box.dir, 'plan.yaml')
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: canary\ncanary: 3\nsoak: 1h\n')
   const start = (...flags: string[]) => shop.first.ctl('rollout', 'start', ...GROUP, '--file', file, ...flags)
@@ -66,7 +66,7 @@ test('a plan is read from a file, flags win, and what is no strategy is refused 
   expect(await start()).toMatchObject({ code: 2, stderr: expect.stringMatching(/plan\.yaml:3: .*rolling, canary/) })
 }, 60_000)
 
-test('a rollout in which nothing moves is paused when its progress deadline is over, and goes on when the host is back', async () => {
+test('pauses a stalled rollout at its progress deadline, and resumes when the failed host returns', async () => {
   await lose(3)
   const paused = await shop.start('v3', '--deadline', '5s', '--progress-deadline', '1s')
   expect(paused.code).toBe(4)
@@ -84,7 +84,7 @@ test('a rollout in which nothing moves is paused when its progress deadline is o
   expect(rollouts).toMatchObject([{ group: 'web', phase: 'done', image: { version: 'shop:v3' } }])
 }, 120_000)
 
-test('a host that was away while a barrier went by goes to the barrier first, and on from there', async () => {
+test('a host that missed a barrier image installs it before the next image', async () => {
   await build('v4', '--barrier')
   await build('v5')
   await lose(3)
@@ -100,7 +100,7 @@ test('a host that was away while a barrier went by goes to the barrier first, an
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 4 })
 }, 120_000)
 
-test('there is no way back past an image that says so, but by a plan that insists', async () => {
+test('refuses to roll back past an irreversible image without --force', async () => {
   await build('v6', '--irreversible')
   expect((await shop.start('v6')).code).toBe(0)
   const undo = await shop.first.ctl('rollout', 'undo', ...GROUP)
@@ -110,14 +110,14 @@ test('there is no way back past an image that says so, but by a plan that insist
   await shop.reaches('done')
 }, 90_000)
 
-test('an image that requires another waits where that does not run, and is refused where no host could follow', async () => {
+test('an image with --requires waits on hosts that lack the dependency, and is rejected if all do', async () => {
   const layer = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' }
   for (const index of [0, 1]) await back(index, { app: layer, base: layer })
   await build('os')
   await build('v7', '--requires', 'base=shop:os')
   const nobody = await shop.start('v7')
   expect(nobody).toMatchObject({ code: 5, stderr: expect.stringMatching(/requires that layer base runs/) })
-  // n0 alone gets what is required.
+  // Only n0 gets the required image.
   const base = ['rollout', 'start', ...GROUP, '--layer', 'base', '--image', 'shop:os', '--select', 'place=10']
   expect(await shop.first.ctl(...base, '--min-healthy', '0s', '--timeout', '60s')).toMatchObject({ code: 0 })
   await shop.started('v7', '--max-unavailable', '2')

@@ -10,11 +10,11 @@ import { eventually } from '../support/wait.ts'
 const GROUP = ['--group', 'web']
 const LAYERS = { app: { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' } }
 
-/** A fleet of so many hosts of one group that run shop:v1, and whose ledger has so many voters. */
+/** A group of hosts that run shop:v1, with a given number of voters. */
 interface Electorate {
   readonly box: Sandbox
   readonly daemons: Map<string, Daemon>
-  /** Those that were killed and not started again. */
+  /** Daemons that were killed and not restarted. */
   readonly lost: Map<string, Daemon>
   ledger(from?: string): Promise<LedgerView>
   /** Names of the voters, in order. */
@@ -63,14 +63,14 @@ async function electorate(hosts: number, count: number): Promise<Electorate> {
   return all
 }
 
-describe('a voter of three that will not come back', () => {
+describe('permanent loss of one of three voters', () => {
   let all: Electorate
   beforeAll(async () => {
     all = await electorate(4, 3)
   }, 120_000)
   afterAll(() => all?.box.close())
 
-  test('gives its place to another host once it is written off, so that the next loss is borne too', async () => {
+  test('replaces a written-off voter, so that the quorum survives a second failure', async () => {
     const before = await all.voters()
     const [first, second] = before.filter(name => name !== 'n0') as [string, string]
     const spare = [...all.daemons.keys()].find(name => !before.includes(name))!
@@ -83,7 +83,7 @@ describe('a voter of three that will not come back', () => {
     await all.lose(second)
     expect(await all.voters()).toEqual(voters)
     expect(await all.ledger()).toMatchObject({ phase: 'done', generation: 1 })
-    // What is written off does not count, what is only failed does.
+    // A failed host counts against the budget, but a written-off host does not.
     expect(await all.start('n0', 'v2', '--max-unavailable', '1', '--detach')).toMatchObject({ code: 0 })
     const back = await all.daemons.get('n0')!.ctl('node', 'write-off', second, '--reason', 'so is its')
     expect(back).toMatchObject({ code: 0 })
@@ -91,14 +91,14 @@ describe('a voter of three that will not come back', () => {
   }, 120_000)
 })
 
-describe('the host that made the fleet is written off and gone', () => {
+describe('permanent loss of the founding node', () => {
   let all: Electorate
   beforeAll(async () => {
     all = await electorate(4, 3)
   }, 120_000)
   afterAll(() => all?.box.close())
 
-  /** That it answers within seconds: where voters that are gone are waited for to the end it takes most of a minute. */
+  /** Expects the ledger within seconds. Waiting for lost voters to time out would take most of a minute. */
   const answers = async (names: readonly string[], voters: string): Promise<void> => {
     for (const from of names)
       await eventually(`${from} to find the ledger`, async () => (await all.voters(from)).join() === voters, {
@@ -106,7 +106,7 @@ describe('the host that made the fleet is written off and gone', () => {
       })
   }
 
-  test('and its ledger is found after all others were killed, and by a host that joins', async () => {
+  test('restarted and new hosts find the ledger after the founder is written off', async () => {
     await all.lose('n0')
     const n1 = all.daemons.get('n1')!
     const [founder] = (await all.ledger('n1')).voters.filter(({ name }) => name === 'n0')
@@ -130,7 +130,7 @@ describe('the host that made the fleet is written off and gone', () => {
   }, 180_000)
 })
 
-describe('three voters of five that will not come back', () => {
+describe('permanent loss of three of five voters', () => {
   let all: Electorate
   let gone: string[]
   let left: string[]
@@ -145,7 +145,7 @@ describe('three voters of five that will not come back', () => {
     all.daemons.get('n2')!.ctl('--timeout', '60s', 'ledger', 'recover', 'web', '--reason', 'the rack burnt', ...args)
   const named = (): string[] => gone.flatMap(name => ['--lost', name])
 
-  test('are not given up while a majority answers, nor unless each of them is named', async () => {
+  test('rejects a recovery while a quorum responds, or unless every lost voter is listed', async () => {
     const whole = await recover('--lost', 'n1')
     expect(whole).toMatchObject({ code: 5, stderr: expect.stringMatching(/5 of the 5 voters .* is not lost/) })
     for (const name of gone) await all.lose(name)
@@ -163,7 +163,7 @@ describe('three voters of five that will not come back', () => {
     expect(await recover('--key', other, ...named())).toMatchObject({ code: 5 })
   }, 120_000)
 
-  test('are followed by those that are left once an operator signs so, with a permit for everybody until it is in service', async () => {
+  test('a signed recovery fences the lost voters and rebuilds the ledger on the survivors', async () => {
     const recovered = await recover(...named())
     expect(recovered.code, recovered.stderr).toBe(0)
     await eventually('all to have given back their permits', async () => (await all.ledger()).permits.length === 0)
@@ -174,14 +174,14 @@ describe('three voters of five that will not come back', () => {
       expect(ledger.fenced).toHaveLength(3)
       expect(ledger.nextToken).toBeGreaterThan(1_000_000)
       expect(left).toEqual(expect.arrayContaining(ledger.voters.map(({ name }) => name)))
-      // What ran goes on, and is what the group is meant to run.
+      // The running image remains the group's target.
       expect(Object.keys(ledger.targets)).toEqual(['app'])
     }
     const { entries } = await all.daemons.get('n0')!.json<AuditList>('audit', 'list', '--kind', 'recovery')
     expect(entries).toMatchObject([{ subject: 'web', text: expect.stringMatching(/3 lost voters: the rack burnt/) }])
   }, 120_000)
 
-  test('roll on, also after all that are left were killed', async () => {
+  test('a recovered group completes a rollout after all survivors are killed and restarted', async () => {
     for (const name of left) all.daemons.get(name)!.kill('SIGKILL')
     for (const name of left) {
       await all.daemons.get(name)!.exited()
@@ -196,7 +196,7 @@ describe('three voters of five that will not come back', () => {
     })
   }, 120_000)
 
-  test('one of them that turns up all the same goes by what was decided, and votes no more', async () => {
+  test('a lost voter that returns accepts the recovery and no longer votes', async () => {
     const back = await all.lost.get('n1')!.restart()
     all.daemons.set('n1', back)
     await eventually('it to have heard of the recovery', async () => {
@@ -211,7 +211,7 @@ describe('three voters of five that will not come back', () => {
   }, 120_000)
 })
 
-test('a group that first appears after the founder is lost starts with a recovery', async () => {
+test('a group created after the founder is lost needs a ledger recovery before it can deploy', async () => {
   const all = await electorate(3, 3)
   try {
     const { id } = await all.daemons.get('n0')!.json<{ id: string }>('info')
@@ -223,7 +223,7 @@ test('a group that first appears after the founder is lost starts with a recover
       return members.length === 2
     })
     expect(await n1.ctl('ledger', 'show', 'db')).toMatchObject({ code: 7 })
-    // Nobody who is left has known it by its name since the restart.
+    // Use the ID: since their restart, the survivors do not know the founder's name.
     const done = await n1.ctl('--timeout', '60s', 'ledger', 'recover', 'db', '--lost', id, '--reason', 'it is gone')
     expect(done.code, done.stderr).toBe(0)
     const started = await n1.ctl(

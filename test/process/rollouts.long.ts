@@ -4,7 +4,7 @@ import { mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { NAMES, type Shops, shops } from './shops.ts'
 
-// Gates that take their time, with real daemons.
+// Slow rollout gates, with real daemons.
 
 let shop: Shops
 beforeAll(async () => {
@@ -14,14 +14,14 @@ beforeAll(async () => {
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
-test('a soak ends by itself', async () => {
+test("continues automatically after the canary's soak time", async () => {
   await shop.started('v2', '--strategy', 'canary', '--soak', '500ms', '--max-unavailable', '3')
   await shop.reaches('done')
   const [canary, ...others] = shop.disruptions()
   expect(Math.min(...others.map(({ begin }) => begin)) - canary!.end).toBeGreaterThanOrEqual(500)
 }, 60_000)
 
-test('outside of its window nothing goes forward; pause and resume change nothing about that; within it everything goes', async () => {
+test('updates hosts only inside the maintenance window, even after a pause and resume', async () => {
   const month = (new Date().getUTCMonth() + 6) % 12
   await shop.started('v1', '--window', `0 0 1 ${month + 1} */1h/Europe/Berlin`, '--strategy', 'canary')
   await eventually('every node to wait for its window', async () => {
@@ -44,7 +44,7 @@ test('outside of its window nothing goes forward; pause and resume change nothin
   expect(mostAtOnce(shop.disruptions())).toBeLessThanOrEqual(2)
 }, 90_000)
 
-test('a node that is not well after the last one has gone takes the rollout back', async () => {
+test('rolls back if a node becomes unhealthy during the final analysis period', async () => {
   await shop.started('v2', '--analysis', '1h', '--max-failed', '1', '--max-unavailable', '3')
   await shop.reaches('soaking')
   writeFileSync(shop.sickness('n2'), '')

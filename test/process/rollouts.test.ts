@@ -13,7 +13,7 @@ beforeAll(async () => {
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
-test('at-once takes all of them together, and only when asked for by that name', async () => {
+test('updating all hosts together requires an explicit --strategy at-once', async () => {
   const { code, stderr } = await shop.start('v1', '--max-unavailable', '100%')
   expect({ code, stderr }).toMatchObject({ code: 5, stderr: expect.stringContaining('--strategy at-once') })
   expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
@@ -21,7 +21,7 @@ test('at-once takes all of them together, and only when asked for by that name',
   expect(shop.disruptions()).toHaveLength(4)
 }, 60_000)
 
-test('waves go in the order of a tag, soak in between, and say so', async () => {
+test('orders waves by a tag, soaks between them, and reports their state', async () => {
   await shop.started('v2', '--strategy', 'waves', '--waves', '1,50%', '--soak', '1h', '--order-by', 'place')
   const soaking = await shop.reaches('soaking')
   expect(soaking.waves).toMatchObject([
@@ -45,7 +45,7 @@ test('waves go in the order of a tag, soak in between, and say so', async () => 
   expect(mostAtOnce(shop.disruptions())).toBe(1)
 }, 60_000)
 
-test('no more of one zone are down than the plan allows, however large its budget', async () => {
+test('enforces --max-per-zone even when the overall budget is larger', async () => {
   await shop.started('v1', '--max-unavailable', '3', '--max-per-zone', '1')
   await shop.reaches('done')
   const list = shop.disruptions()
@@ -53,7 +53,7 @@ test('no more of one zone are down than the plan allows, however large its budge
   for (const zone of ZONES) expect(mostAtOnce(list.filter(({ name }) => zone.includes(name)))).toBe(1)
 }, 60_000)
 
-test('--dry-run says what a plan would touch, for how long and what is unwise about it, and submits nothing', async () => {
+test('--dry-run prints the scope, estimated duration and warnings, and submits nothing', async () => {
   const { code, stdout } = await shop.start(
     'v2',
     '--dry-run',
@@ -98,7 +98,7 @@ test('a member that was down before the plan was made counts against its budget 
   ).toEqual(['n0', 'n1', 'n2'])
 }, 60_000)
 
-test('what was done can be read, and gone back to by its number', async () => {
+test('rollout history lists generations, and undo --to reverts to a chosen one', async () => {
   const history = await shop.first.json<RolloutHistory>('rollout', 'history', ...GROUP)
   expect(history.generations.map(({ generation, phase, image }) => `${generation} ${phase} ${image.version}`)).toEqual([
     '4 done shop:v3',

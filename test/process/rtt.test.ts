@@ -8,7 +8,7 @@ interface Rtt {
   readonly estimatedRttMs: number | null
 }
 
-test('three daemons on one host know how near they are, those that they measured and those that they did not', async () => {
+test('three daemons report round-trip times to both probed and unprobed peers', async () => {
   const box = await sandbox()
   try {
     const [first, second, third] = await box.fleet(3)
@@ -42,7 +42,7 @@ test('three daemons on one host know how near they are, those that they measured
   }
 }, 240_000)
 
-/** What the doctor says of the three, of which the last is then gone. */
+/** Checks doctor's report on the three daemons, before and after the third stops. */
 async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<void> {
   const doctor = async (daemon: Daemon) => {
     const { code, stdout } = await daemon.ctl('doctor', '--format', 'json')

@@ -115,7 +115,7 @@ async function startSide(kind: Side['kind']): Promise<Side> {
   return { kind, on, target, killB }
 }
 
-describe.skipIf(lacks('serf'))('fleetd beside a Serf agent', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeout: 90_000 }, () => {
   beforeAll(async () => {
     box = await sandbox()
     writeFileSync(join(box.dir, 'record.sh'), RECORDER)
@@ -155,18 +155,18 @@ describe.skipIf(lacks('serf'))('fleetd beside a Serf agent', { timeout: 90_000 }
     expect(names.runs.map(({ env }) => env.SERF_USER_EVENT)).toEqual(['deploy', 'empty', 'two words', 'later'])
   })
 
-  test('a join and a change of tags are reported alike', async () => {
+  test('reports joins and tag changes as Serf does', async () => {
     await same(side => ran(side, 'a', 'members', about('b', 'member-join')))
     await same(side => side.on('b', 'tags', '-set', 'aws:zone=eu-1b', '-delete', 'absent'))
     for (const node of ['a', 'b']) await same(side => ran(side, node, 'members', about('b', 'member-update')))
   })
 
-  test('a query handler has the same variables and input', async () => {
+  test('a query handler gets the same variables and input as under Serf', async () => {
     await same(side => ask(side, 'recorded', 'payload'))
     await same(side => ran(side, 'b', 'named', run => run.env.SERF_EVENT === 'query'))
   })
 
-  test('info has the same keys, and the same values but for those listed', async () => {
+  test("info returns Serf's keys and values, apart from the listed exceptions", async () => {
     const OWN = ['version', 'goroutines', 'max_procs', 'member_time', 'encrypted', 'health_score']
     await same(async side =>
       JSON.parse((await side.on('a', 'info', '-format=json')).stdout, (key, value) =>
@@ -204,7 +204,7 @@ describe.skipIf(lacks('serf'))('fleetd beside a Serf agent', { timeout: 90_000 }
     })
   })
 
-  test('the differences that stay on purpose', async () => {
+  test('intentionally differs from Serf in size limits, handler stderr and input validation', async () => {
     const codes = (...command: string[]) => both(async side => (await side.on('a', ...command)).code)
     const answers = (name: string) => both(async side => (await ask(side, '-node=a', name)).responses.a)
     expect(await answers('noisy')).toEqual(['out\nerr\n', 'out\n'])
@@ -221,7 +221,7 @@ describe.skipIf(lacks('serf'))('fleetd beside a Serf agent', { timeout: 90_000 }
     expect(reserved).toEqual([true, false])
   })
 
-  test('a failure and a forced leave are reported alike', async () => {
+  test('reports failures and forced leaves as Serf does', async () => {
     await both(side => side.on('a', 'tags', '-delete', 'two words'))
     for (const side of sides) side.killB()
     await same(side => ran(side, 'a', 'members', about('b', 'member-failed')))

@@ -23,7 +23,7 @@ const prints = async (command: string, ...args: string[]): Promise<string> => {
   return stdout
 }
 
-describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
+describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
   beforeAll(async () => {
     box = await sandbox()
     const port = await freePort()
@@ -44,7 +44,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
   }, 120_000)
   afterAll(() => box?.close())
 
-  test('members: the same as fleetctl says', async () => {
+  test('serf members matches fleetctl members', async () => {
     const { members } = JSON.parse(await prints('members', '-format', 'json'))
     expect(members.map(({ name, addr, status, tags }: Record<string, unknown>) => [name, addr, status, tags])).toEqual(
       daemons.map(({ name, port }) => [name, `127.0.0.1:${port}`, 'alive', { role: name === 'n0' ? 'web' : 'db' }]),
@@ -54,7 +54,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     expect((await prints('members', '-detailed')).match(/Protocol Version: 5/g)).toHaveLength(3)
   })
 
-  test('info and rtt', async () => {
+  test('serf info prints agent details, and serf rtt prints an estimate', async () => {
     const info = JSON.parse(await prints('info', '-format', 'json'))
     expect(info).toMatchObject({
       agent: { name: 'n0' },
@@ -70,7 +70,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     expect(await prints('info')).toMatch(/agent:\n\s+name = n0/)
   })
 
-  test('an event that is fired here is streamed there, and a monitor shows it', async () => {
+  test("serf event reaches another node's event stream and appears in monitor", async () => {
     const monitor = serfMonitor(address, '-log-level', 'debug')
     try {
       await eventually('the monitor to show the event', async () => {
@@ -91,7 +91,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     }
   })
 
-  test('a query is acknowledged by all and answered by one, whose client was told of it by a stream', async () => {
+  test('serf query collects acks from all nodes and a response from a streaming RPC client', async () => {
     const responder = await greeted(address)
     await responder.ask('stream', 1, { Type: 'query:load' })
     const told = (async () => {
@@ -111,11 +111,11 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     expect(await prints('query', '-timeout', '1s', '-no-ack', '-relay-factor', '2', 'load')).not.toContain('Ack')
   })
 
-  test('reachability', async () => {
+  test('serf reachability contacts all live nodes', async () => {
     expect(await prints('reachability', '-verbose')).toContain('Successfully contacted all live nodes')
   })
 
-  test('tags are set and deleted, and the others hear of it', async () => {
+  test('serf tags sets and deletes tags, and peers see the changes', async () => {
     await prints('tags', '-set', 'dc=east', '-set', 'rack=7', '-delete', 'role')
     await eventually('n1 to hear of the tags', async () => {
       const { members } = await daemons[1]!.json<{ members: { name: string; tags: object }[] }>('members')
@@ -126,7 +126,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     expect(refused.stdout + refused.stderr).toContain('expected letters')
   })
 
-  test('join counts who was reached, and says why when nobody was', async () => {
+  test('serf join counts the nodes reached, and reports the cause if it reaches none', async () => {
     expect(await prints('join', `127.0.0.1:${daemons[1]!.port}`)).toContain('by contacting 1 nodes')
     expect(await prints('join', '-replay', `127.0.0.1:${daemons[2]!.port}`)).toContain('by contacting 1 nodes')
     const nobody = await run('join', `127.0.0.1:${await freePort()}`)
@@ -136,7 +136,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
 
   const key = Buffer.alloc(16).toString('base64')
   test.each(['-list', `-install=${key}`, `-use=${key}`, `-remove=${key}`])(
-    'keys %s says that there are none',
+    'serf keys %s reports that there are no encryption keys',
     async flag => {
       const { code, stdout, stderr } = await run('keys', flag)
       expect(code).toBe(1)
@@ -144,7 +144,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     },
   )
 
-  test('-rpc-auth opens a daemon that asks for a token, and nothing else does', async () => {
+  test('a daemon that requires a token accepts only the correct -rpc-auth', async () => {
     const [, theirs] = /Serf clients are served at (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
     expect((await serf(theirs!, 'members', '-rpc-auth', SECRET)).code).toBe(0)
     for (const flags of [[], ['-rpc-auth', 'wrong']]) {
@@ -154,7 +154,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     }
   })
 
-  test('a failed member is seen as failed, and is gone after force-leave -prune', async () => {
+  test('lists a dead member as failed, and removes it on force-leave -prune', async () => {
     daemons[1]!.kill('SIGKILL')
     await eventually('n1 to be seen failed', async () => (await prints('members', '-status', 'failed')).includes('n1'))
     await prints('force-leave', 'n1')
@@ -164,7 +164,7 @@ describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
     expect((await run('force-leave', 'nobody')).code).toBe(1)
   })
 
-  test('leave ends the daemon, which the others see as having left', async () => {
+  test('serf leave stops the daemon, and peers mark it as left', async () => {
     expect(await prints('leave')).toBe('Graceful leave complete\n')
     expect(await daemons[0]!.exited()).toBe(0)
     const [, theirs] = /Serf clients are served at (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!

@@ -6,7 +6,7 @@ import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/d
 import { type Disruption, disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-/** Four real daemons that run a shop, two in each of two zones, n3 with the lowest tag `place`; and what an operator does with them. */
+/** Four real daemons in two zones that run `shop`, with rollout helpers. n3 has the lowest `place` tag. */
 export interface Shops {
   readonly box: Sandbox
   readonly daemons: readonly Daemon[]
@@ -15,14 +15,14 @@ export interface Shops {
   sickness(name: string): string
   /** `rollout start` with this version of the shop. */
   start(version: string, ...flags: string[]): Promise<CtlResult>
-  /** The same, detached; it has to be taken. */
+  /** Like `start`, but detached. It must succeed. */
   started(version: string, ...flags: string[]): Promise<void>
   status(): Promise<RolloutStatusView>
   reaches(phase: RolloutStatusView['phase']): Promise<RolloutStatusView>
-  /** A verb of `rollout` on the group, which has to be taken. */
+  /** Runs a `rollout` subcommand on the group. It must succeed. */
   verb(...args: string[]): Promise<void>
   explain(name: string): Promise<string>
-  /** What was down and when, as the daemons logged it since `forget`. */
+  /** The disruptions that the daemons have logged since `forget`. */
   disruptions(): Disruption[]
   forget(): void
 }
@@ -34,10 +34,10 @@ export const ZONES = [
   ['n2', 'n3'],
 ]
 
-/** `flags`: what the first daemon is started with besides. */
+/** `flags` are extra flags for the first daemon. */
 export async function shops(flags: readonly string[] = []): Promise<Shops> {
   const box = await sandbox()
-  // Daemons outlive the test that started them when nobody ends them.
+  // The daemons would otherwise outlive the test.
   return open(box, flags).catch(async error => {
     await box.close()
     throw error

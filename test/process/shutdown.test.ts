@@ -87,7 +87,7 @@ test('a restart of the daemon leaves the program running and runs no hook', asyn
   expect(journal()).toEqual([])
 }, 60_000)
 
-test('a shutdown withdraws the services, drains, then stops the program, and the next start undoes it', async () => {
+test('shutdown deregisters services, drains and stops the program; the next start restores them', async () => {
   set('hold')
   const done = shutDown()
   await untilWeight(0)
@@ -138,7 +138,7 @@ test('a host that an operator drained stays drained after a boot', async () => {
   await untilWeight(5)
 }, 60_000)
 
-test('a host that reboots during the soak is no failure, but one that fails afterwards is', async () => {
+test('a reboot during the soak does not count as a failure, but failing after the reboot does', async () => {
   const status = () => hosts[0].json<{ phase: string; failed: number }>('rollout', 'status')
   await rollOut('v2', '--strategy', 'at-once', '--analysis', '1h', '--detach')
   await eventually('the soak', async () => (await status()).phase === 'soaking')

@@ -1,20 +1,19 @@
 import { Agent, get } from 'node:http'
 
-/** What became of the requests of a client. */
+/** The results of a client's requests. */
 export interface Served {
-  /** How many were made. */
   readonly requests: number
-  /** How many of them a second. */
+  /** Requests per second. */
   readonly rate: number
-  /** Those that the first host failed and another answered. */
+  /** Requests that failed on one host and succeeded on the next. */
   readonly retried: number
-  /** Those that both failed: what a customer would have seen. */
+  /** Requests that failed on both hosts, as a user would have seen. */
   readonly failed: readonly string[]
 }
 
 /**
- * A client that makes so many requests a second whether or not the ones before were answered, of the hosts in turn. One that fails is made once more, of
- * the next host. It knows nothing of the fleet: which hosts are down it learns from its failures alone.
+ * An open-loop client that sends requests round-robin at a fixed rate, and retries a failure once on the next host. It
+ * uses no service discovery.
  */
 export function steadyClient(
   ports: readonly number[],
@@ -46,7 +45,7 @@ export function steadyClient(
     }
     await ask(at(1)).catch(error => failed.push(`request ${turn} of ports ${at(0)} and ${at(1)}: ${error.message}`))
   }
-  // A timer is late now and then: what is owed by the clock is made, so that the rate is what it says.
+  // Timers can be late, so send all requests that are due to keep the rate.
   const timer = setInterval(() => {
     const owed = ((performance.now() - began) / 1000) * aSecond
     for (; requests < owed; requests++) {

@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// What an outsider that runs this very program on the same LAN gets to know: everything that it logged at the most
-// talkative level and everything that it wrote to its disk is searched for what only members may know.
+// An outsider runs fleetd on the same LAN. Its most verbose log and its data directory are searched for data that only
+// members may know.
 
 let ours: Sandbox
 let theirs: Sandbox
@@ -30,7 +30,7 @@ const members = async (daemon: Daemon): Promise<string[]> =>
   (await daemon.json<{ members: { name: string }[] }>('members')).members.map(member => member.name).sort()
 
 const knows = (daemon: Daemon): string => daemon.log() + files(daemon.dir)
-/** All that stands in a directory. A file that is renamed meanwhile has its content read under the new name. */
+/** The contents of all files in a directory. A file that is renamed meanwhile is read under its new name. */
 const files = (dir: string): string => {
   try {
     return readdirSync(dir, { recursive: true, encoding: 'utf8' })
@@ -46,7 +46,7 @@ const files = (dir: string): string => {
 
 const SECRETS = ['secretname', 'secretgroup', 'secretzone']
 
-test('a daemon of another fleet that dials every member learns nothing and appears nowhere', async () => {
+test('a daemon of another fleet that dials every member learns no fleet data and is not listed', async () => {
   const foreigner = await theirs.start({
     name: 'foreigner',
     init: true,
@@ -63,7 +63,7 @@ test('a daemon of another fleet that dials every member learns nothing and appea
   for (const daemon of fleet) expect(knows(daemon)).not.toContain('foreigner')
 }, 60_000)
 
-test('a daemon with no certificate at all learns nothing and appears nowhere', async () => {
+test('a daemon without a certificate learns no fleet data and is not listed', async () => {
   const stray = await theirs.start({
     name: 'stray',
     mdns: true,
@@ -76,7 +76,7 @@ test('a daemon with no certificate at all learns nothing and appears nowhere', a
   for (const daemon of fleet) expect(await members(daemon)).toEqual(['secretname0', 'secretname1', 'secretname2'])
 }, 60_000)
 
-test('the search itself would find a secret: a member knows and tells all of them', async () => {
+test('the leak search finds all private fleet data on a real member (positive control)', async () => {
   const member = fleet[1]!
   const told = knows(member) + (await member.ctl('--format', 'json', 'members')).stdout
   for (const secret of SECRETS) expect(told).toContain(secret)

@@ -50,7 +50,7 @@ const lines = (text: string): { done: number; total: number; reused: number }[] 
     .split('\n')
     .map(line => JSON.parse(line))
 
-test(`an image of ${MIB} MiB reaches eight others, the seed uploads at most twice its size, and a receiver killed half-way fetches at most 2 % again`, async () => {
+test(`sends ${MIB} MiB to eight peers with at most 2x seed upload and 2% refetched after a kill`, async () => {
   const [seed, ...receivers] = daemons as [Daemon, ...Daemon[]]
   const victim = receivers[3]!
   const fetches = receivers.filter(daemon => daemon !== victim).map(fetchImage)

@@ -6,8 +6,8 @@ import { openPty, type Pty } from '../support/pty.ts'
 import { eventually } from '../support/wait.ts'
 import { type BusyFleet, busyFleet, GROUP, NEWER } from './busy-fleet.ts'
 
-// What an operator reads at night: every command that shows something, beside real daemons, in terminals of 80 and 200 columns, with
-// NO_COLOR, in a pipe and as JSON.
+// Runs every read-only command against real daemons: in terminals of 80 and 200 columns, with NO_COLOR, in a pipe and
+// as JSON.
 
 let fleet: BusyFleet
 beforeAll(async () => {
@@ -19,15 +19,15 @@ const ESCAPE = '\u001b'
 
 interface Reading {
   readonly args: () => readonly string[]
-  /** What its JSON has at least; of a command that gives one value a line, what each has. */
+  /** The required JSON fields. For line-delimited output, the fields of a line. */
   readonly json: readonly string[]
   /** Its text is a table. */
   readonly table?: true
-  /** The terminal has a view of its own, that says more than the line in a pipe. */
+  /** Terminals get a separate, more detailed view than pipes. */
   readonly view?: true
-  /** In a narrow terminal its head names fewer things. */
+  /** The header has fewer columns in a narrow terminal. */
   readonly shortHead?: true
-  /** Where what it found is not all well. */
+  /** The exit code, if the command reports a problem. */
   readonly code?: number
 }
 
@@ -45,7 +45,7 @@ const STATUS =
     ' ',
   )
 
-/** Every command that shows something and changes nothing, by its name. */
+/** Every read-only command, by name. */
 const READING: Readonly<Record<string, Reading>> = {
   members: { args: of('members'), json: MEMBER, table: true },
   services: { args: of('services'), json: ['services[0].service', 'services[0].health'], table: true },
@@ -97,7 +97,7 @@ const READING: Readonly<Record<string, Reading>> = {
   'context list': { args: of('context', 'list'), json: ['contexts[0].name', 'contexts[0].api'], table: true },
 }
 
-/** Those that change something, or print what a program reads or somebody copies. */
+/** Commands that change state, or whose output is meant to be parsed or copied. */
 const OTHERS =
   'deploy scale restart rollback undeploy logs run init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
@@ -106,7 +106,7 @@ const OTHERS =
       return at === 0 ? [first!, ...rest] : rest.map(name => `${first} ${name}`)
     })
 
-test('every command is listed in this file', () => {
+test('the command tables of this test cover every fleetctl command', () => {
   const first = (usage: string): string => usage.split(' ')[0]!
   const all = [
     ...TREE.commands.map(({ usage }) => first(usage)),
@@ -120,7 +120,7 @@ const inPipe = (args: readonly string[]) => fleetctl([...connection(), ...args],
 const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
 
 function open(args: readonly string[], columns: number, env: NodeJS.ProcessEnv = {}): Pty {
-  // Progress and hints go to standard error, and are not what is looked at here.
+  // Progress and hints go to standard error, which is not under test.
   return openPty(`${[process.execPath, FLEETCTL, ...connection(), ...args].map(quoted).join(' ')} 2>/dev/null`, {
     columns,
     env: { HOME: fleet.box.dir, ...env },
@@ -141,12 +141,12 @@ async function inTerminal(args: readonly string[], columns: number, env: NodeJS.
 
 const linesOf = (pty: Pty): string[] => pty.text().replaceAll('\r', '').trimEnd().split('\n')
 
-/** One word that is wider by itself is left to the terminal: a command or a digest is copied whole. */
+/** Commands and single long words, such as digests, may overflow so that they can be copied whole. */
 const tooWide = (lines: readonly string[], columns: number): string[] =>
   lines.filter(line => fastStringWidth(line) > columns && /\S\s+\S/.test(line) && !isCommand(line))
 const isCommand = (line: string): boolean => /^ +(fleetctl|systemctl|ss|on \S+:) /.test(line)
 
-/** Between any two heads of a table a gutter of two blanks goes through all its rows. */
+/** Adjacent columns must be separated by a two-space gutter in every row. */
 function unaligned(lines: readonly string[]): string[] {
   const [head = '', ...others] = lines
   const rows = others.filter(line => !/^( {6}[a-z]| {8}\S)/.test(line))
@@ -159,11 +159,11 @@ function unaligned(lines: readonly string[]): string[] {
   })
 }
 
-/** What differs from one second to the next. */
+/** Output that changes between runs. */
 const PASSING = /\d (ms|[KMGT]iB)|for \d|within|\d+ms$|\d[sm]$|signed head|open link|last at|entries/
-/** The head of a column is written small where it stands below its row. */
+/** Ignores case, because a column header is lowercased when the column wraps below its row. */
 const squeezed = (text: string): string => text.replaceAll(/\s/g, '').toLowerCase()
-/** The parts of what a pipe was given that the terminal does not show in full. */
+/** The parts of the piped output that the terminal does not show in full. */
 const lost = (piped: string, lines: readonly string[]): string[] =>
   piped
     .split('\n')
@@ -178,7 +178,7 @@ function at(value: unknown, path: string): unknown {
 }
 
 describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, view, shortHead, code = 0 }) => {
-  test('in a pipe there are no escape codes, and nothing is cut', async () => {
+  test('prints no escape codes and truncates nothing when piped', async () => {
     const piped = await inPipe(args())
     expect(piped.code, piped.stderr).toBe(code)
     expect(piped.stdout).not.toContain(ESCAPE)
@@ -186,7 +186,7 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
     if (table === true) expect(unaligned(piped.stdout.trimEnd().split('\n'))).toEqual([])
   })
 
-  test.each([80, 200])('it fits a terminal of %i columns, and says all that it says in a pipe', async columns => {
+  test.each([80, 200])('fits a terminal of %i columns without dropping content', async columns => {
     const piped = await inPipe(args())
     const shown = await inTerminal(args(), columns)
     const said = shown.lines.join('\n')
@@ -198,12 +198,12 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
     if (table === true) expect(unaligned(shown.lines), said).toEqual([])
   })
 
-  test('with NO_COLOR a terminal gets no escape codes', async () => {
+  test('prints no escape codes to a terminal with NO_COLOR', async () => {
     expect((await inTerminal(args(), 80, { NO_COLOR: '1' })).raw).not.toContain(ESCAPE)
     expect((await inTerminal(['--no-color', ...args()], 80)).raw).not.toContain(ESCAPE)
   })
 
-  test('as JSON it has the fields that scripts rely on, in a terminal too', async () => {
+  test('JSON output has the required fields, and stays valid in a terminal', async () => {
     const piped = await inPipe(['--format', 'json', ...args()])
     const values = piped.stdout
       .trimEnd()
@@ -216,13 +216,13 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
   })
 })
 
-test('what is alive is green and what failed is red, in a terminal with colours', async () => {
+test('members shows alive in green and failed in red in a colour terminal', async () => {
   const { raw } = await inTerminal(['members'], 200)
   expect(raw).toContain(`${ESCAPE}[32malive${ESCAPE}[39m`)
   expect(raw).toContain(`${ESCAPE}[31mfailed${ESCAPE}[39m`)
 })
 
-describe('what is followed', () => {
+describe('streaming commands', () => {
   test.each([80, 200])(
     'members --watch, monitor and a live rollout fit %i columns, and end with Ctrl-C',
     async columns => {

@@ -14,7 +14,7 @@ beforeAll(async () => {
 }, 180_000)
 afterAll(() => box?.close())
 
-// Asked without fleetctl: twenty of its processes for every look take the processors from the twenty daemons that are looked at.
+// Uses the API directly: twenty fleetctl processes per poll would starve the daemons.
 const statuses = async ({ socket }: Daemon): Promise<Map<string, string>> => {
   const { status, body } = await fetchFrom(socket, '/v1/members')
   expect(status).toBe(200)
@@ -36,10 +36,10 @@ test('twenty daemons joined through one address all see twenty alive members', a
   )
 }, 60_000)
 
-test('a daemon that is stopped for three seconds and continued is failed at nobody in the end', async () => {
+test('a daemon frozen for three seconds does not stay marked as failed', async () => {
   const sleeper = daemons[7]!
   sleeper.kill('SIGSTOP')
-  // The length of the stop is what the test is about; nothing is assumed to have happened by its end.
+  // This sleep is the duration of the fault, not a wait for a condition.
   await new Promise(resolve => setTimeout(resolve, 3_000))
   sleeper.kill('SIGCONT')
   await eventually('everybody to see it alive', async () => {
@@ -48,7 +48,7 @@ test('a daemon that is stopped for three seconds and continued is failed at nobo
   })
 }, 60_000)
 
-test('a daemon killed with -9 is failed at all others, and alive again after its restart', async () => {
+test('all peers mark a killed daemon as failed, and as alive after its restart', async () => {
   const victim = daemons[11]!
   const others = daemons.filter(daemon => daemon !== victim)
   victim.kill('SIGKILL')
@@ -64,7 +64,7 @@ test('a daemon killed with -9 is failed at all others, and alive again after its
   })
 }, 90_000)
 
-test('a daemon that leaves is left, not failed, at all others', async () => {
+test('all peers mark a daemon that leaves as left, not failed', async () => {
   const leaver = daemons[COUNT - 1]!
   const others = daemons.slice(0, COUNT - 1)
   leaver.kill('SIGINT')

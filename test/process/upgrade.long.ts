@@ -69,9 +69,9 @@ async function expectNoAgentLayer(): Promise<void> {
   expect((await first.ctl('status')).stdout).not.toMatch(/^agent /m)
 }
 
-test('the agent layer does not show before the first upgrade', expectNoAgentLayer)
+test('hides the agent layer before the first upgrade', expectNoAgentLayer)
 
-test('the version that is packaged already is a no-op', async () => {
+test('upgrading to the already installed version is a no-op', async () => {
   const { code, stdout } = await upgrade(packageOf((await versions())[0]!, 'exit 9'))
   expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringContaining('nothing to do') })
 })
@@ -84,7 +84,7 @@ test('a package for another architecture is refused, and the hosts are named', a
   expect(code).toBe(5)
 })
 
-test('a first upgrade that fails goes back to the packaged daemon and leaves the other group alone', async () => {
+test('a failed first upgrade reverts to the packaged daemon and does not touch the other group', async () => {
   const before = await versions()
   const { code, stdout, stderr } = await upgrade(packageOf('8.0.1', 'exit 9'))
   expect(stderr).toContain('it exited 3 times')
@@ -108,7 +108,7 @@ test('a tarball upgrades every group, one host at a time, and no program restart
   for (const pid of programs) process.kill(Number(pid), 0)
 }, 150_000)
 
-test('the same files as a directory are a no-op, and an older version is refused', async () => {
+test('upgrading from a directory of identical files is a no-op, and a downgrade is rejected', async () => {
   cpSync(packageOf(NEXT), join(box.dir, 'copy'), { recursive: true })
   expect(await upgrade(join(box.dir, 'copy'))).toMatchObject({
     code: 0,
@@ -120,7 +120,7 @@ test('the same files as a directory are a no-op, and an older version is refused
   })
 })
 
-test('a later upgrade that fails goes back to the previous image', async () => {
+test('a failed later upgrade reverts to the previous image', async () => {
   expect(await upgrade(packageOf('9.0.1', 'exit 9'), '--group', 'web')).toMatchObject({ code: 3 })
   expect(await versions()).toEqual([NEXT, NEXT, NEXT])
   expect(starts()).toEqual(programs)

@@ -26,7 +26,7 @@ async function rollOut(from: Daemon, version: string): Promise<void> {
 }
 
 test(
-  'five hosts leave one by one, by fleetctl, Serf RPC and Ctrl-C, and the last one rolls out',
+  'the last host can still roll out after the others leave by fleetctl, Serf RPC and Ctrl-C',
   async () => {
     const port = await freePort()
     const hosts = await box.fleet(5, at => ({ ...HOST, flags: at === 3 ? ['--serf-rpc', `127.0.0.1:${port}`] : [] }))
@@ -54,7 +54,7 @@ test(
 )
 
 test(
-  'a group without a plan outlives all its first hosts and a restart, and a new host finds it',
+  'an unused ledger survives a restart and the replacement of all hosts; a new host finds it',
   async () => {
     let hosts = await box.fleet(3, () => QUICK)
     await votersBecome(hosts[0]!, hosts)
@@ -73,7 +73,7 @@ test(
 )
 
 test(
-  'a voter that restarts keeps its seat, although another member could take it',
+  'a restarted voter remains a voter, even if another member could replace it',
   async () => {
     const hosts = await box.fleet(4, () => HOST)
     const voters = await votersBecome(hosts[0]!, 3)
@@ -89,7 +89,7 @@ test(
 )
 
 test(
-  'a host that joins after a majority was lost says so first, with a command that recovers',
+  'a host that joins after quorum loss reports it first, with a working recovery command',
   async () => {
     const hosts = await box.fleet(3, () => HOST)
     await votersBecome(hosts[2]!, 3)
@@ -117,7 +117,7 @@ test(
 )
 
 test(
-  'among voters of 0.1, a new one replaces a failed voter and hands on its own vote',
+  'among 0.1 voters, a current daemon replaces a failed voter and transfers its own vote',
   async () => {
     await buildOldRelease()
     const old = { ...HOST, program: OLD_FLEETD }

@@ -60,7 +60,7 @@ test.each(['deleted', 'restored from a snapshot'])(
   180_000,
 )
 
-test('a voter that cannot write is reported, and gives its seat to another member', async () => {
+test('reports and replaces a voter that cannot write its state', async () => {
   const hosts = await box.fleet(4, () => ({ group: 'web', flags: ['--voter-timeout', '40s'] }))
   const voters = await votersBecome(hosts[0]!, 3)
   const broken = hosts.findLast(({ name }) => voters.includes(name))!

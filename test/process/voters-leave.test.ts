@@ -12,7 +12,7 @@ afterEach(() => box.close())
 const votersOf = async (from: Daemon, group: string): Promise<string[]> =>
   (await from.json<LedgerView>('ledger', 'show', group)).voters.map(({ name }) => name)
 
-test('the founder of two hands on the vote of every group, and the last member says that it cannot', async () => {
+test('a leaving founder transfers its vote in every group; the last member warns that it cannot', async () => {
   const [founder, other] = (await box.fleet(2, at => ({ group: at === 0 ? 'db' : 'web' }))) as [Daemon, Daemon]
   await votersBecome(other, [founder])
   expect(await founder.ctl('leave')).toMatchObject({ code: 0, stdout: expect.not.stringContaining('warning') })
@@ -23,7 +23,7 @@ test('the founder of two hands on the vote of every group, and the last member s
   expect(last.stdout).toContain('its vote was not handed on: no other member can vote for group web')
 }, 120_000)
 
-test('two of three voters that are interrupted at once leave the ledger to the third', async () => {
+test('two of three voters that get SIGINT together hand the ledger over to the third', async () => {
   const [first, second, third] = (await box.fleet(3, () => ({ group: 'web' }))) as [Daemon, Daemon, Daemon]
   await votersBecome(third, 3)
   for (const daemon of [first, second]) daemon.kill('SIGINT')

@@ -4,16 +4,16 @@ import type { MembersResult, RolloutStatusView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-/** A voter on shore and a ship that carries out plans by itself; images nav:v1, v2 and v3, of which the last never is well. */
+/** A voter on shore and a ship that applies plans locally. Of the images nav:v1 to v3, v3 is never healthy. */
 export interface Voyage {
   readonly box: Sandbox
   shore: Daemon
   ship: Daemon
   /** `rollout start --coordination local`, on shore. */
   plan(version: string, ...flags: string[]): Promise<CtlResult>
-  /** Nobody but the ship is there from here on; the bundle that is given has this version and the plan for it, which it has not heard of. */
+  /** Isolates the ship, and returns a bundle with this version and a plan that the ship has not seen. */
   atSea(version: string): Promise<string>
-  /** The shore is there again. */
+  /** Brings the shore host back. */
   inPort(): Promise<void>
   status(daemon: Daemon): Promise<RolloutStatusView>
   reaches(daemon: Daemon, phase: RolloutStatusView['phase']): Promise<RolloutStatusView>

@@ -14,7 +14,7 @@ afterAll(() => box?.close())
 const permits = async (): Promise<unknown[]> =>
   (await hosts[0]!.json<{ permits: unknown[] }>('ledger', 'show', 'web')).permits
 
-test('a drained host that never comes back is written off, in a group that has had no rollout too', async () => {
+test('writes off a drained host that never returns, even in a group without rollouts', async () => {
   expect(await hosts[0]!.ctl('node', 'drain', 'n2', '--reason', 'new memory')).toMatchObject({ code: 0 })
   hosts[2]!.kill('SIGKILL')
   expect(await permits()).toMatchObject([{ name: 'n2', kind: 'drain' }])
@@ -29,7 +29,7 @@ test('a drained host that never comes back is written off, in a group that has h
   expect(await permits()).toEqual([])
 })
 
-test('a drained host does not start in another group, where its permit could not be given back', async () => {
+test('a drained host refuses to start in another group, where it could not release its permit', async () => {
   const drained = hosts[3]!
   expect(await hosts[0]!.ctl('node', 'drain', 'n3', '--reason', 'moves')).toMatchObject({ code: 0 })
   drained.kill('SIGTERM')

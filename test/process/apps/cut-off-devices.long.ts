@@ -39,7 +39,7 @@ beforeEach(async () => {
 })
 afterEach(() => box?.close())
 
-test('a good release whose check needs the network is tried again once the device is in contact', async () => {
+test('retries a release whose check needs the network after the device reconnects', async () => {
   const uplink = gate(box, 'uplink')
   await deploy('nav', 'v2', { check: uplink.isOpen })
   await runs('nav', 'v2')
@@ -53,7 +53,7 @@ test('a good release whose check needs the network is tried again once the devic
   await runs('nav', 'v2')
 })
 
-test('a broken release is tried once while the device is offline, and denied after it reconnects', async () => {
+test('tries a broken release once while offline, and denylists it after reconnecting', async () => {
   await kill(device)
   await deploy('nav', 'v2', { check: 'false' })
   await kill(shore)
@@ -69,7 +69,7 @@ test('a broken release is tried once while the device is offline, and denied aft
   await runs('nav', 'v1')
 })
 
-test('an offline device whose first release of an app is broken takes the next one', async () => {
+test('an offline device installs the next release after a broken first release', async () => {
   await kill(device)
   await deploy('sonar', 'v1', { check: 'false' })
   await deploy('sonar', 'v2')

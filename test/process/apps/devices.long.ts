@@ -40,7 +40,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-test('an app that is paused in the middle of its update holds up no other', async () => {
+test('a paused rollout of one app does not block other apps', async () => {
   const ready = gate(box, 'nav')
   await deploy('nav', 'v2', { check: ready.isOpen, rollout: { deadline: '5m' } })
   await runs('nav', 'v2')
@@ -70,7 +70,7 @@ test('restart uses the release of a rollout that only waits for absent devices',
   expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2.1' }])
 })
 
-test('a broken release rolls back alone, although another app was deployed after it', async () => {
+test('rolls back only the broken app, even if another app was deployed after it', async () => {
   await kill(device)
   await deploy('nav', 'v3', { check: 'false', rollout: IMPATIENT })
   await deploy('radio', 'v3')
@@ -90,7 +90,7 @@ test('a first release that fails is stopped', async () => {
   await runs('sonar')
 })
 
-test('an offline device takes the bundles of two apps in either order, and reports both later', async () => {
+test("an offline device imports two apps' bundles in either order, and reports both later", async () => {
   await kill(device)
   const apps = ['nav', 'radio']
   const bundleOf = (app: string) => join(box.dir, `${app}.bundle`)

@@ -38,7 +38,7 @@ const historyOf = async (shore: Daemon) =>
     ({ image, phase }) => `${image.version} ${phase}`,
   )
 
-test('a bundle gives a device its first release, and exporting again starts no other plan', async () => {
+test("a bundle installs a device's first release, and a repeat export starts no new plan", async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent')
   await kill(hosts[1])
   const args = [...deployOf(box, 'nav', 'v1'), '--export', bundle]
@@ -58,7 +58,7 @@ test('a bundle gives a device its first release, and exporting again starts no o
   await runs(device, 'v1')
 })
 
-test('hosts that share a budget go first, and a release that fails on them is not exported', async () => {
+test('updates hosts that share a budget first, and does not export a release that fails there', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('cloud', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(hosts[1])
@@ -76,7 +76,7 @@ test('hosts that share a budget go first, and a release that fails on them is no
   await runs(device, 'v2')
 })
 
-test('an export does not overtake a rollout that shares a budget', async () => {
+test('rejects an export that would bypass the budget of an active rollout', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('intermittent', 'intermittent', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(hosts[2])
@@ -99,7 +99,7 @@ test('deploying again renews a local plan that has expired, and JSON output name
   expect(await historyOf(shore)).toHaveLength(2)
 })
 
-test('an export that cannot work is refused before anything is deployed', async () => {
+test('rejects an invalid export before deploying anything', async () => {
   const { box, shore, bundle } = await fleet('cloud', 'intermittent')
   const args = deployOf(box, 'nav', 'v1')
   for (const [command, cause] of [
@@ -139,7 +139,7 @@ test('secrets keep their versions while every device is offline, and stay out of
   await runs(holder, 'v2 correct horse')
 })
 
-test('a rollback that waits for an offline device does not hold up the fix', async () => {
+test('a rollback that waits for an offline device does not block the next deploy', async () => {
   const { box, shore, hosts, accepted } = await fleet('intermittent', 'intermittent', 'intermittent')
   const rollout = { coordination: 'local' }
   await accepted(...deployOf(box, 'nav', 'v1', { rollout }))
@@ -155,7 +155,7 @@ test('a rollback that waits for an offline device does not hold up the fix', asy
   expect(await historyOf(shore)).toMatchObject({ 1: 'nav:v2 aborted' })
 })
 
-test("deploys are accepted while every device is away, but do not override an operator's pause", async () => {
+test("accepts deploys while all devices are offline, but respects an operator's pause", async () => {
   const { box, shore, hosts, accepted } = await fleet('intermittent', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(...hosts)

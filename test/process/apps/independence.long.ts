@@ -48,7 +48,7 @@ test('a drain needs room in the budget of every app on the host', async () => {
   for (const name of ['n1', 'n3']) expectExit(await ctl('node', 'undrain', name), 0)
 })
 
-test('a detached first release that fails is stopped and keeps its logs, and a fixed one deploys', async () => {
+test('stops a failed detached first release, keeps its logs, and deploys a fixed release', async () => {
   const broken = { script: 'echo no queue configured; exec sleep 3600', check: 'false', rollout: IMPATIENT }
   expectExit(await deploy('worker', 'v0', broken, '--detach'), 0)
   await expect.poll(() => rolloutOf('worker'), POLL).toMatchObject({ stopped: true, cause: { code: 'host-failed' } })
@@ -79,7 +79,7 @@ test('an app is deployed and rolled back while another is being deployed', async
   expect(running(hosts, 'shop')).toEqual(everywhere('v1'))
 })
 
-test('of three apps deployed at once, the broken one rolls back alone and holds up no other', async () => {
+test('rolls back only the broken one of three concurrent deploys, without blocking the others', async () => {
   expectExit(await deploy('exporter', 'v1', { rollout: AT_ONCE }), 0)
   // The broken program outlasts SIGTERM until the gate opens, so its rollout cannot end before the others.
   const exit = gate(box, 'exporter')
@@ -99,7 +99,7 @@ test('of three apps deployed at once, the broken one rolls back alone and holds 
   for (const app of good) expect(running(hosts, app)).toEqual(everywhere('v3'))
 })
 
-test('a host that already runs a clustered program gets its deadline when the first deploy is retried', async () => {
+test('a retried first deploy gives an already running cluster member its full health deadline', async () => {
   // Like etcd, a member is healthy only once a majority runs and has elected a leader.
   const members = join(box.dir, 'members')
   mkdirSync(members)

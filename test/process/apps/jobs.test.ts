@@ -51,7 +51,7 @@ const release = (name: string, version: string, file: object, ...flags: string[]
 
 const jobsOf = async (app: string): Promise<JobView[]> => (await hosts[0].json('jobs', app)).jobs
 
-test.concurrent('preDeploy runs once before any host flips, and not in a rollback or restart', async ({ expect }) => {
+test.concurrent('runs preDeploy once before any host updates, and not on rollback or restart', async ({ expect }) => {
   const migration = gate(box, 'migration')
   const migrate = `${record('migrations')}; echo "migrating with $DB_PASSWORD as $(id -un)" > /dev/stderr`
   expectExit(await release('shop', 'v1', { preDeploy: migrate }), 0)
@@ -72,7 +72,9 @@ test.concurrent('preDeploy runs once before any host flips, and not in a rollbac
   expect(linesOf('shop', 'migrations')).toEqual(['v1', 'v2'])
 })
 
-test.concurrent('if preDeploy fails nothing flips, and the same release may be deployed again', async ({ expect }) => {
+test.concurrent('a failed preDeploy updates no host, and the same release can be deployed again', async ({
+  expect,
+}) => {
   const database = gate(box, 'database')
   const preDeploy = `${database.isOpen} || { echo cannot connect; exit 7; }`
   const first = await release('cart', 'v1', { preDeploy })
@@ -93,7 +95,7 @@ test.concurrent('if preDeploy fails nothing flips, and the same release may be d
   expectExit(await release('cart', 'v1', { preDeploy }), 0)
 })
 
-test.concurrent('a job runs on one host for each time, and a time during its run is missed', async ({ expect }) => {
+test.concurrent('runs each scheduled job on one host, and skips runs that would overlap', async ({ expect }) => {
   const done = gate(box, 'done')
   const schedule = '*/5 * * * * *'
   const jobs = {
@@ -120,7 +122,7 @@ test.concurrent('a job runs on one host for each time, and a time during its run
   expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
 })
 
-test.concurrent('a rollback stops a job that still runs in the scratch space that it empties', async ({ expect }) => {
+test.concurrent('a rollback stops a running job whose scratch directory it resets', async ({ expect }) => {
   const placement = { hosts: ['n1'] }
   const run = { command: 'exec sleep 3600', writable: ['tmp'] }
   const jobs = { index: { command: 'echo $$ >> "$FLEET_DATA/pids"; exec sleep 3600', schedule: '*/5 * * * * *' } }
@@ -135,7 +137,7 @@ test.concurrent('a rollback stops a job that still runs in the scratch space tha
   expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
 })
 
-test('preDeploy goes on while its daemon is killed, and the deploy completes', async ({ expect }) => {
+test('preDeploy survives a daemon kill, and the deploy completes', async ({ expect }) => {
   const migration = gate(box, 'interrupted')
   const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
   const placement = { hosts: ['n2'] }

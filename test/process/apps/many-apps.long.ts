@@ -51,7 +51,7 @@ test('the data of an undeployed app can be purged after the ledger has dropped i
   expect(startsOf(host, 'trial-0')).toEqual([])
 }, 300_000)
 
-test('a group takes a 257th app name once the others are undeployed', async () => {
+test('a group accepts a 257th app name once the others are undeployed', async () => {
   const limit = pLimit(3)
   const deployAndRemove = async (app: string): Promise<void> => {
     await deploy(app, 'v1')

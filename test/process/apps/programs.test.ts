@@ -27,7 +27,7 @@ const SERVE = [process.execPath, 'server.cjs']
 const UNMIGRATED = { exec: '[ ! -e $FLEET_DATA/migrated ]', interval: '200ms', timeout: '20s' }
 
 describe.concurrent('deploy', () => {
-  test('fails a typo in the command long before the deadline, and shows the output first', async ({ expect }) => {
+  test('fails fast on a mistyped command, and shows its output first', async ({ expect }) => {
     expectExit(await release('typo', { command: 'sleep 600' }), 0)
     const failed = await release('typo', { command: 'slep 600' }, {}, { minHealthy: '10s', deadline: '1h' })
     expectExit(failed, 3)
@@ -61,7 +61,7 @@ describe.concurrent('deploy', () => {
     expect(await bodyAt(0, port)).toBe('old')
   })
 
-  test('rolls back to a release with its scratch space as in the image', async ({ expect }) => {
+  test('restores the scratch directory from the image on rollback', async ({ expect }) => {
     const command = `[ ! -e tmp/pid ] && [ ! -e app.pid ] || exit 1
       cat tmp/seed >> $FLEET_DATA/seen; echo changed > tmp/seed; ln -s $FLEET_DATA tmp/data
       echo $$ | tee tmp/pid app.pid; exec sleep 600`
@@ -74,7 +74,7 @@ describe.concurrent('deploy', () => {
     expect(readFileSync(join(host.dir, 'data/pid/seen'), 'utf8')).toBe('seed\nseed\n')
   })
 
-  test('does not report a plain rollback if the earlier release stays down', async ({ expect }) => {
+  test('does not report a successful rollback if the previous release stays down', async ({ expect }) => {
     expectExit(await release('down', { command: 'exec sleep 600', checks: [UNMIGRATED] }), 0)
     const run = { command: 'touch $FLEET_DATA/migrated; exec sleep 600', checks: [{ exec: 'false' }] }
     const failed = await release('down', run, {}, IMPATIENT)

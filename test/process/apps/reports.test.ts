@@ -43,7 +43,7 @@ test('the metrics show a paused rollout and its permit after another app was dep
     expect(body).toContain(`fleet_rollout_${gauge}{group="web"} 1`)
 })
 
-test('deploy says so if the release that came back is not healthy', async () => {
+test('deploy reports that the previous release is unhealthy after a rollback', async () => {
   const check = '! grep -q v2 "$FLEET_DATA/starts"'
   expectExit(await host.ctl(...deployOf(box, 'shop', 'v1', { check })), 0)
   const failed = await host.ctl(...deployOf(box, 'shop', 'v2', { check: 'false', rollout: IMPATIENT }))

@@ -58,7 +58,7 @@ function start(...command: string[]) {
   return child
 }
 
-test.concurrent('a command runs in the release, and its output and exit code come back', async ({ expect }) => {
+test.concurrent('runs a command in the release and returns its output and exit code', async ({ expect }) => {
   const script = 'cat name; echo " $MODE $SHOP_TOKEN $1"; id -un > /dev/stderr; exit 42'
   const result = await relay.ctl('run', 'shop', '--', 'sh', '-c', script, 'sh', "--format json '${FLEET_DATA}")
   expect(result).toMatchObject({ code: 42, stdout: `shop live ${SECRET} --format json '\${FLEET_DATA}\n` })
@@ -90,7 +90,7 @@ test.concurrent('a command that does not read its input still ends the session',
   expect(await closed).toEqual([4, null])
 })
 
-test.concurrent('killing fleetctl stops the command and what it has started', async ({ expect }) => {
+test.concurrent('killing fleetctl stops the command and its child processes', async ({ expect }) => {
   const child = start('sh', '-c', 'setsid sleep 3600 & echo $$ $!; exec sleep 3600')
   const pids = `${(await once(child.stdout, 'data'))[0]}`.split(' ').map(Number)
   expect(pids.map(isRunning)).toEqual([true, true])
@@ -112,7 +112,7 @@ test.concurrent('the audit log holds the end of a long command line', async ({ e
   expect((await host.ctl('audit', 'list')).stdout).toContain('"hidden"]')
 })
 
-test.concurrent('in a terminal the command has one, with its size and its Ctrl-C', async ({ expect }) => {
+test.concurrent('allocates a PTY, and forwards the terminal size and Ctrl-C', async ({ expect }) => {
   const run = [process.execPath, ...argv('run', 'shop', '--', 'sh', '-i')].join(' ')
   const pty = openPty(`tty; ${run}; echo "exit $?"; stty -a`, { columns: 100 })
   const [device] = /\/dev\/pts\/\d+/.exec(await pty.until(/\/dev\/pts\/\d+[\s\S]*[$#] $/))!
@@ -135,7 +135,7 @@ test.concurrent("a deployer's key runs commands in its own app only", async ({ e
   expect(refused).toMatchObject({ code: 5, stdout: '', stderr: expect.stringContaining('may not deploy admin') })
 })
 
-test.concurrent('the host refuses a key without the right, a replay and a stolen request', async ({ expect }) => {
+test.concurrent('rejects unauthorized, expired, replayed and stolen run requests', async ({ expect }) => {
   const { fleet: id } = await host.json('info')
   const file = join(box.dir, 'saved.run')
   const touch = ['sh', '-c', 'echo ran >> "$FLEET_DATA/replays"']
@@ -162,7 +162,7 @@ test.concurrent('the host refuses a key without the right, a replay and a stolen
   expect(readFileSync(join(host.dir, 'data/shop/replays'), 'utf8')).toBe('ran\n')
 })
 
-test('a daemon that is killed takes its commands along, and still refuses a replay', async ({ expect }) => {
+test('killing the daemon stops its commands, and a replay is still rejected after restart', async ({ expect }) => {
   const child = start('sh', '-c', 'echo $$; exec sleep 3600')
   const [closed, errors] = [once(child, 'close'), text(child.stderr)]
   const pid = Number((await once(child.stdout, 'data'))[0])
@@ -177,7 +177,7 @@ test('a daemon that is killed takes its commands along, and still refuses a repl
   expect(again).toMatchObject({ code: 5, stderr: expect.stringContaining('cannot be replayed') })
 })
 
-test('in a protected group, a command needs a consent that no rollout has used', async ({ expect }) => {
+test('a command in a protected group requires an unused operator consent', async ({ expect }) => {
   const file = join(box.dir, 'protected.yaml')
   async function applyPolicy(groups: object): Promise<void> {
     writeFileSync(file, stringify({ ...parse((await host.ctl('policy', 'show', '--yaml')).stdout), groups }))
@@ -201,7 +201,7 @@ test('in a protected group, a command needs a consent that no rollout has used',
   await applyPolicy({})
 })
 
-test('under a threshold of two, a command needs a second operator', async ({ expect }) => {
+test('a command requires a second operator when the signature threshold is two', async ({ expect }) => {
   const second = generateKeyPair()
   const [secondKey, policy, file] = ['second.key', 'policy', 'two.run'].map(name => join(box.dir, name)) as [
     string,

@@ -37,17 +37,17 @@ async function rollOut(layer: string, version: string, ...flags: string[]): Prom
   expectExit(await hosts[0].ctl('rollout', 'start', ...plan, '--max-unavailable', '2', '--min-healthy', '200ms'), 0)
 }
 
-test('a new system keeps the budget of the apps on its hosts', async () => {
+test('a system rollout respects the disruption budgets of the apps on its hosts', async () => {
   await rollOut('os', '1')
   expect(readFileSync(trace, 'utf8')).toBe('down\nup\n'.repeat(3))
 })
 
-test('an exec layer with wholeHost: false keeps only its own budget', async () => {
+test('an exec layer with wholeHost: false is limited only by its own budget', async () => {
   await rollOut('tools', '1')
   expect(running(hosts, 'database')).toEqual(['v1', 'v1', 'v1'])
 })
 
-test('status names the app and the host that hold up a new system', async () => {
+test('status reports the app and host that block a system rollout', async () => {
   const status = (): Promise<RolloutStatusView> => getJson(hosts[0], '/v1/rollouts/web?app=os')
   expectExit(await hosts[0].ctl('node', 'drain', 'n2', '--reason', 'new disk'), 0)
   await rollOut('os', '2', '--detach')

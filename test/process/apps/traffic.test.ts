@@ -36,12 +36,12 @@ test('a host of another group learns the result of a deploy from deltas alone', 
   expect(await sumOver([outsider], 'fleet_network_received_bytes_total')).toBeGreaterThan(0)
 })
 
-test('the daemon that fleetctl follows subscribes to the hosts', async () => {
+test("the daemon that serves a watching fleetctl subscribes to the rollout's hosts", async () => {
   for (const { name } of hosts) expect(output).toContain(`${name}: `)
   expect(await sumOver([hosts[4]!], 'fleet_requests_total{service="progress-subscribe"}')).toBeGreaterThanOrEqual(4)
 })
 
-test('the metrics count ledger rounds and notices, and no notice has 2,000 bytes', async () => {
+test('metrics count ledger rounds and notices, and every notice is under 2,000 bytes', async () => {
   expect(await sumOver(hosts, 'fleet_ledger_rounds_total{phase="accept"}')).toBeGreaterThan(0)
   for (const host of hosts) expect(await sumOver([host], 'fleet_ledger_notice_max_bytes')).toBeLessThan(2_000)
   expect(await sumOver(hosts, 'fleet_ledger_notices_total')).toBeGreaterThan(0)

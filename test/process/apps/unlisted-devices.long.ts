@@ -69,7 +69,7 @@ test('a device that has never been online runs the plans that select it, and no 
   })
 })
 
-test('a release whose secret the device lacks leaves the old one running, and says why', async () => {
+test('keeps the old release and reports why if the device lacks a required secret', async () => {
   await importPlan('log', 'v1')
   await isDone('log')
   expect(await importPlan('log', 'v2')).toMatchObject({ started: true })
@@ -77,7 +77,7 @@ test('a release whose secret the device lacks leaves the old one running, and sa
   expect(running([device], 'log')).toEqual(['v1'])
 })
 
-test('once connected, it takes the newest release, follows an undo, and gets the secret', async () => {
+test('a newly connected device gets the latest release and its secret, and follows an undo', async () => {
   await kill(device)
   shore = await shore.restart()
   expectExit(await shore.ctl('rollout', 'undo', '--group', 'web', '--app', 'radio', '--detach'), 0)

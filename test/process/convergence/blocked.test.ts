@@ -21,7 +21,7 @@ async function runRemedy(): Promise<void> {
   expectExit(await group.ctl(...blocked!.hosts[0]!.remedy.replace(/.*fleetctl /, '').split(' ')), 0)
 }
 
-test('a drained host that uses up the budget is named, and the remedy lets the rollout finish', LONG, async () => {
+test('reports a drained host that exhausts the budget, with a command that unblocks the rollout', LONG, async () => {
   await group.drain('n2')
   const rollout = group.ctl(...group.startArgs('v2'))
   await rollout.prints('the budget of 1 is used up: n2 is drained')
@@ -29,7 +29,7 @@ test('a drained host that uses up the budget is named, and the remedy lets the r
   expectExit(await rollout, 0)
 })
 
-test('a dead host that uses up the budget is named everywhere, with a remedy that works', LONG, async () => {
+test('reports a dead host that exhausts the budget, with a command that unblocks the rollout', LONG, async () => {
   group.hosts[2]!.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')
   const named = /the budget of 1 is used up: n2 is down \(.*fleetctl force-leave n2\)/

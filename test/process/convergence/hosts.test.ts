@@ -17,7 +17,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-test('of two hosts with a budget of one, the one that fails its checks goes first', LONG, async () => {
+test('updates the unhealthy host first when two hosts share a budget of one', LONG, async () => {
   await group.breakCheck('n1')
   const seen = disruptions(group.hosts)
   seen.forget()
@@ -25,7 +25,7 @@ test('of two hosts with a budget of one, the one that fails its checks goes firs
   expect(seen.list().map(({ name }) => name)).toEqual(['n1', 'n0'])
 })
 
-test('undo also takes back a host that was added after the rollout', LONG, async () => {
+test('undo also reverts a host that was added after the rollout', LONG, async () => {
   await group.add()
   await group.untilRunning('v2', 'v2', 'v2')
   expectExit(await group.ctl('rollout', 'undo'), 0)

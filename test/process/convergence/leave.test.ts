@@ -11,7 +11,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('hosts that leave while drained or being replaced hold up no rollout, and catch up when they return', async () => {
+test('hosts that leave during a drain or update block no rollout, and catch up on rejoining', async () => {
   const group = await startGroup(box, 3)
   const [first, second, third] = group.hosts
   // Starting fleetctl can take as long as a permit is held.

@@ -36,7 +36,7 @@ async function untilPrinted(text: string, ...args: string[]): Promise<void> {
   await eventually(`${args.join(' ')} to say "${text}"`, isPrinted, { seconds: 45, seen: () => seen })
 }
 
-test('hosts that the target does not select are no finding', LONG, async () => {
+test("doctor does not flag hosts outside the rollout's selector", LONG, async () => {
   await group.roll('v2', '--select', 'place=0')
   expect(await targetsCheck()).toEqual({ findings: [], pending: [] })
   expectExit(await group.ctl('divergence'), 0)
@@ -44,7 +44,7 @@ test('hosts that the target does not select are no finding', LONG, async () => {
   await group.roll('v2')
 })
 
-test('a canary is pending during its rollout, and a finding after an abort, whose remedy works', LONG, async () => {
+test('reports a canary as pending during its rollout, and flags it with a fix after an abort', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
   await group.untilPhase('soaking')
   await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
@@ -60,7 +60,7 @@ test('a canary is pending during its rollout, and a finding after an abort, whos
   await untilPrinted('targets: every live member runs its target', 'doctor')
 })
 
-test('a host that dies during a rollout is named, and then counted as passed over', LONG, async () => {
+test('reports a host that dies during a rollout, and then counts it as skipped', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--max-unavailable', '2', '--deadline', '8s', '--detach')
   await group.untilPhase('soaking')
   group.hosts[2]!.kill('SIGKILL')
@@ -70,7 +70,7 @@ test('a host that dies during a rollout is named, and then counted as passed ove
   expect(stdout).toContain('done: shop:v3 on 2 of 3, 0 failed, 0 pending, 1 passed over')
 })
 
-test('a host that cannot catch up because of a failing one is a problem that names both', LONG, async () => {
+test('reports both an outdated host and the unhealthy host that blocks its update', LONG, async () => {
   await group.breakCheck('n0')
   await group.breakCheck('n1')
   group.hosts[2] = await group.hosts[2]!.restart()

@@ -19,7 +19,7 @@ afterAll(() => box.close())
 test.each([
   ['rollout', 'undo'],
   ['rollback', 'app'],
-])('%s %s takes back all --select stages of an image while the last is active', LONG, async (...command) => {
+])('%s %s reverts all --select stages of an image while the last is active', LONG, async (...command) => {
   await group.roll('v2', '--select', 'place=0')
   await group.roll('v2', '--select', 'place=1', '--analysis', '1h', '--detach')
   await group.untilPhase('soaking')
@@ -28,7 +28,7 @@ test.each([
   await group.untilRunning('v1', 'v1')
 })
 
-test('undo only ends an active restart, and goes to the earlier image after a finished one', LONG, async () => {
+test('undo cancels an active restart, but reverts to the previous image after a finished one', LONG, async () => {
   await group.roll('v3')
   // The drained host uses up the budget, which keeps the restart active.
   await group.drain('n1')
@@ -42,23 +42,19 @@ test('undo only ends an active restart, and goes to the earlier image after a fi
   await group.untilRunning('v1', 'v1')
 })
 
-test(
-  'undo finds an earlier image after repeats have filled the history, and respects an irreversible one',
-  LONG,
-  async () => {
-    const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
-    expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
-    for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')
-    expect((await group.ctl('rollout', 'history')).stdout.match(/shop:v\d/g)).toHaveLength(16)
-    for (const command of [
-      ['rollout', 'undo'],
-      ['rollback', 'app'],
-    ])
-      expect(await group.ctl(...command)).toMatchObject({
-        code: 5,
-        stderr: expect.stringContaining('shop:v4 is marked irreversible; use --force to go back to shop:v1'),
-      })
-    expectExit(await group.ctl('rollout', 'undo', '--force'), 0)
-    await group.untilRunning('v1', 'v1')
-  },
-)
+test('undo finds the previous image after many repeat rollouts, and respects --irreversible', LONG, async () => {
+  const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
+  expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
+  for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')
+  expect((await group.ctl('rollout', 'history')).stdout.match(/shop:v\d/g)).toHaveLength(16)
+  for (const command of [
+    ['rollout', 'undo'],
+    ['rollback', 'app'],
+  ])
+    expect(await group.ctl(...command)).toMatchObject({
+      code: 5,
+      stderr: expect.stringContaining('shop:v4 is marked irreversible; use --force to go back to shop:v1'),
+    })
+  expectExit(await group.ctl('rollout', 'undo', '--force'), 0)
+  await group.untilRunning('v1', 'v1')
+})

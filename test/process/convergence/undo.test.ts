@@ -16,7 +16,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-test('undo is refused if a repeat has no other image before it', LONG, async () => {
+test('rejects undo if every earlier rollout used the same image', LONG, async () => {
   await group.roll('v1')
   await group.roll('v1')
   const undo = await group.ctl('rollout', 'undo')
@@ -24,7 +24,7 @@ test('undo is refused if a repeat has no other image before it', LONG, async () 
   expect(undo.stderr).toContain('it repeats shop:v1, and there is no previous image')
 })
 
-test('after v2 is rolled out twice, an undo order is refused and undo goes back to v1', LONG, async () => {
+test('after two rollouts of v2, the API rejects a raw undo but fleetctl reverts to v1', LONG, async () => {
   await group.roll('v2')
   await group.roll('v2')
   await expect(sendUndoOrder(4)).rejects.toThrow(

@@ -57,7 +57,7 @@ async function appNamed(name: string) {
 
 const generation = async () => (await hosts[0].json<{ generation: number }>('rollout', 'status')).generation
 
-test('a change of env alone is a release that moves no content, and can be rolled back', LONG, async () => {
+test('an env-only change creates a release that transfers no content and can be rolled back', LONG, async () => {
   const app = await appNamed('env')
   const first = await app.deploy('one on ${FLEET_NODE_NAME} as ${FLEET_TAG_ROLE}', {}, '--version', 'v1')
   expectExit(first, 0)
@@ -94,7 +94,7 @@ test('a change of env alone is a release that moves no content, and can be rolle
   expect(await app.status()).toMatchObject({ target: { version: 'env:v2' }, onTarget: 2, healthy: 2 })
 })
 
-test('a failed release gives its cause once, and says that the earlier one is healthy', LONG, async () => {
+test('a failed deploy prints its cause once and confirms that the previous release is healthy', LONG, async () => {
   const app = await appNamed('reported')
   expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
   // The deadline also limits the wait for the earlier release.
@@ -105,29 +105,25 @@ test('a failed release gives its cause once, and says that the earlier one is he
   expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
 })
 
-test(
-  'scale and a change of placement alone keep the replica that stays, and name the one that stops',
-  LONG,
-  async () => {
-    const app = await appNamed('scaled')
-    expectExit(await app.deploy('up'), 0)
-    const pid = await bodyAt(0, app.port, '/pid')
-    expect((await hosts[0].ctl('scale', 'scaled', '1', '--dry-run')).stdout).toMatch(/^stops on: n[01]$/m)
-    expectExit(await hosts[0].ctl('scale', 'scaled', '2'), 0)
-    expect((await hosts[0].ctl('scale', 'scaled', '2')).stdout).toContain('nothing to do')
+test('scale and placement changes keep the remaining replica running and report the stopped one', LONG, async () => {
+  const app = await appNamed('scaled')
+  expectExit(await app.deploy('up'), 0)
+  const pid = await bodyAt(0, app.port, '/pid')
+  expect((await hosts[0].ctl('scale', 'scaled', '1', '--dry-run')).stdout).toMatch(/^stops on: n[01]$/m)
+  expectExit(await hosts[0].ctl('scale', 'scaled', '2'), 0)
+  expect((await hosts[0].ctl('scale', 'scaled', '2')).stdout).toContain('nothing to do')
 
-    const file = { placement: { replicas: 1, hosts: ['n0'] } }
-    expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
-    const moved = await app.deploy('up', file)
-    expectExit(moved, 0)
-    expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
-    await eventually('ps to list only n0', async () =>
-      /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
-    )
-    expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
-    expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
-  },
-)
+  const file = { placement: { replicas: 1, hosts: ['n0'] } }
+  expect((await app.deploy('up', file, '--dry-run')).stdout).toContain('stops on: n1')
+  const moved = await app.deploy('up', file)
+  expectExit(moved, 0)
+  expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
+  await eventually('ps to list only n0', async () =>
+    /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
+  )
+  expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
+  expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
+})
 
 test('deploy, status and doctor name a host that rollout.select leaves running', LONG, async () => {
   const app = await appNamed('narrowed')
@@ -174,7 +170,7 @@ test('undeploy stops an app and keeps its data until it is purged', LONG, async 
   await eventually('its data to be deleted', () => !existsSync(starts))
 })
 
-test('an app that crash-loops from its first release is stopped, and is not held against another', LONG, async () => {
+test('stops an app whose first release crash-loops, without blocking other apps', LONG, async () => {
   const crashing = await appNamed('crashing')
   // The undeploy at the end inherits this deadline.
   const rollout = { ...IMPATIENT, deadline: '6s' }
@@ -201,29 +197,33 @@ test('a release whose drain hook is broken can be replaced with --force', LONG, 
   expect(await app.answers()).toEqual(['two', 'two'])
 })
 
-test.skipIf(lacks('root'))('a program is not the daemon', LONG, async () => {
-  const app = await appNamed('confined')
-  writeFiles(app.directory, { 'tls.key': 'private' })
-  chmodSync(join(app.directory, 'tls.key'), 0o600)
-  const daemon = hosts[0].dir
-  const survey = `{
+test.skipIf(lacks('root'))(
+  "runs programs and checks as nobody, without access to the daemon's files or environment",
+  LONG,
+  async () => {
+    const app = await appNamed('confined')
+    writeFiles(app.directory, { 'tls.key': 'private' })
+    chmodSync(join(app.directory, 'tls.key'), 0o600)
+    const daemon = hosts[0].dir
+    const survey = `{
     id -un; cat tls.key; echo; stat -c %a tls.key; echo "token: $TOKEN_OF_THE_DAEMON"; grep NoNewPrivs /proc/self/status
     for name in node.key state/epoch db/CURRENT api.sock fleetd.pid audit packs events evidence layers/confined/settings.json
     do test -r ${daemon}/$name -o -w ${daemon}/$name && echo "open: $name"; done
     touch server.js new 2>/dev/null && echo "the slot is writable"
     touch var/cache/entry && echo "scratch works"
   } > $FLEET_DATA/$WHO`
-  const run = {
-    command: `WHO=program; ${survey}; exec node server.js`,
-    writable: ['var/cache'],
-    checks: [{ exec: `test -s $FLEET_DATA/check || { WHO=check; ${survey}; }`, timeout: '10s' }],
-  }
-  expectExit(await app.deploy('up', { run }), 0)
-  for (const who of ['program', 'check'])
-    expect(readFileSync(join(daemon, 'data/confined', who), 'utf8')).toBe(
-      'nobody\nprivate\n400\ntoken: \nNoNewPrivs:\t1\nscratch works\n',
-    )
-})
+    const run = {
+      command: `WHO=program; ${survey}; exec node server.js`,
+      writable: ['var/cache'],
+      checks: [{ exec: `test -s $FLEET_DATA/check || { WHO=check; ${survey}; }`, timeout: '10s' }],
+    }
+    expectExit(await app.deploy('up', { run }), 0)
+    for (const who of ['program', 'check'])
+      expect(readFileSync(join(daemon, 'data/confined', who), 'utf8')).toBe(
+        'nobody\nprivate\n400\ntoken: \nNoNewPrivs:\t1\nscratch works\n',
+      )
+  },
+)
 
 test.skipIf(lacks('root')).each([
   [{ run: { user: 'nosuchuser' } }, 'n0, n1: there is no user nosuchuser on this host'],

@@ -93,7 +93,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
   }, 120_000)
   afterAll(async () => {
     resolver?.kill('SIGKILL')
-    // First the daemon, which would start its containers again.
+    // Stop the daemon first, or it would restart its containers.
     daemon?.kill('SIGKILL')
     await daemon?.exited()
     // Podman undoes a container's network in the namespace that it runs in.
@@ -106,7 +106,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
   const visit = (): string =>
     client.run('timeout', '20', 'busybox', 'wget', '-Yoff', '-qO-', 'http://10.77.0.1:8080/cgi-bin/visits').trim()
 
-  test('with a web service, a database and a volume serves after the edits that --init lists', async () => {
+  test('deploys a web service, a database and a volume after the edits that --init lists', async () => {
     const project = join(box.dir, 'shop')
     await writeFiles(project, PROJECT)
     const env = { FLEETCTL_API: `unix:${daemon.socket}`, FLEETCTL_KEY: box.operatorKey, FLEETCTL_ENGINE: 'podman' }

@@ -70,7 +70,7 @@ test('a changed env shows as diverged, and the next rollout or restart applies i
   expect(await bodyAt(0, port)).toBe('three')
 })
 
-test('when v2 fails under its new command, v1 comes back under its own', LONG, async () => {
+test('a rollback restores the previous command along with the previous image', LONG, async () => {
   const host = await (await running('one')).restart({ layers: layers('two', { command: ['node', 'v2.js'] }) })
   const failed = await rollOut(host, 'v2', { 'v2.js': 'console.log("v2 is broken"); process.exit(1)' }, '3s')
   expectExit(failed, 3)
@@ -78,7 +78,7 @@ test('when v2 fails under its new command, v1 comes back under its own', LONG, a
   await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
 })
 
-test('a restart with settings that do not work goes back to the old ones', LONG, async () => {
+test('a restart with broken settings reverts to the previous settings', LONG, async () => {
   const host = await (await running('one')).restart({ layers: layers('two', { command: ['node', 'typo.js'] }) })
   expectExit(await host.ctl('restart', 'app', '--deadline', '3s'), 3)
   await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
@@ -95,7 +95,7 @@ test('a command that never worked is replaced as soon as the configuration is co
   await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
 })
 
-test("the host's configuration wins over a release, and deploy says so", LONG, async () => {
+test("the host's configuration overrides a release, and deploy reports it", LONG, async () => {
   const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
   const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
   const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
@@ -133,7 +133,7 @@ test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx's workers can re
 })
 
 test.skipIf(lacks('root', 'nginx', 'setpriv'))(
-  'under an unprivileged daemon, nginx can write what drift.ignore names',
+  'under an unprivileged daemon, nginx can write to the paths in drift.ignore',
   LONG,
   async () => {
     const uid = Number(execFileSync('id', ['-u', 'nobody'], { encoding: 'utf8' }))

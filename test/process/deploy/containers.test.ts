@@ -30,7 +30,7 @@ const runOn = (port: number) => ({
 
 const isSkipped = lacks('root', ...PODMAN_NEEDS, 'skopeo', 'docker-registry')
 
-describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
+describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let closePodman: () => Promise<void>
@@ -43,7 +43,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     hosts = await webFleet(box, 2, index => (index === 0 ? { flags: ['--oci', ownRegistry] } : {}))
   })
   afterAll(async () => {
-    // First the daemons, which would start their containers again.
+    // Stop the daemons first, or they would restart their containers.
     for (const host of hosts) host.kill('SIGKILL')
     await Promise.all(hosts.map(host => host.exited()))
     await closePodman()
@@ -85,7 +85,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     return port
   }
 
-  test('from an oci-archive is upgraded, rolled back, adopted after a restart, scaled and undeployed', async () => {
+  test('upgrades, rolls back, re-adopts, scales and undeploys a container from an oci-archive', async () => {
     const port = await deployUpgradeAndFail('archive', async version => {
       await writeFiles(join(box.dir, 'apps'), { 'image.tar': await tarOf(await imageOf(version)) })
       return 'oci-archive:image.tar'
@@ -110,7 +110,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     await eventually('its images to go', async () => !(await run('podman', 'images')).includes('fleetd-archive'))
   })
 
-  test('from a docker-registry is upgraded and rolled back', async () => {
+  test('upgrades and rolls back a container from a Docker registry', async () => {
     const registry = await startRegistry(box.dir)
     try {
       await deployUpgradeAndFail('pulled', async version => {
@@ -122,7 +122,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     }
   })
 
-  test("that was pushed to the fleet's registry is deployed from fleet://", async () => {
+  test("deploys an image from the fleet's registry through fleet://", async () => {
     const port = await freePort()
     await push('v3', `${ownRegistry}/team/shop:v3`)
     const checks = [{ exec: 'test -w "$FLEET_DATA"', interval: '1s', timeout: '10s', failures: 10 }, httpCheck(port)]
@@ -131,7 +131,7 @@ describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
     expect(await answers(port)).toEqual(['v3', 'v3'])
   })
 
-  test("that was pushed and signed runs in a layer of the host's configuration, with a host path", async () => {
+  test('runs a pushed and signed image in a host-configured layer with a host path', async () => {
     const port = await freePort()
     const page = join(box.dir, 'page.html')
     await writeFile(page, 'from the host', { mode: 0o644 })

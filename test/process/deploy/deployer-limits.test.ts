@@ -110,7 +110,7 @@ const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
   client.call('POST /v1/images/:ref/endorsement', { params: { ref: image }, ...signed(ENDORSEMENT, { image }) })
 
 describe('a deployer key over TLS', () => {
-  test('is refused on every route that deploying does not need', async () => {
+  test('rejects a deployer on every route that deploying does not need', async () => {
     const needed =
       /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|secrets\/:group|(rollouts|logs|jobs|manifests).*)$|uploads|^POST \/v1\/(rollouts.*|orders|images\/:ref\/(endorsement|fetch|spare))$/
     const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
@@ -122,7 +122,7 @@ describe('a deployer key over TLS', () => {
       )
   })
 
-  test("cannot read another app's settings, files, logs or status", async () => {
+  test("a deployer cannot read another app's settings, files, logs or status", async () => {
     const attempts = [
       () => remote.call('GET /v1/manifests/:digest', { params: { digest: billing } }),
       () => remote.call('GET /v1/images/:ref', { params: { ref: billing } }),
@@ -140,7 +140,7 @@ describe('a deployer key over TLS', () => {
     expect((await remote.call('GET /v1/images')).images.map(({ name }) => name)).toEqual(['shop'])
   })
 
-  test("does not see why another app's rollout failed", async () => {
+  test("a deployer cannot see why another app's rollout failed", async () => {
     const seenBy = async (client: ApiClient): Promise<string> =>
       JSON.stringify(
         await Promise.all([
@@ -158,11 +158,11 @@ describe('a deployer key over TLS', () => {
     }
   })
 
-  test("cannot upload under another app's name", async () => {
+  test("a deployer cannot upload under another app's name", async () => {
     await expect(upload(remote, { name: 'billing' })).rejects.toEqual(refusal('unauthorized'))
   })
 
-  test('has a proof that is worthless on another connection', async () => {
+  test("rejects a deployer's authentication proof replayed on another connection", async () => {
     const socket = connect({ host: '127.0.0.1', port: Number(new URL(fleet.address).port), rejectUnauthorized: false })
     await once(socket, 'secureConnect')
     const proof = proveKey(fleet.key, socket)
@@ -174,7 +174,7 @@ describe('a deployer key over TLS', () => {
 })
 
 describe("a deployer's signature", () => {
-  test('changes no policy and revokes no host', async () => {
+  test('a deployer cannot change the policy or revoke a host', async () => {
     const { policy, chain } = await local.call('GET /v1/policy')
     const { id } = await local.call('GET /v1/info')
     const previous = idOf(Buffer.from(chain.at(-1)!, 'base64url'))
@@ -195,16 +195,16 @@ describe("a deployer's signature", () => {
       /earlier image/,
     ],
     ['a huge generation', () => ({ generation: Number.MAX_SAFE_INTEGER }), /skip generations/],
-    ['a stranger', () => ({ roster: [nodeIdOf(generateKeyPair().publicKey)] }), /not a member/],
+    ['a non-member in its roster', () => ({ roster: [nodeIdOf(generateKeyPair().publicKey)] }), /not a member/],
     ['a deadline of a year', () => ({ deadline: 365 * 86_400_000 }), /more than 1h/],
     ['local coordination', () => ({ coordination: 'local', strategy: 'at-once' }), /bypass/],
-  ])('starts no plan with %s', async (_, change, message) => {
+  ])("rejects a deployer's plan with %s", async (_, change, message) => {
     const plan = await planOf(change())
     await expect(local.call('POST /v1/rollouts', signed(PLAN, plan))).rejects.toThrow(message)
     expect((await local.call('GET /v1/rollouts/:group', { params: web })).generation).toBe(3)
   })
 
-  test("does not move the daemon's time forward", async () => {
+  test("a deployer's timestamp does not advance the daemon's clock", async () => {
     const stale = await planOf({ generation: 1 })
     const submitAhead = (ms: number): Promise<unknown> => {
       const { bytes } = sign(PLAN, fleetId, millis(Date.now() + ms), stale, [fleet.key])
@@ -214,21 +214,24 @@ describe("a deployer's signature", () => {
     await expect(submitAhead(1.2 * LIMITS.clockSkew)).rejects.toThrow(/in the future/)
   })
 
-  test.each(['undo', 'abort', 'write-off'] as const)("does not %s in another app's generation", async verb => {
-    const order: Order = { ...web, generation: 3, verb, node: (await local.call('GET /v1/info')).id, reason: '' }
-    await expect(remote.call('POST /v1/orders', signed(ORDER, order))).rejects.toEqual(
-      refusal('unauthorized', /may not/),
-    )
-  })
+  test.each(['undo', 'abort', 'write-off'] as const)(
+    "rejects a deployer's %s order for another app's rollout",
+    async verb => {
+      const order: Order = { ...web, generation: 3, verb, node: (await local.call('GET /v1/info')).id, reason: '' }
+      await expect(remote.call('POST /v1/orders', signed(ORDER, order))).rejects.toEqual(
+        refusal('unauthorized', /may not/),
+      )
+    },
+  )
 
-  test('endorses no release with another secret, and no plan runs it unsigned', async () => {
+  test('a deployer can neither sign nor roll out a release that uses a forbidden secret', async () => {
     const image = await upload(remote, { version: 'curious' }, { secrets: { ROOT_TOKEN: sha256(Buffer.from('v')) } })
     await expect(endorse(remote, image)).rejects.toEqual(refusal('unauthorized'))
     const plan = { ...(await planOf({})), image, version: 'shop:curious' }
     await expect(remote.call('POST /v1/rollouts', signed(PLAN, plan))).rejects.toThrow(/nobody has signed/)
   })
 
-  test("replaces no publisher's endorsement", async () => {
+  test("a deployer cannot replace a publisher's image signature", async () => {
     await expect(endorse(local, billing)).rejects.toEqual(refusal('unauthorized'))
     await endorse(remote, shop)
     const { operators } = (await local.call('GET /v1/policy')).policy
@@ -237,7 +240,7 @@ describe("a deployer's signature", () => {
   })
 })
 
-test("a deployer sees and uses its own secrets, and gets no other's value under their names", async () => {
+test('a deployer can list and use its own secrets, but cannot alias other secrets to them', async () => {
   for (const name of ['SHOP_TOKEN', 'ROOT_TOKEN']) {
     writeFileSync(join(box.dir, name), `value of ${name}`)
     await daemon.json('secret', 'set', name, '--group', 'web', '--from-file', join(box.dir, name))
@@ -263,7 +266,7 @@ test("a deployer sees and uses its own secrets, and gets no other's value under 
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
 }, 120_000)
 
-test('a removed key can do nothing more, and a host that joins later still gets its release', async () => {
+test('a removed key loses access, but new hosts still get the release that it deployed', async () => {
   const image = await upload(remote, { version: 'last' })
   await endorse(remote, image)
   await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))

@@ -84,13 +84,13 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     [['revoke', 'n1', '--reason', 'test'], /is not an operator/],
     [['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'a', '--groups', 'b'], /operator neither/],
     [['leave'], /may not call POST \/v1\/leave/],
-  ])('cannot run %j', async (args, message) => {
+  ])('rejects the command %j', async (args, message) => {
     const { code, stderr } = await runner(...args)
     expect(stderr).toMatch(message)
     expect(code).toBeGreaterThan(0)
   })
 
-  test('is told what to ask for when it deploys another app or uses another secret', async () => {
+  test('reports the permission to request for another app or secret', async () => {
     const file = join(writeApp(checkout, 'billing', 'not ours'), 'deploy.yaml')
     expect((await runner('deploy')).stderr).toMatch(/may only deploy shop to web.*--add-deployer/)
     writeApp(checkout, 'shop', 'curious')

@@ -5,7 +5,7 @@ import { lacks } from '../../support/needs.ts'
 import { useEngineHost } from './engine-host.ts'
 import { expectExit } from './fleet.ts'
 
-describe.skipIf(lacks(...DOCKER_NEEDS))('under Docker with userns-remap', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(...DOCKER_NEEDS))('Docker with userns-remap', { timeout: 180_000 }, () => {
   const host = useEngineHost('docker with userns-remap')
 
   test('a release whose HEALTHCHECK fails does not deploy', async () => {

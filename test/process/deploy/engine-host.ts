@@ -67,7 +67,7 @@ export function useEngineHost(kind: EngineKind) {
     ;[host] = await webFleet(box, 1, () => ({ within }))
   }, 180_000)
   afterAll(async () => {
-    // First the daemon, which would start its containers again.
+    // Stop the daemon first, or it would restart its containers.
     host.kill('SIGKILL')
     await host.exited()
     await closeEngine()

@@ -92,7 +92,7 @@ test('one version goes to staging and then to production, each with its own sett
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('a version cannot get other files in another group, or other settings in the same', async () => {
+test('rejects reusing a version with different files, or with different settings in one group', async () => {
   checkOut('two')
   await outputOf(operator('deploy', '--env', 'staging', '--version', 'c2'))
   checkOut('three')
@@ -107,7 +107,7 @@ test('a version cannot get other files in another group, or other settings in th
   })
 })
 
-test('a rotated secret goes out under the same version, and each group goes back to its own release', async () => {
+test('deploys a rotated secret under the same version, and rolls each group back separately', async () => {
   checkOut('one')
   const before = await targetIn('--group', 'web')
   await setToken('rotated-token')
@@ -121,7 +121,7 @@ test('a rotated secret goes out under the same version, and each group goes back
   await expectRunning(STAGING, 'one debug test-token')
 })
 
-test("name:version means the group's release in a plan, and the files as a source", async () => {
+test("name:version resolves to the group's release in a plan, and to its files as a source", async () => {
   const [staging, production] = await Promise.all([targetIn('--env', 'staging'), targetIn('--group', 'web')])
   const plan = (group: string): Promise<string> =>
     outputOf(
@@ -146,7 +146,7 @@ test("name:version means the group's release in a plan, and the files as a sourc
   expect(await outputOf(productionPipeline('deploy', '--version', 'c1'))).toContain('nothing to do')
 })
 
-test('a command for one image asks for a digest, and removing one release keeps the files of the others', async () => {
+test('an ambiguous image name requires a digest, and removing a release keeps shared files', async () => {
   const bundle = join(box.dir, 'shop.bundle')
   expect(await operator('image', 'export', 'shop:c1', '--output', bundle)).toMatchObject({
     code: 6,
@@ -159,7 +159,7 @@ test('a command for one image asks for a digest, and removing one release keeps 
   expect(await outputOf(fleet.daemons[PRODUCTION]!.ctl('image', 'import', bundle))).toContain('shop:c1 is here')
 })
 
-test('a program finds its command through PATH, and gets a secret in a URL that no log or manifest shows', async () => {
+test('resolves a command through PATH, and keeps a secret in a URL out of logs and manifests', async () => {
   const directory = writeFiles(join(box.dir, 'worker'), {
     'bin/work': '#!/bin/sh\necho "$1 $URL" | tee "$FLEET_DATA/seen"\nexec sleep 600\n',
   })

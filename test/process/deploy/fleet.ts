@@ -37,7 +37,7 @@ export function writeFiles(directory: string, files: Record<string, string>): st
   return directory
 }
 
-/** A release that works has all the time that a busy machine needs. One that does not is given up soon. */
+/** A good release gets a deadline long enough for a busy machine. A broken one gets a short deadline. */
 export const PATIENT = { minHealthy: '200ms', deadline: '60s' }
 export const IMPATIENT = { minHealthy: '1s', deadline: '2s' }
 /** For a broken release whose interpreter must get far enough to print its error. */

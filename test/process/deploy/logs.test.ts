@@ -59,7 +59,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     await box.close()
   })
 
-  it('merges the output of all hosts by time, through a member that runs none of it', async () => {
+  it('merges the logs of all hosts by time, through a member that does not run the app', async () => {
     for (const [host, text] of [
       [1, 'one'],
       [0, 'two'],
@@ -74,7 +74,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect(stdout).toMatch(/^(n[01] \| started v1\n){2}n1 \| one\nn0 \| two\nn1 \| three\\x07\n$/)
   })
 
-  it('selects by host, time and count, and gives one JSON object a line', async () => {
+  it('filters by host, time and count, and prints one JSON object per line', async () => {
     const { stdout } = await logs('--node', 'n1', '-n', '2', '--since', '1h', '--format', 'json')
     const lines = stdout
       .trimEnd()
@@ -88,20 +88,20 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect((await logs('--since', since, '-t')).stdout).toBe(`n1 | ${since} three\\x07\n`)
   })
 
-  it('refuses an app, a group or a host that does not fit', async () => {
+  it('rejects an app, group or host that does not match', async () => {
     expect((await logs('--group', 'ops')).stderr).toContain('no host of group ops has app app')
     expect((await logs('--node', 'n2')).stderr).toContain('n2 is in group ops, not in web')
     expect((await logs('--since', 'soon')).code).toBe(2)
   })
 
-  it('loses nothing of a log that is larger than every buffer', async () => {
+  it('returns the whole of a log that is larger than every buffer', async () => {
     const lines = Array.from({ length: 60_000 }, (_, index) => `line ${index} ${'x'.repeat(90)}`)
     appendFileSync(join(daemons[1]!.dir, 'layers/app/app.log'), `${lines.join('\n')}\n`)
     const { stdout } = await logs('--node', 'n1', '--tail', '60000')
     expect(stdout === lines.map(line => `n1 | ${line}\n`).join('')).toBe(true)
   })
 
-  it('follows across a flip, which ends the old server, and across a daemon that is killed', async () => {
+  it('keeps following logs across a release switch and a daemon kill', async () => {
     const seen = { stdout: '', stderr: '' }
     const args = ['--api', `unix:${daemons[2]!.socket}`, 'logs', 'app', '-f', '-n', '1']
     follower = spawn(process.execPath, [FLEETCTL, ...args])

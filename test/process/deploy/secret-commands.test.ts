@@ -23,7 +23,7 @@ const holds = (daemon: Daemon, value: string): boolean => placesWith([value], fi
 const listed = async (): Promise<SecretView[]> =>
   (await unbound.json<{ secrets: SecretView[] }>('secret', 'list')).secrets
 
-test('an extra host stays admitted until it is dropped, and rm deletes every version everywhere', async () => {
+test('an extra host keeps access to secrets until dropped, and rm deletes every version everywhere', async () => {
   expect(secret(['set', 'A', '--allow-host', 'n1'], 'value-number-1\n').stdout).toContain('stored on n0, n1\n')
   expect(secret(['set', 'A'], 'value-number-2\n').stdout).toContain('stored on n0, n1\n')
   expect(secret(['set', 'A', '--drop-host', 'n1'], 'value-number-3\n').stdout).toContain('not on n1')
@@ -43,13 +43,13 @@ test.each([
   [['hunter2!']],
   [['A', '--value=hunter2!']],
   [['A', '--from-file', 'hunter2!']],
-])('set %j is refused without repeating the value', args => {
+])('rejects set %j without echoing the value', args => {
   const { status, stdout, stderr } = secret(['set', ...args], 'unused')
   expect(status).toBe(2)
   expect(stdout + stderr).not.toContain('hunter2')
 })
 
-test('a terminal does not show what is typed, and takes all lines of a paste', async () => {
+test('the prompt hides typed input and accepts a multi-line paste', async () => {
   const pty = openPty([process.execPath, ...commandLine(), 'set', 'KEY'].join(' '))
   try {
     await pty.until(/Value of KEY \(hidden\): /)

@@ -93,7 +93,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => box.close())
 
-test('a release is refused until its secret is set, and then gets it', SLOW, async () => {
+test('rejects a release until its secret is set, then passes the secret to the app', SLOW, async () => {
   expect((await run(release('hello'), 1)).stderr).toContain('group web has no secret TOKEN')
   const { stdout } = await setToken(outsider, VALUES[0])
   expect(stdout).toContain('stored on founder, invited\n')
@@ -109,7 +109,7 @@ test('a change to env alone rolls out and rolls back', SLOW, async () => {
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })
 
-test('a new value rolls out and rolls back', SLOW, async () => {
+test('a new secret value rolls out and rolls back', SLOW, async () => {
   await setToken(claimer, VALUES[1])
   await run(release('hello'))
   expect(await answers()).toEqual(both(`hello ${VALUES[1]}`))
@@ -122,7 +122,7 @@ test('a secret that the current release uses cannot be removed', async () => {
   expect(stderr).toContain('used by the current release of shop')
 })
 
-test('no value is anywhere it should not be, also after a broken release has printed one', SLOW, async () => {
+test('leaks no secret value, even after a broken release prints one', SLOW, async () => {
   expect((await run(release('broken', LONG_ENOUGH_TO_FAIL), 3)).stderr).toContain('cannot log in with [redacted]')
   await eventually('the old release', async () => (await answers()).every(each => each === `hello ${VALUES[0]}`))
   const digests = await eventually('evidence of the failure', async () => {
@@ -153,7 +153,7 @@ test('no value is anywhere it should not be, also after a broken release has pri
   expect(heldByStrangers(VALUES, [outsider, claimer])).toEqual([])
 })
 
-test('evidence of drift leaves out a file that holds a value', SLOW, async () => {
+test('drift evidence omits a file that contains a secret', SLOW, async () => {
   const slot = realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`)
   chmodSync(slot, 0o755)
   writeFiles(slot, { 'generated.conf': `token = ${VALUES[0]}` })
@@ -168,7 +168,7 @@ test('evidence of drift leaves out a file that holds a value', SLOW, async () =>
   await eventually('the repair', async () => realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`) !== slot)
 })
 
-test('a host that joins later gets the release and every version with no operator', SLOW, async () => {
+test('a new host gets the release and all secret versions without operator action', SLOW, async () => {
   late = await box.start({ name: 'late', join: await invite(founder, '--group', 'web'), ...(await appHost(2)) })
   await eventually('the new host to serve', async () => (await bodyAt(2, port)) === `hello ${VALUES[0]}`, {
     seconds: 90,
@@ -177,7 +177,7 @@ test('a host that joins later gets the release and every version with no operato
   expect(heldByStrangers(VALUES, [outsider, claimer])).toEqual([])
 })
 
-test('a host that is alone starts the program with its secret', SLOW, async () => {
+test('a host starts the program with its secret while no peer is reachable', SLOW, async () => {
   for (const daemon of [founder, invited, outsider, claimer, late]) {
     daemon.kill('SIGKILL')
     await daemon.exited()
@@ -189,7 +189,7 @@ test('a host that is alone starts the program with its secret', SLOW, async () =
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test('the check of S3 fails for a daemon that believes the group a member claims', SLOW, async () => {
+test("the leak check detects a faulty daemon that trusts a member's claimed group", SLOW, async () => {
   const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
   await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
   const faulty = await sandbox()

@@ -86,24 +86,28 @@ test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", { timeout
   await eventually('the access log', () => readFileSync(log, 'utf8').includes('GET /asked-for'))
 })
 
-test.skipIf(lacks('root', 'redis-server', 'redis-cli'))("Redis's keys survive", { timeout: 120_000 }, async () => {
-  const redis = (host: number, port: number, ...command: string[]) =>
-    execFileSync('redis-cli', ['-h', addressOf(host), '-p', String(port), ...command], { encoding: 'utf8' }).trim()
-  const port = await goesThroughItsLife('redis', {
-    complaint: 'Bad directive',
-    answer: (host, port) => redis(host, port, 'config', 'get', 'proc-title-template').split('\n')[1]!,
-    afterFirst: port => hosts.forEach((_, at) => void redis(at, port, 'set', 'colour', `colour of ${at}`)),
-    build(directory, version, port) {
-      const setting = version === 'broken' ? 'no-such-thing yes' : `proc-title-template ${version}`
-      writeFiles(directory, { 'redis.conf': `port ${port}\nsave 60 1\n${setting}\n` })
-      const command = ['redis-server', 'redis.conf', '--bind', '${FLEET_ADDRESS}', '--dir', '${FLEET_DATA}']
-      const ping = `redis-cli -h $FLEET_ADDRESS -p ${port} ping | grep -q PONG`
-      return { run: { command, user: 'redis', checks: [{ exec: ping, interval: '100ms', timeout: '5s' }] } }
-    },
-  })
-  expect(hosts.map((_, at) => redis(at, port, 'get', 'colour'))).toEqual(['colour of 0', 'colour of 1'])
-  expect(readdirSync(join(hosts[0].dir, 'data/redis'))).toEqual(['dump.rdb'])
-})
+test.skipIf(lacks('root', 'redis-server', 'redis-cli'))(
+  'Redis keeps its keys across an upgrade and a rollback',
+  { timeout: 120_000 },
+  async () => {
+    const redis = (host: number, port: number, ...command: string[]) =>
+      execFileSync('redis-cli', ['-h', addressOf(host), '-p', String(port), ...command], { encoding: 'utf8' }).trim()
+    const port = await goesThroughItsLife('redis', {
+      complaint: 'Bad directive',
+      answer: (host, port) => redis(host, port, 'config', 'get', 'proc-title-template').split('\n')[1]!,
+      afterFirst: port => hosts.forEach((_, at) => void redis(at, port, 'set', 'colour', `colour of ${at}`)),
+      build(directory, version, port) {
+        const setting = version === 'broken' ? 'no-such-thing yes' : `proc-title-template ${version}`
+        writeFiles(directory, { 'redis.conf': `port ${port}\nsave 60 1\n${setting}\n` })
+        const command = ['redis-server', 'redis.conf', '--bind', '${FLEET_ADDRESS}', '--dir', '${FLEET_DATA}']
+        const ping = `redis-cli -h $FLEET_ADDRESS -p ${port} ping | grep -q PONG`
+        return { run: { command, user: 'redis', checks: [{ exec: ping, interval: '100ms', timeout: '5s' }] } }
+      },
+    })
+    expect(hosts.map((_, at) => redis(at, port, 'get', 'colour'))).toEqual(['colour of 0', 'colour of 1'])
+    expect(readdirSync(join(hosts[0].dir, 'data/redis'))).toEqual(['dump.rdb'])
+  },
+)
 
 test.skipIf(lacks('root', '/usr/bin/python3'))(
   'a Python app in a venv uses its compiled bytecode',

@@ -1,6 +1,6 @@
 import type { admissionOf as real } from '../../../daemon/host/secrets/admission.ts'
 
-/** A planted fault, bundled in place of daemon/host/secrets/admission.ts: it believes the group that a member claims. */
+/** Replaces daemon/host/secrets/admission.ts with a faulty version that trusts the group that a member claims. */
 export const admissionOf: typeof real =
   (_authority, { claims }) =>
   ({ body }) =>

@@ -43,14 +43,14 @@ beforeAll(async () => {
 }, 180_000)
 afterAll(() => box?.close())
 
-/** An image of this very fleetd that says that it is of another version. */
+/** Builds an image of this fleetd that reports another version. */
 async function build(version: string): Promise<void> {
   const dir = join(box.dir, `fleetd-${version}`)
   await bundleAgent(dir, { version })
   await first.json('image', 'build', dir, '--name', 'fleetd', '--version', version)
 }
 
-/** An image of something that is no fleetd. */
+/** Builds an image whose fleetd.js is a broken stub. */
 async function broken(version: string, then: string): Promise<void> {
   const dir = join(box.dir, `fleetd-${version}`)
   mkdirSync(dir)
@@ -72,7 +72,7 @@ async function everybodyIs(status: string): Promise<void> {
     })
 }
 
-/** The end of a rollout. The daemon that is asked is itself being replaced now and then. */
+/** Waits for a rollout phase. The queried daemon may itself be restarting. */
 function reaches(phase: RolloutStatusView['phase']): Promise<RolloutStatusView> {
   let seen: RolloutStatusView | undefined
   return eventually(
@@ -101,7 +101,7 @@ async function selves(): Promise<Self[]> {
   )
 }
 
-/** The programs of the other layer, which are none of the agent's business. */
+/** The pids of the app layer, which an agent upgrade must not restart. */
 const programs = (): number[] =>
   readdirSync('/proc')
     .map(Number)
@@ -129,23 +129,22 @@ async function replacedBy(version: string): Promise<void> {
   expect(list).toHaveLength(COUNT)
   expect(list.every(({ end }) => Number.isFinite(end))).toBe(true)
   expect(mostAtOnce(list)).toBe(1)
-  // What runs in the other layer was not touched.
   expect(programs()).toEqual(running)
 }
 
-test('five daemons take the first fleetd that is an image, one at a time, as who they were and with the programs that they had', async () => {
+test('upgrades five daemons one at a time, keeping their node IDs and running programs', async () => {
   await replacedBy('1.0.1')
 }, 240_000)
 
-test('and a newer one in the place of that', async () => {
+test('upgrades the daemons from one fleetd image to a newer one', async () => {
   await replacedBy('1.0.2')
 }, 240_000)
 
 test.each([
-  ['ends at once', '1.0.3', /it exited 3 times/],
+  ['exits immediately', '1.0.3', /it exited 3 times/],
   ['hangs', '1.0.4', /did not become healthy within/],
 ])(
-  'a build that %s is flipped back by the launcher, and the rollout with it',
+  'the launcher reverts a build that %s, and the rollout rolls back',
   async (_, version, why) => {
     watched.forget()
     const before = await selves()
@@ -159,7 +158,7 @@ test.each([
     expect(after.map(({ id, version }) => ({ id, version }))).toEqual(
       before.map(({ id, version }) => ({ id, version })),
     )
-    // One went, and nobody else: they have the epoch that they had.
+    // Only one daemon restarted, so the others keep their epoch.
     expect(after.filter((self, index) => self.epoch !== before[index]!.epoch)).toHaveLength(1)
     expect(watched.list()).toHaveLength(1)
   },

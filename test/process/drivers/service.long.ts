@@ -8,7 +8,7 @@ import { bootDebian, DEBIAN_NEEDS, type Debian } from '../../support/debian.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 
-// The `service` driver with the systemd of a Debian that was installed and booted for it.
+// Tests the `service` driver against systemd in a freshly booted Debian.
 
 const UNIT = `[Service]
 ExecStart=/srv/shop/current/serve
@@ -16,7 +16,7 @@ WorkingDirectory=/srv/shop/current
 RestartSec=100ms
 Restart=always
 `
-/** A fleetd of its own beside the package's: one that may command systemd. */
+/** A second fleetd, separate from the packaged one, that may control systemd. */
 const AGENT = `[Service]
 ExecStart=/usr/bin/fleetd --data-dir /var/lib/agent --name n0 --init --operator-key /root/operator.key --web off --no-mdns --config /root/agent.yaml --api unix:/run/agent.sock
 KillMode=process
@@ -29,7 +29,7 @@ const LAYERS = `layers:
     checks: [{ name: http, http: "http://127.0.0.1:8080/", interval: 100ms, failures: 2 }]
 `
 
-describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('the systemd service driver', () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-service-'))
   let debian: Debian
 
@@ -73,7 +73,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
     rmSync(out, { recursive: true, force: true })
   })
 
-  test('is restarted on the next image, and is what fleetd takes the health of', () => {
+  test("restarts the unit on a new image and reports the unit's health", () => {
     image('v1', answering('v1'))
     image('v2', answering('v2'))
     expect(rollout('v1')).toMatchObject({ code: 0 })
@@ -84,12 +84,12 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
     expect(invocation()).not.toBe(before)
   }, 120_000)
 
-  test('has its output in the journal, which logs points to', () => {
+  test("sends the unit's output to the journal, and fleetctl logs points there", () => {
     const { output } = debian.attempt('fleetctl', '--api', 'unix:/run/agent.sock', 'logs', 'app', '--node', 'n0')
     expect(output).toContain('journalctl --unit shop.service')
   })
 
-  test('goes back when the new image does not serve', () => {
+  test('rolls the unit back when the new image does not serve', () => {
     image('v3', 'process.exit(1)')
     const { code, output } = rollout('v3')
     expect({ code, output }).toMatchObject({ code: 3 })
@@ -98,7 +98,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
     expect(status).toMatchObject({ phase: 'rolled-back', failed: 1, permits: [] })
   }, 120_000)
 
-  test('goes on running while fleetd is restarted, and ends when the host leaves the fleet', async () => {
+  test('keeps the unit running across a fleetd restart, and stops it when the host leaves', async () => {
     const before = invocation()
     debian.run('systemctl', 'restart', 'agent')
     await eventually(

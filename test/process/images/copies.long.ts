@@ -7,7 +7,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { heldOf, verify } from './support.ts'
 
-// An image is built, three members are asked to keep it, and then its hosts die one after another.
+// Replicates an image to three members, then kills its holders one by one.
 
 const ZONES = ['a', 'a', 'b', 'b', 'c']
 let box: Sandbox
@@ -32,7 +32,7 @@ const kill = async (name: string): Promise<void> => {
   await daemon.exited()
   alive = alive.filter(each => each !== daemon)
 }
-/** Waits until all that live see three of them keep all of it, and gives those. */
+/** Waits until every live member sees three complete replicas, and returns their holders. */
 async function threeKeep(image: string): Promise<string[]> {
   const names = new Set(alive.map(({ name }) => name))
   let seen: unknown
@@ -50,7 +50,7 @@ async function threeKeep(image: string): Promise<string[]> {
   return (await copiesAt(alive[0]!, image))!.keepers.map(({ name }) => name)
 }
 
-test('three members keep an image in three zones; who dies, be it the one that built it, is replaced within a minute', async () => {
+test('keeps three replicas in three zones, and replaces a dead holder within a minute', async () => {
   const image = await build('kept', 2)
   const replicated = await alive[0]!.json<ImageCopies>('--timeout', '120s', 'image', 'replicate', 'kept:v1')
   expect(replicated.copies).toMatchObject({ wanted: 3 })
@@ -67,7 +67,7 @@ test('three members keep an image in three zones; who dies, be it the one that b
   for (const daemon of alive) expect(await verify(daemon, image)).toBe(0)
 }, 400_000)
 
-test('what nobody has to keep any more can be removed, and not before', async () => {
+test('refuses to remove a replica until replication is turned off', async () => {
   const image = await build('let-go', 1)
   await alive[0]!.json('--timeout', '120s', 'image', 'replicate', image, '--copies', '2')
   const { keepers } = (await copiesAt(alive[0]!, image))!

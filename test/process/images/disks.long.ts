@@ -9,12 +9,10 @@ import { rotChunk, storedChunks } from '../../support/store.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, RATE, receivedOf, type Site, toHold, verify } from './support.ts'
 
-// Disks that rot, fill up and are tidied while an image is on its way.
-
 const MIB = 24
 const SIZE = MIB * 2 ** 20
 
-describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garbage collection', () => {
   let site: Site
   let small: string
   beforeAll(async () => {
@@ -28,7 +26,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     await site?.close()
   })
 
-  test('arrives though a chunk of it has rotted at the only host that can be asked, which mends it from another', async () => {
+  test('completes after the only reachable source repairs a corrupt chunk from a peer', async () => {
     const image = await site.build(0, 'rotten', noise(4))
     expect((await fetchImage(site.daemons[1]!, image)).code).toBe(0)
     site.part([0], [2])
@@ -42,7 +40,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     site.heal()
   }, 600_000)
 
-  test('is refused where the disk fills up under it, and arrives once there is space, without what had come before', async () => {
+  test('fails when the disk fills up, and resumes once space is freed', async () => {
     const image = await site.build(0, 'large', noise(MIB))
     const { token } = await site.daemons[0]!.json<{ token: string }>('invite', '--ttl', '1h')
     await site.kill(2)
@@ -58,7 +56,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     try {
       writeFileSync(filler, Buffer.alloc(48 * 2 ** 20))
     } catch (error) {
-      // As much as went in.
+      // The write is meant to fill the disk.
       expect((error as NodeJS.ErrnoException).code).toBe('ENOSPC')
     }
     const refused = await fetching
@@ -77,7 +75,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     expect(received).toBeLessThanOrEqual(SIZE * 1.2)
   }, 600_000)
 
-  test('arrives though everything that is not needed is collected again and again, here and at one of those that have it', async () => {
+  test('completes despite repeated garbage collection on the sender and the receiver', async () => {
     const image = await site.build(0, 'collected', noise(MIB))
     await site.daemons[0]!.json('image', 'pin', 'collected:1')
     const receiver = site.daemons[1]!
@@ -99,7 +97,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     expect(await heldOf(receiver, old)).toBeUndefined()
   }, 600_000)
 
-  test('keeps every chunk that it shares with one that is removed meanwhile, at both ends', async () => {
+  test('keeps shared chunks when another image is removed on both ends during a transfer', async () => {
     const shared = noise(MIB / 2)
     const image = await site.build(0, 'stays', Buffer.concat([shared, noise(MIB / 2)]))
     const other = await site.build(0, 'goes', Buffer.concat([noise(2), shared]))
@@ -109,7 +107,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts',
     await toHold(receiver, image, 0.6)
     for (const at of [0, 1]) {
       const { bytes } = await site.daemons[at]!.json<{ bytes: number }>('image', 'rm', 'goes:1')
-      // Its own 2 MiB and the chunk in which they meet the rest.
+      // Frees its own 2 MiB and the chunk at the boundary with the shared content.
       expect(bytes).toBeGreaterThanOrEqual(2 * 2 ** 20 - 256 * 1024)
       expect(bytes).toBeLessThan(3 * 2 ** 20)
     }

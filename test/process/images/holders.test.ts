@@ -34,7 +34,7 @@ test('a rollout survives the death of the host that built its image, because a c
   await fleet.untilDone()
 }, 90_000)
 
-test('without a copy, status, explain and doctor name the dead holder, and building again resumes', async () => {
+test("status, explain and doctor report an image's dead sole holder; a rebuild resumes the rollout", async () => {
   await fleet.restartBuilder(SLOW)
   fleet.source('v2', 4_000_000)
   const { digest } = await build(fleet.builder(), 'v2')

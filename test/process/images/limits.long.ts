@@ -8,11 +8,11 @@ import { eventually } from '../../support/wait.ts'
 import { chunkRate, type Rate } from './chunk-rate.ts'
 import { createSite, fetchImage, heldOf, noise, type Site, toHold, verify } from './support.ts'
 
-// What --upload-limit and its like promise, counted by the kernel at the interface of the host that has them.
+// Rates are measured at the network interface of the limited host.
 
 const KIB = 1024
 
-describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts of two zones', () => {
+describe.skipIf(lacks(...NAMESPACES))('image transfer bandwidth limits', () => {
   let site: Site
   beforeAll(async () => {
     site = await createSite(3, index => ({ zone: index === 2 ? 'ship' : 'shore' }))
@@ -23,7 +23,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
       await configure(at, { uploadLimit: undefined, downloadLimit: undefined, zoneUploadLimit: {} })
   })
 
-  /** Changes settings of a running daemon as an operator does: in its file, and with SIGHUP. */
+  /** Edits a running daemon's configuration file and sends SIGHUP. */
   async function configure(at: number, change: Record<string, unknown>): Promise<void> {
     const daemon = site.daemons[at]!
     const file = join(site.box.dir, `${daemon.name}.yaml`)
@@ -37,8 +37,8 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     console.log(
       `limit ${limit} bytes a second: ${most.toFixed(3)} of it in the fastest, ${mean.toFixed(3)} in the mean`,
     )
-    expect(mean).toBeGreaterThan(0.5) // it was what held it up
-    // Headers that nobody counted would be 2 to 7 % more.
+    expect(mean).toBeGreaterThan(0.5) // the limit was the bottleneck
+    // A limiter that ignored headers would exceed the limit by 2 to 7%.
     expect(mean).toBeLessThanOrEqual(1)
     expect(most).toBeLessThanOrEqual(1.1)
   }
@@ -47,14 +47,14 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     expect(code, stderr).toBe(0)
   }
 
-  test('takes no more than --upload-limit in any second on the way out, for all who fetch together', async () => {
+  test('enforces --upload-limit across all receivers', async () => {
     await configure(0, { uploadLimit: '400KiB' })
     const image = await site.build(0, 'up', noise(3))
     const fetches = () => Promise.all([isFetched(1, image), isFetched(2, image)])
     expectWithin(await chunkRate(site.hosts[0]!, 'out', fetches), 400 * KIB)
   }, 600_000)
 
-  test('takes no more than --download-limit in any second on the way in, and a changed one counts at once', async () => {
+  test('enforces --download-limit, and applies a reloaded limit immediately', async () => {
     const image = await site.build(0, 'down', noise(4))
     await configure(1, { downloadLimit: '100KiB' })
     let fetched: Promise<void>
@@ -68,7 +68,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     expect(await verify(site.daemons[1]!, image)).toBe(0)
   }, 600_000)
 
-  test('takes no more to and from a zone than its own limit, while others have what they like', async () => {
+  test('enforces a per-zone upload limit without slowing other zones', async () => {
     await configure(0, { zoneUploadLimit: { ship: '400KiB' } })
     await configure(1, { zoneUploadLimit: { ship: '40kB' } })
     const image = await site.build(0, 'zone', noise(6))
@@ -79,11 +79,11 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
       expect(held).toBeLessThan(chunks)
       await far
     })
-    // Beside one sender the other is ten times slower, and must not hold it up.
+    // One sender is ten times slower and must not hold up the other.
     expectWithin(rate, 400 * KIB + 40_000)
   }, 600_000)
 
-  test('stops at the border where --zone-budget is spent, also after a restart, and goes on with more', async () => {
+  test('stops cross-zone transfers at --zone-budget, even after a restart, until it is raised', async () => {
     const image = await site.build(0, 'budget', noise(2))
     const budget = 1024 * KIB
     await configure(2, { zoneBudget: `${budget}/24h` })

@@ -7,16 +7,16 @@ import { storedChunks } from '../../support/store.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
 
-// Whoever gives an image or gets it is killed or cut off in the middle of it, and it arrives all the same.
+// Senders and receivers are killed or partitioned during a transfer.
 
 const MIB = 8
 const SIZE = MIB * 2 ** 20
 
-describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four receivers', () => {
+describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receivers', () => {
   let site: Site
   beforeAll(async () => {
     site = await createSite(5)
-    // Slower than the seed, so that it has given all of it away before any of them has all of it.
+    // Receivers are slower than the seed, so it sends every chunk before any receiver completes.
     receiveAt('8mbit')
   }, 400_000)
   afterAll(() => site?.close())
@@ -30,9 +30,9 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four r
     for (const daemon of receivers()) expect(await verify(daemon, image)).toBe(0)
   }
 
-  test('arrives though the seed is killed as soon as the receivers have one full copy between them', async () => {
+  test('completes without the seed once the receivers collectively hold every chunk', async () => {
     const image = await site.build(0, 'spread', noise(MIB))
-    // Between one full copy and the first that is with one of them there has to be time to see it, on a busy machine too.
+    // Leaves time to kill the seed before any receiver completes, even on a busy machine.
     receiveAt('2mbit')
     const before = receivers().map(({ dir }) => storedChunks(dir).names)
     const fetches = receivers().map(daemon => fetchImage(daemon, image))
@@ -55,12 +55,12 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four r
     await site.revive(0)
   }, 600_000)
 
-  test('waits when the seed is killed before that, and arrives once it is back', async () => {
+  test('stalls if the seed dies before sending every chunk, and completes when it returns', async () => {
     const image = await site.build(0, 'waiting', noise(MIB))
     const fetches = receivers().map(daemon => fetchImage(daemon, image))
     await Promise.race(receivers().map(daemon => toHold(daemon, image, 0.2)))
     await site.kill(0)
-    // What there is between them is soon with each of them, and nothing more comes.
+    // The receivers exchange the chunks that they have, and then stall.
     const counts = await eventually(
       'all receivers to have the same',
       async () => {
@@ -75,7 +75,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four r
     await allArrive(image, fetches)
   }, 600_000)
 
-  test('loses nothing that was told of when a receiver is killed at each tenth of the way', async () => {
+  test('a receiver that is killed repeatedly keeps every chunk that it reported as stored', async () => {
     const image = await site.build(0, 'tenths', noise(MIB))
     const others = receivers()
       .slice(1, 3)
@@ -103,7 +103,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four r
     expect(again).toBeLessThanOrEqual(SIZE * 0.02)
   }, 900_000)
 
-  test('is made whole from both sides of a partition once it ends, when each had a half of it', async () => {
+  test('completes after a partition heals when each side holds half of the image', async () => {
     // Cut where a chunk ends, so that the chunks of the halves are those of the whole.
     const content = noise(MIB)
     let half = 0
@@ -114,7 +114,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four r
     const wanted = [left, left, right, right]
     for (const { code } of await Promise.all(receivers().map((daemon, at) => fetchImage(daemon, wanted[at]!))))
       expect(code).toBe(0)
-    // Each side learns what the whole is, and the seed is gone before much of it came.
+    // Both sides get the manifest, and the seed dies before it has sent many chunks.
     site.hosts[0]!.rateBothWays('eth0', '2mbit')
     site.part([1, 2], [3, 4])
     const fetches = receivers().map(daemon => fetchImage(daemon, whole))

@@ -7,12 +7,12 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { fetchImage, verify } from './support.ts'
 
-// What large images take of a host that has other things to do.
+// Memory and CPU costs of large images.
 
 const GIB = 2 ** 30
-/** The most that a daemon may have resident while it serves or receives. Bytes. */
+/** The maximum resident memory of a daemon during a transfer, in bytes. */
 const RESIDENT = 160_000_000
-/** What an index of 4 GiB may take to open, of the processor: others may have it meanwhile. Milliseconds. */
+/** The maximum CPU time to open the index of a 4 GiB image, in milliseconds. Wall time would depend on load. */
 const OPENING = 200
 
 describe('an image of 2 GiB', () => {
@@ -25,7 +25,7 @@ describe('an image of 2 GiB', () => {
   })
   afterAll(() => box?.close())
 
-  test('goes from one daemon to another, and neither has more resident than a small host can spare', async () => {
+  test('transfers the image with at most 160 MB resident in either daemon', async () => {
     const file = join(box.dir, 'large.bin')
     writeFileSync(file, '')
     const piece = Buffer.alloc(16 * 2 ** 20)
@@ -43,7 +43,7 @@ describe('an image of 2 GiB', () => {
   }, 600_000)
 })
 
-test('the index of 4 GiB opens before anybody notices', () => {
+test('opens the chunk index of a 4 GiB image within 200 ms of CPU time', () => {
   const index = Array.from(
     { length: (4 * GIB) / 77_000 },
     (_, at): ChunkRef => ({ digest: sha256(Buffer.from(String(at))) as Digest, length: 77_000 }),
@@ -57,7 +57,7 @@ test('the index of 4 GiB opens before anybody notices', () => {
   expect(took).toBeLessThanOrEqual(OPENING)
 })
 
-/** Has the kernel measure the peak from here on: proc(5), clear_refs. */
+/** Resets the peak resident size: see clear_refs in proc(5). */
 function forgetPeak({ process: { pid } }: Daemon): void {
   writeFileSync(`/proc/${pid}/clear_refs`, '5')
 }

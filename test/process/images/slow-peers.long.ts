@@ -8,14 +8,12 @@ import { NAMESPACES } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
 
-// One peer among others that is slow, or that gives nothing: it costs the others little, and the slow one gets there.
-
 const MIB = 12
-/** What the link of the slow one carries, and what comes over it. Bytes a second, bytes. */
+/** The slow link's rate in bytes per second, and the size in bytes of the image sent over it. */
 const RATE = 10_000
 const SMALL = 600_000
 
-describe.skipIf(lacks(...NAMESPACES))('an image on its way to four receivers', () => {
+describe.skipIf(lacks(...NAMESPACES))('image transfer with slow peers', () => {
   let site: Site
   let mute: Daemon
   let slow: Daemon
@@ -30,11 +28,11 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way to four receivers', (
   }, 400_000)
   afterAll(() => site?.close())
 
-  test('arrives though a peer that has all of it accepts every request and never answers one', async () => {
+  test('completes although one source accepts requests and never responds', async () => {
     const image = await site.build(0, 'mute', noise(MIB))
     expect((await fetchImage(mute, image)).code).toBe(0)
     for (const daemon of fast) expect(await fetchImage(daemon, image)).toMatchObject({ code: 0 })
-    // Alone with it, a receiver gives it up, says so, and gets everything as soon as somebody else is there.
+    // A receiver that reaches only the mute peer times out, and completes once another source is reachable.
     const alone = fast.map(({ name }) => Number(name.slice(1)))
     site.part([2], [0, ...alone])
     const waiting = fetchImage(slow, image)
@@ -49,8 +47,8 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way to four receivers', (
     expect(mute.log()).not.toContain('failed to read a chunk that a peer requested')
   }, 600_000)
 
-  test('is with the fast ones while one of 10 KB/s has hardly begun, and comes to that one without being sent in vain', async () => {
-    // For five seconds it would go on taking its link for the fast one of the test before, and the builds take now less, now more.
+  test('a 10 KB/s receiver does not block fast receivers, and completes with few duplicate bytes', async () => {
+    // Restart the daemon, or it would keep the previous test's bandwidth estimate for five seconds.
     await site.kill(2)
     slow = await site.revive(2)
     await allSeeAlive(site.daemons)
@@ -71,7 +69,7 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way to four receivers', (
     const received = await receivedOf(slow, small)
     console.log(`the slow one received ${received} bytes for ${SMALL} in ${seconds.toFixed(1)} s`)
     expect(received).toBeLessThanOrEqual(1.1 * SMALL)
-    // Probes and gossip of six daemons, and headers, go over it as well.
+    // The link also carries headers, and the probes and gossip of six daemons.
     expect(seconds).toBeLessThanOrEqual((2 * SMALL) / RATE)
     const logs = [slow.log().slice(before), ...[site.daemons[0]!, ...fast].map(daemon => daemon.log())]
     for (const log of logs) expect(log).not.toContain('stopped downloading from peer')

@@ -7,23 +7,23 @@ import { fetchFrom } from '../../support/http.ts'
 import { createWorld, type Host } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 
-/** What a link carries each way where nothing else is said: slow enough that a test can act in the middle of a transfer. */
+/** The default link rate in each direction. It is slow enough for a test to act during a transfer. */
 export const RATE = '32mbit'
 
 /** Hosts n0, n1, ... on one LAN behind slow links, with a daemon on each. */
 export interface Site {
   readonly box: Sandbox
   readonly hosts: readonly Host[]
-  /** Those that run now: who restarts one puts it here. */
+  /** The running daemons. A test that restarts one must update this list. */
   readonly daemons: Daemon[]
-  /** Makes an image of kind `file` at a daemon; gives its digest. */
+  /** Builds an image of kind `file` on a daemon, and returns its digest. */
   build(at: number, name: string, content: Uint8Array): Promise<string>
-  /** Kills a daemon and waits for its end. */
+  /** Kills a daemon and waits for it to exit. */
   kill(at: number): Promise<void>
   revive(at: number): Promise<Daemon>
-  /** From now on the hosts of one list and those of the other do not hear each other. */
+  /** Partitions the two lists of hosts from each other. */
   part(some: readonly number[], others: readonly number[]): void
-  /** Ends what `part` began. */
+  /** Heals the partition. */
   heal(): void
   close(): Promise<void>
 }
@@ -83,8 +83,8 @@ export async function createSite(
 export const noise = (mib: number): Buffer => randomBytes(mib * 2 ** 20)
 
 /**
- * Fetches an image for as long as it takes; the outcome is as of fleetctl. Asked without it: several that start at once on a busy machine do so
- * seconds apart, and a receiver may be done before another begins.
+ * Fetches an image through the API, and returns a result like fleetctl's. Real fleetctl processes start seconds apart
+ * on a busy machine, so one receiver could finish before another begins.
  */
 export async function fetchImage(daemon: Daemon, image: string): Promise<Pick<CtlResult, 'code' | 'stderr'>> {
   try {
@@ -102,13 +102,13 @@ export interface Held {
   readonly held: number
 }
 
-/** What a daemon has of an image; undefined while it does not know it. Asked without fleetctl, whose start takes longer than the answer. */
+/** A daemon's progress on an image, or undefined if the image is unknown. Avoids fleetctl, which is slow to start. */
 export async function heldOf(daemon: Daemon, image: string): Promise<Held | undefined> {
   const { images } = JSON.parse((await fetchFrom(daemon.socket, '/v1/images')).body) as { images: Held[] }
   return images.find(({ digest }) => digest === image)
 }
 
-/** Waits until a daemon has this part of an image's chunks. */
+/** Waits until a daemon has this fraction of an image's chunks. */
 export function toHold(daemon: Daemon, image: string, part: number, seconds = 120): Promise<Held> {
   let seen: Held | undefined
   return eventually(
@@ -121,11 +121,11 @@ export function toHold(daemon: Daemon, image: string, part: number, seconds = 12
   )
 }
 
-/** Reads the whole image again, chunk by chunk: 0 when all of it is there and right. */
+/** Verifies every chunk. Returns 0 if the image is complete and intact. */
 export const verify = async (daemon: Daemon, image: string): Promise<number> =>
   (await daemon.ctl('--timeout', '120s', 'image', 'verify', image)).code
 
-/** What came from peers since the daemon started, in bytes. */
+/** Bytes received from peers since the daemon started. */
 export async function receivedOf(daemon: Daemon, image: string): Promise<number> {
   const { peers } = await daemon.json<{ peers: { bytes: number }[] }>('--timeout', '60s', 'image', 'peers', image)
   return peers.reduce((sum, { bytes }) => sum + bytes, 0)

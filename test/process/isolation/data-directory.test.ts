@@ -32,7 +32,7 @@ describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_0
   }, 120_000)
   afterAll(() => box.close())
 
-  it("lets another user read only the public files of an app's image, and write nothing", () => {
+  it("other users can read only an image's public files, and can write nothing", () => {
     const paths = readdirSync(host.dir, { recursive: true, encoding: 'utf8' }).map(path => join(host.dir, path))
     const passing = (test: string): string[] =>
       execFileSync('/bin/sh', ['-c', `for f; do if ${test}; then echo "$f"; fi; done`, 'sh', ...paths], NOBODY)

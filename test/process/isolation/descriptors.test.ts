@@ -9,7 +9,7 @@ import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 /** Writes the descriptors that a child of the calling shell inherits. Number 3 is the directory that `ls` reads. */
 const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
 
-describe.skipIf(lacks('root'))('the descriptors that a root daemon passes on', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', { timeout: 90_000 }, () => {
   let box: Sandbox
   let host: Daemon
 
@@ -33,7 +33,7 @@ describe.skipIf(lacks('root'))('the descriptors that a root daemon passes on', {
   }, 120_000)
   afterAll(() => box.close())
 
-  it('gives a program its standard streams and the marker of its run', async () => {
+  it('a program inherits only its standard streams and its run marker', async () => {
     expect(await descriptorsIn(join(host.dir, 'data/app/program'))).toEqual([0, 1, 2, 3, 47])
   })
 

@@ -64,7 +64,7 @@ describe.skipIf(lacks('root'))("a root daemon and links in an app's directories"
     expect(await evidenceAfterScan('linked')).toEqual({ 'private/added': 'extra ' })
   })
 
-  it("does not hand a hard link to root's file to the app when it restarts", async () => {
+  it('does not chown a hard link to a root-owned file when the app restarts', async () => {
     await deployWithPrivateFiles('restarted', { writable: ['cache'] })
     linkSync(join(vault, 'linked'), join(slotOf('restarted'), 'cache/added'))
     expectExit(await host.ctl('restart', 'restarted', '--min-healthy', '200ms'), 0)

@@ -46,26 +46,23 @@ describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program"
   }, 120_000)
   afterAll(() => box.close())
 
-  it.each(['runs', 'is down'])(
-    'stays within its limit while the daemon %s, and lost lines are counted',
-    async state => {
-      const app = state.replace(' ', '-')
-      await start(app)
-      if (state === 'is down') host.kill('SIGKILL')
-      const largest = await runInApp(app, FLOOD)
-      if (state === 'is down') host = await host.restart()
-      expect(largest).toBeLessThanOrEqual(FILE_LIMIT)
+  it.each(['runs', 'is down'])('caps the log size while the daemon %s, and counts dropped lines', async state => {
+    const app = state.replace(' ', '-')
+    await start(app)
+    if (state === 'is down') host.kill('SIGKILL')
+    const largest = await runInApp(app, FLOOD)
+    if (state === 'is down') host = await host.restart()
+    expect(largest).toBeLessThanOrEqual(FILE_LIMIT)
 
-      await untilShown(app, `| ${LINES} `)
-      const { stdout, stderr } = await host.ctl('logs', app)
-      const numbers = stdout.match(/(?<=^n0 \| )\d+/gm)!.map(Number)
-      const lost = LINES - numbers.length
-      expect(stderr).toBe(`fleetctl: logs: n0: ${lost} lines were dropped by log rotation\n`)
-      expect(numbers.every((number, index) => number === lost + index + 1)).toBe(true)
-    },
-  )
+    await untilShown(app, `| ${LINES} `)
+    const { stdout, stderr } = await host.ctl('logs', app)
+    const numbers = stdout.match(/(?<=^n0 \| )\d+/gm)!.map(Number)
+    const lost = LINES - numbers.length
+    expect(stderr).toBe(`fleetctl: logs: n0: ${lost} lines were dropped by log rotation\n`)
+    expect(numbers.every((number, index) => number === lost + index + 1)).toBe(true)
+  })
 
-  it('cannot be made larger or erased through the file', async () => {
+  it('a program cannot grow or erase its log through the file', async () => {
     await start('direct')
     const log = join(host.dir, 'layers/direct/app.log')
     const script = `echo first; head -c 20M /dev/zero >>${log}; truncate -s 1G /dev/stdout; echo last >/dev/stderr`
@@ -74,7 +71,7 @@ describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program"
     expect((await host.ctl('logs', 'direct')).stdout).toMatch(/^n0 \| first\n/)
   })
 
-  it('is counted as lost while the disk is full, and the program goes on', async () => {
+  it('counts output as dropped while the disk is full, and keeps the program running', async () => {
     const layer = join(host.dir, 'layers/full')
     mkdirSync(layer, { mode: 0o755 })
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m,mode=755', 'tmpfs', layer])

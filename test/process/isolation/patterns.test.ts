@@ -58,7 +58,7 @@ test.each([
   expect(await memberNames('--tag', `role=${pattern}`)).toEqual([name])
 })
 
-test('prints that warning without a terminal', async () => {
+test('warns about a pattern that hosts cannot evaluate, even without a terminal', async () => {
   const result = await start('--select', 'role=(?!web).*', '--sign', join(box.dir, 'plan.signed'))
   expectExit(result, 0)
   expect(result.stderr).toContain('warning: hosts cannot evaluate --select')
@@ -68,7 +68,7 @@ test.each([
   ['role=[[:alpha:]]+', ['n1']],
   ['role=(?i)WEB-.*', ['n0']],
   ['constructor=', ['n0', 'n1']],
-])('drafts the roster for %s as the hosts will read it', async (select, names) => {
+])('builds the roster for %s with the same matching rules as the hosts', async (select, names) => {
   expect((await draft(select)).names).toEqual(names)
   expect(await memberNames('--tag', select)).toEqual(names)
 })

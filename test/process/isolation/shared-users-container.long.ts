@@ -17,7 +17,7 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     const box = await sandbox()
     let [host] = await webFleet(box, 1)
     onTestFinished(async () => {
-      // First the daemon, which would start its container again.
+      // Stop the daemon first, or it would restart its container.
       host.kill('SIGKILL')
       await host.exited()
       await closePodman()

@@ -60,7 +60,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     ['/v1/audit?node=n1', PRIVATE],
     ['/v1/why/n1', PRIVATE],
     ['/v1/events', Buffer.from(PRIVATE).toString('base64url')],
-  ])('answers %s for root, and tells another user how to get it', async (path, text) => {
+  ])('serves %s to root, and tells other users how to get access', async (path, text) => {
     await untilShown(ROOT, path, text)
     const { status, body } = await get(NOBODY, path)
     expect(body).not.toContain(text)
@@ -77,7 +77,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     '/v1/rollouts/web/history',
     '/v1/ledger/web',
     '/v1/evidence',
-  ])('answers %s for another user without what the app printed', async path => {
+  ])('serves %s to other users with app output removed', async path => {
     await untilShown(ROOT, path)
     const { status, body } = await get(NOBODY, path)
     expect(status).toBe(200)
@@ -97,7 +97,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
       expect((await get(NOBODY, path)).status, path).toBe(200)
   })
 
-  test('refuses an app that asks for the output of another', async () => {
+  test("rejects an app's request for another app's output", async () => {
     const command = `curl -qs --noproxy '*' http://${address}/v1/logs/web/shop >"$FLEET_DATA/got"; exec sleep 3600`
     const directory = writeFiles(join(box.dir, 'reader'), { 'index.html': 'reader' })
     expectExit(await deploy(viewer, directory, { name: 'reader', group: 'ops', run: { command } }), 0)

@@ -17,31 +17,33 @@ async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<voi
 }
 
 // These tests mostly wait for deadlines, so they run side by side.
-describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
-  test.for(['systemd-boot', 'exec'] as const)('returns from each bad system after one boot (%s)', (kind, { expect }) =>
-    withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
-      const fails = async (...[name, fault, reason]: [string, Parameters<typeof rollOut>[1], string]) => {
-        const [good] = machine.boots.splice(0).slice(-1)
-        const result = await rollOut(name, fault)
-        expectExit(result, 3)
-        expect(result.stdout + result.stderr).toContain(reason)
-        expect(await status()).toMatchObject({ phase: 'rolled-back', permits: [] })
-        expect(machine.boots).toEqual([name, good])
-      }
-      await fails('first', 'unhealthy', 'check system')
-      expect(machine.boots.at(-1)).toBe('installed')
-      await fails('panic', 'panic', 'the boot loader fell back')
-      expectExit(await rollOut('good'), 0)
-      await fails('offline', 'no-network', 'the host reconnected once it was back on the old system')
-      await fails('breaking', 'breaks-app', 'shop was healthy before, and is not now')
-      await expect
-        .poll(async () => (await ops.ctl('evidence', 'list')).stdout, POLL)
-        .toMatch(/(?=.*os:panic)(?=.*os:breaking)/s)
-    }),
+describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
+  test.for(['systemd-boot', 'exec'] as const)(
+    'falls back from each bad system image after one boot (%s)',
+    (kind, { expect }) =>
+      withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
+        const fails = async (...[name, fault, reason]: [string, Parameters<typeof rollOut>[1], string]) => {
+          const [good] = machine.boots.splice(0).slice(-1)
+          const result = await rollOut(name, fault)
+          expectExit(result, 3)
+          expect(result.stdout + result.stderr).toContain(reason)
+          expect(await status()).toMatchObject({ phase: 'rolled-back', permits: [] })
+          expect(machine.boots).toEqual([name, good])
+        }
+        await fails('first', 'unhealthy', 'check system')
+        expect(machine.boots.at(-1)).toBe('installed')
+        await fails('panic', 'panic', 'the boot loader fell back')
+        expectExit(await rollOut('good'), 0)
+        await fails('offline', 'no-network', 'the host reconnected once it was back on the old system')
+        await fails('breaking', 'breaks-app', 'shop was healthy before, and is not now')
+        await expect
+          .poll(async () => (await ops.ctl('evidence', 'list')).stdout, POLL)
+          .toMatch(/(?=.*os:panic)(?=.*os:breaking)/s)
+      }),
   )
 
   test.for(['systemd-boot', 'commands', 'exec'] as const)(
-    'shows and repairs a later fallback (%s)',
+    'reports and repairs a later fallback to the old system (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
         expectExit(await rollOut('good'), 0)
@@ -66,7 +68,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
       }),
   )
 
-  test('stops booting a system that panics, even if its script cannot tell what has booted', ({ expect }) =>
+  test('stops booting a system that panics, even if the script cannot identify the booted image', ({ expect }) =>
     withMachine('script', async ({ machines: [machine], rollOut, status }) => {
       expectExit(await rollOut('panic', 'panic'), 3)
       expect((await status()).reason).toContain('its boot loader probably fell back')
@@ -83,7 +85,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('a machine', () => {
       expect(machine.boots).toEqual(['installed', 'good'])
     }))
 
-  test('refuses an image that it could not boot, without a drain', ({ expect }) =>
+  test('rejects an unbootable image without draining the host', ({ expect }) =>
     withMachine('systemd-boot', async ({ machines: [machine], build, start, status }) => {
       const images = {
         'has room for': { 'root.img': rootOf({ name: 'large' }, 2 * SLOT_BYTES) },

@@ -11,7 +11,7 @@ import { type Fault, PretendDisk, type Slot, writeSystem } from '../../support/p
 import { deployOf, POLL } from '../apps/support.ts'
 import { expectExit, untilAlive } from '../deploy/fleet.ts'
 
-// Real daemons on pretended machines. A boot is a new set of namespaces with its own boot id and kernel command line.
+// Real daemons on simulated machines. A boot is a new set of namespaces with its own boot id and kernel command line.
 
 /**
  * `script` is an `exec` layer as release 0.2 had them, which cannot tell what has booted. `serf` is like `commands`,
@@ -78,7 +78,7 @@ export class PretendMachine {
     this.life.catch(() => undefined)
   }
 
-  /** Cuts the power. With `slot`, somebody chooses that one in the boot menu. */
+  /** Cuts the power. `slot` simulates a choice in the boot menu. */
   async reset(slot?: Slot): Promise<void> {
     const before = this.boots.length
     this.byHand = slot
@@ -167,7 +167,7 @@ export async function machineFleet(kind: Kind, count: number) {
         '300ms',
         ...flags,
       ),
-    /** A bad image is given up soon. */
+    /** A bad image gets a short deadline. */
     async rollOut(name: string, fault?: Fault, ...flags: string[]) {
       await fleet.build(name, fault)
       const isSlowToFail = fault === 'no-network' || fault === 'breaks-app' || fault === 'unhealthy'

@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { findings, invite, lists, stop } from './support.ts'
 
-test('doctor on another member reports a data directory that runs twice', async () => {
+test('doctor on a peer reports two daemons that run from copies of one data directory', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   const a = await box.start({ name: 'a', init: true })

@@ -22,7 +22,7 @@ async function isToldWhy(daemon: Daemon, token: string, why: RegExp): Promise<vo
   expect(await findings(daemon, 'fleet')).toMatch(why)
 }
 
-test('used, revoked and expired invites keep a host out and tell it why, also after a restart', async () => {
+test('rejects used, revoked and expired invites with a reason, even after a restart', async () => {
   const box = await newSandbox()
   let a = await box.start({ name: 'a', init: true })
   const [once, leaked, brief] = [await issue(a, '--once'), await issue(a), await invite(a, '1s')]
@@ -51,7 +51,7 @@ test('used, revoked and expired invites keep a host out and tell it why, also af
   expect((await a.ctl('invites', 'revoke', 'web')).code).toBe(2)
 }, 240_000)
 
-test("a host that a member's wrong clock keeps out is told so", async () => {
+test("tells a joining host when a member's clock skew causes its rejection", async () => {
   const box = await newSandbox()
   const a = await box.start({ name: 'a', init: true })
   const token = await invite(a)
@@ -60,7 +60,7 @@ test("a host that a member's wrong clock keeps out is told so", async () => {
   await isToldWhy(await box.start({ name: 'b' }), token, /clocks is wrong \(the member's is 3 hours ahead\)/)
 }, 120_000)
 
-test('doctor reports a one-use invite that two members admitted while they were apart', async () => {
+test('doctor reports a single-use invite that two partitioned members both accepted', async () => {
   const box = await newSandbox()
   const [a, b] = (await box.fleet(2)) as [Daemon, Daemon]
   await lists(a, 'n0:alive', 'n1:alive')
@@ -76,7 +76,7 @@ test('doctor reports a one-use invite that two members admitted while they were 
 }, 240_000)
 
 test(
-  'invites of 0.1 are listed and revoked, and its daemons are warned about and not disturbed',
+  'lists and revokes 0.1 invites, and warns about 0.1 daemons without disrupting them',
   async () => {
     await buildOldRelease()
     const box = await newSandbox()

@@ -5,7 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { findings, invite, lists, stop } from './support.ts'
 
-test('handlers hear of no absence of a name that a rebuilt host bears, and commands pick that host', async () => {
+test('a rebuilt host takes over its name in commands, and its old ID fires no failure events', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   const file = join(box.dir, 'events')
@@ -14,7 +14,7 @@ test('handlers hear of no absence of a name that a rebuilt host bears, and comma
   let lb = await box.start({ name: 'lb', init: true, flags: ['--event-handler', handler] })
   const token = await invite(lb)
   const build = (dir: string) => box.start({ name: dir, join: [token], flags: ['--name', 'web'] })
-  /** Member events reach a handler in order, so all earlier ones have when this one has. */
+  /** Triggers a member event and waits for it. Handlers run in order, so all earlier events have then arrived. */
   const settled = async (turn: string): Promise<void> => {
     const before = told().length
     await eventually('the join', () => told().slice(restartedAt).includes('member-join web'), { seen: told })

@@ -3,7 +3,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { expiryOf, findings, invite, lists, stop } from './support.ts'
 
-test('a host that first calls after its invite expired is kept out and told why, and so is a revoked one', async () => {
+test('rejects a revoked host and a first join with an expired invite, and tells each why', async () => {
   const box = await sandbox()
   onTestFinished(box.close)
   let a = await box.start({ name: 'a', init: true })

@@ -28,7 +28,7 @@ const TOO_LITTLE = {
   stderr: expect.stringMatching(/too little memory for worker.* n0 has .* beside database/),
 }
 
-test('a deploy or a scale that does not fit is refused before anything changes', async () => {
+test('rejects a deploy or scale that exceeds available memory before changing anything', async () => {
   expectExit(await deploy(database, { hosts: ['n0'] }), 0)
   expect(await deploy(worker)).toMatchObject(TOO_LITTLE)
   expect(await deploy(worker, { replicas: 3 })).toMatchObject(TOO_LITTLE)
@@ -39,7 +39,7 @@ test('a deploy or a scale that does not fit is refused before anything changes',
   expect(await hosts[1]!.ctl('scale', 'worker', '3')).toMatchObject(TOO_LITTLE)
 })
 
-test('a replica that fits nowhere stays missing, with the reason, until there is room', async () => {
+test('leaves a replica unplaced, with a reason, until a host has enough memory', async () => {
   const pid = await worker.pidOn(2)
   hosts[2]!.kill('SIGKILL')
   await hosts[2]!.exited()

@@ -92,7 +92,7 @@ test('scale adds and removes replicas, and restarts none', async () => {
   expect(failures).toEqual([])
 })
 
-test('a drain of the only replica loses no request, and can be called off while it waits', async () => {
+test('draining the only replica loses no request, and a waiting drain can be cancelled', async () => {
   const [from] = (await worker.settlesOn(1)) as [number]
   const pid = await worker.pidOn(from)
   const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
@@ -114,7 +114,7 @@ test('a drain of the only replica loses no request, and can be called off while 
   expect(await worker.settlesOn(1)).not.toContain(from)
 })
 
-test('a database follows its tag to another host, and its name gives one database', async () => {
+test('a database follows its tag to another host, and its DNS name resolves to one instance', async () => {
   expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
   await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
   const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
@@ -162,7 +162,7 @@ test("a purge deletes the data of a replica that has moved, and none outside the
   expect(dataOn(2)).toBe('row\n')
 })
 
-test('a host that leaves serves until its replica has moved, and one with nowhere to move it does not wait', async () => {
+test('a leaving host serves until its replica has moved, or leaves at once if it cannot move', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
   const [from] = (await worker.settlesOn(1)) as [number]
   const to = from === 1 ? 3 : 1

@@ -1,2 +1,2 @@
-/** Takes the place of daemon/cluster/members/documents.ts in a daemon that passes on whatever it is given. */
+/** Replaces daemon/cluster/members/documents.ts, so that the daemon forwards documents without validation. */
 export function checkDocument(): void {}

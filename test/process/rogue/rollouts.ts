@@ -7,15 +7,15 @@ import {
 
 import { open, PLAN, type Plan, type Statement } from '../../../protocol/index.ts'
 
-// What is exported here by name goes before what comes along with the rest.
+// Named exports override those of `export *`.
 export * from '../../../daemon/rollout/operator/rollouts.ts'
 
 /** Milliseconds. */
 const PATIENCE = 2_000
 
 /**
- * Takes the place of daemon/rollout/operator/rollouts.ts in a member that sends what it is given to everybody, unread, and proposes what can be proposed of it
- * to the voters.
+ * Replaces daemon/rollout/operator/rollouts.ts, so that the member broadcasts any plan without validation and proposes
+ * it to the voters.
  */
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {
   const honest = createHonestly(node, init)
@@ -25,11 +25,11 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       await node.directory.spread('plan', bytes)
       try {
         const plan = open(PLAN, node.trust.demand().fleet, bytes)
-        // Voters that refuse to read it give no answer that ends the asking.
+        // Voters that reject the plan as unreadable send no final answer, so the proposal needs a timeout.
         const soon = AbortSignal.any([signal, AbortSignal.timeout(PATIENCE)])
         await init.ledger.propose(plan.body.group, { type: 'start', plan, now: node.now() }, soon)
       } catch {
-        // Nothing that can be proposed, or nobody who takes it.
+        // The plan could not be opened, or the voters rejected it.
       }
       return honest.status(node.labels().group, signal)
     },
