@@ -5,7 +5,7 @@ import { createWorld, type Host, NAMESPACES, type World } from '../support/netns
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, fleetOn, hostsOn, statuses } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('a host whose address changes', () => {
+describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
   let world: World
   let box: Sandbox
   let hosts: Host[]
@@ -35,13 +35,13 @@ describe.skipIf(lacks(...NAMESPACES))('a host whose address changes', () => {
       return true
     })
 
-  test('while its daemon runs is known at the new one', async () => {
+  test('peers learn an address that changed while the daemon was running', async () => {
     readdress(hosts[3]!, '10.77.0.4/24', '10.77.0.104/24')
     await allKnow('n3', '10.77.0.104')
     await allSeeAlive(daemons)
   }, 120_000)
 
-  test('while its daemon is stopped is known at the new one when it comes back', async () => {
+  test('peers learn an address that changed while the daemon was stopped', async () => {
     const stopped = daemons[2]!
     stopped.kill('SIGTERM')
     await stopped.exited()
@@ -55,7 +55,7 @@ describe.skipIf(lacks(...NAMESPACES))('a host whose address changes', () => {
     await allKnow('n2', '10.77.0.103')
   }, 120_000)
 
-  test('is called at the new one by a daemon that was restarted and that nobody else can call or tell', async () => {
+  test('a restarted daemon behind a firewall dials its only live peer at the new address', async () => {
     const [caller, ...others] = daemons as [Daemon, ...Daemon[]]
     hosts[0]!.drop('tcp dport 7946')
     for (const daemon of [caller, others[0]!, others[1]!]) {

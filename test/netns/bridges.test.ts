@@ -10,7 +10,7 @@ import { eventually } from '../support/wait.ts'
 import { addressesAt, DOCKER, docker, hostAt, multiaddr } from './bridge-hosts.ts'
 import { addressOf, allSeeAlive, on, PORT } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('on hosts with container bridges', () => {
+describe.skipIf(lacks(...NAMESPACES))('hosts with container bridges', () => {
   let world: World
   let box: Sandbox
   let lan: Lan
@@ -34,7 +34,7 @@ describe.skipIf(lacks(...NAMESPACES))('on hosts with container bridges', () => {
       )
       .trim()
 
-  test("members, handlers, DNS, Serf's RPC and invites give the default route's address among many", async () => {
+  test("members, handlers, DNS, Serf RPC and invites prefer the default route's address", async () => {
     const observer = hostAt(world, lan, 0, docker)
     const crowded = hostAt(world, lan, 1, host => {
       docker(host)
@@ -77,7 +77,7 @@ describe.skipIf(lacks(...NAMESPACES))('on hosts with container bridges', () => {
     expect(await addressesAt(first, 'n1')).toContain(multiaddr(addressOf(1)))
   }, 120_000)
 
-  test('--interface picks the addresses, waits for one to appear, and names the choices for an unknown one', async () => {
+  test('--interface selects addresses, waits for one, and lists the choices for an unknown name', async () => {
     const host = hostAt(world, lan, 0, host => host.plug(world.lan(), 'wg0', []))
     const [program, ...args] = [...host.within, FLEETD, '--data-dir', join(box.dir, 'typo'), '--interface', 'eth7']
     const refused = spawnSync(program!, args, { encoding: 'utf8', timeout: 60_000 })

@@ -11,7 +11,7 @@ import { createWorld, type Host, NAMESPACES, type World } from '../support/netns
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, on, PORT } from './support.ts'
 
-// What goes wrong with hosts, really made wrong, and what `fleetctl doctor` makes of it.
+// Injects real host faults and checks the findings of `fleetctl doctor`.
 
 interface Finding {
   readonly check: string
@@ -23,7 +23,7 @@ interface Finding {
 }
 
 const AHEAD = 120_000
-/** n1's host has its clock so far ahead, by all that its daemon can see. */
+/** Preloaded into n1's daemon to set its clock ahead. */
 const CLOCK = `const real = Date
 const { now } = real
 globalThis.Date = class extends real {
@@ -31,10 +31,10 @@ globalThis.Date = class extends real {
   static now() { return now() + ${AHEAD} }
 }
 `
-/** Of n2's disk, in bytes. */
+/** The size of n2's disk, in bytes. */
 const DISK = 64 * 1024 * 1024
 
-describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
   let world: World
   let box: Sandbox
   let hosts: Host[]
@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     await eventually('all three to be voters', async () => (await voters()).length === 3)
   }, 120_000)
   afterAll(async () => {
-    // What still runs on it keeps it; the folder can go.
+    // A lazy unmount frees the directory while processes still use the disk.
     if (box !== undefined) execFileSync('umount', ['--lazy', disk()])
     await box?.close()
     world?.close()
@@ -72,14 +72,14 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
   const voters = async (): Promise<string[]> =>
     (await n0.json<LedgerView>('ledger', 'show', 'default')).voters.map(({ name }) => name)
 
-  /** What the doctor found on a host by one of its checks, and its exit code. */
+  /** Returns doctor's exit code and its findings for one check. */
   async function found(daemon: Daemon, check: string): Promise<{ code: number; of: Finding[] }> {
     const { code, stdout, stderr } = await daemon.ctl('doctor', '--format', 'json', '--timeout', '30s')
     if (stdout === '') throw new Error(`no diagnosis: ${stderr}`)
     const { findings } = JSON.parse(stdout) as { findings: Finding[] }
     return { code, of: findings.filter(finding => finding.check === check) }
   }
-  /** Waits until one thing is found by a check, and gives that. */
+  /** Waits until the check has exactly one finding, and returns it. */
   async function one(daemon: Daemon, check: string): Promise<Finding> {
     let seen: unknown
     return eventually(
@@ -99,7 +99,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
       everyMs: 500,
     })
 
-  test('a clock that is ahead is named, by the others and by its own host', async () => {
+  test('reports clock skew on both the skewed host and a peer', async () => {
     const mend = { severity: 'problem', on: 'n1', run: 'timedatectl set-ntp true' }
     expect(await one(n0, 'clock')).toMatchObject({
       ...mend,
@@ -111,7 +111,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     })
   }, 120_000)
 
-  test('a host with another version of fleetd is named', async () => {
+  test('warns about a host that runs a different fleetd version', async () => {
     expect(await one(n0, 'versions')).toMatchObject({
       severity: 'warning',
       what: expect.stringMatching(/^the fleet runs 2 versions of fleetd: .* on 2 members, 9\.9\.9 on n2$/),
@@ -120,7 +120,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     })
   }, 120_000)
 
-  test('a disk that is nearly full is a problem on its host, until there is room', async () => {
+  test('reports a nearly full disk until space is freed', async () => {
     const ballast = join(disk(), 'ballast')
     const { bavail, bsize } = statfsSync(disk())
     writeFileSync(ballast, Buffer.alloc(bavail * bsize - 1024 * 1024))
@@ -135,7 +135,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     await gone(n2, 'disk')
   }, 120_000)
 
-  test('a port that a firewall closes is told by those outside, and by the host itself', async () => {
+  test('reports a firewalled port on both the blocked host and a peer', async () => {
     hosts[2]!.drop(`tcp dport ${PORT} tcp flags & (syn | ack) == syn`)
     expect(await one(n0, 'ports')).toMatchObject({
       severity: 'problem',
@@ -155,7 +155,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     await gone(n0, 'ports')
   }, 180_000)
 
-  test('a host that no packet reaches is told from one whose daemon has stopped', async () => {
+  test('distinguishes an unreachable host from a stopped daemon', async () => {
     hosts[2]!.cable('eth0', 'down')
     expect(await one(n0, 'members')).toMatchObject({
       severity: expect.stringMatching(/problem|warning/),
@@ -185,7 +185,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     )
   }, 240_000)
 
-  test('two of three voters that are down are a lost quorum, one is a warning, none is all well', async () => {
+  test('warns when one of three voters is down, and reports a lost quorum when two are', async () => {
     expect(await one(n0, 'quorum')).toMatchObject({
       severity: 'warning',
       what: 'n2 (failed), of the 3 voters of group default, cannot vote; one more failure loses the quorum and blocks rollouts',
@@ -195,7 +195,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
       'the quorum to be lost',
       async () => {
         const [finding] = (await found(n0, 'quorum')).of
-        // Which hosts it is for is known once both are seen to have failed.
+        // The remedy lists both hosts only after both are marked failed.
         return finding?.severity === 'problem' && finding.what.includes('n1 (failed)') && finding
       },
       { seconds: 60 },
@@ -210,7 +210,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     expect(await one(n0, 'quorum')).toMatchObject({ severity: 'warning', on: 'n2', run: 'systemctl start fleetd' })
   }, 240_000)
 
-  test('a data directory that was copied to another host is told on both', async () => {
+  test('reports a cloned data directory on both hosts', async () => {
     cpSync(disk(), join(box.dir, 'copy'), { recursive: true, filter: path => !path.endsWith('.sock') })
     n2 = await n2.restart()
     await allSee([n0], { n0: 'alive', n1: 'alive', n2: 'alive' })

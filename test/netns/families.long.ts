@@ -4,7 +4,7 @@ import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { allSeeAlive, everFailed, fleetOn, passed } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('a network', () => {
+describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
   let world: World | undefined
   let box: Sandbox | undefined
   afterEach(async () => {
@@ -25,7 +25,7 @@ describe.skipIf(lacks(...NAMESPACES))('a network', () => {
     return { hosts, daemons: await fleetOn(box, hosts) }
   }
 
-  test('of IPv6 alone carries a fleet, and nobody tells an IPv4 address', async () => {
+  test('forms a fleet on an IPv6-only network and advertises no IPv4 address', async () => {
     const { daemons } = await fleet(['fd77::1/64'], ['fd77::2/64'], ['fd77::3/64'])
     const { members } = await daemons[1]!.json<{ members: { addrs: string[] }[] }>('members')
     expect(members.map(({ addrs }) => addrs.join()).sort()).toEqual(
@@ -33,7 +33,7 @@ describe.skipIf(lacks(...NAMESPACES))('a network', () => {
     )
   }, 120_000)
 
-  test('of both families goes on when either is cut', async () => {
+  test('dual-stack members stay alive when either IPv4 or IPv6 is blocked', async () => {
     const { hosts, daemons } = await fleet(
       ['10.77.0.1/24', 'fd77::1/64'],
       ['10.77.0.2/24', 'fd77::2/64'],
@@ -41,14 +41,14 @@ describe.skipIf(lacks(...NAMESPACES))('a network', () => {
     )
     for (const cut of ['10.77.0.0/24', 'fd77::/64']) {
       for (const host of hosts) host.deafTo(cut)
-      // Long enough for what relied on the family to have been noticed as dead.
+      // Long enough for connections over the blocked family to time out.
       await passed(10)
       await allSeeAlive(daemons)
       for (const host of hosts) host.hearAll()
     }
   }, 180_000)
 
-  test('where one host has IPv4 alone, one IPv6 alone and two have both loses neither', async () => {
+  test('marks no member failed in a mix of IPv4-only, IPv6-only and dual-stack hosts', async () => {
     const { daemons } = await fleet(
       ['10.77.0.1/24', 'fd77::1/64'],
       ['10.77.0.2/24', 'fd77::2/64'],

@@ -24,7 +24,7 @@ async function capture(host: Host, iface: string): Promise<{ packets(): string[]
   return { packets: () => out.split('\n').filter(Boolean), stop: () => void child.kill('SIGTERM') }
 }
 
-describe.skipIf(lacks(...NAMESPACES))('with --lan-only', () => {
+describe.skipIf(lacks(...NAMESPACES))('--lan-only', () => {
   let world: World
   let box: Sandbox
   afterAll(async () => {
@@ -32,7 +32,7 @@ describe.skipIf(lacks(...NAMESPACES))('with --lan-only', () => {
     world?.close()
   })
 
-  test('no packet leaves towards the internet, whatever peers say of themselves', async () => {
+  test('sends no packet to the internet, even if peers advertise public addresses', async () => {
     world = createWorld()
     box = await sandbox()
     const hosts = hostsOn(world, world.lan(), 3)
@@ -67,7 +67,7 @@ describe.skipIf(lacks(...NAMESPACES))('with --lan-only', () => {
     expect(addresses.get('n1')).toEqual(['/ip4/10.77.0.2/tcp/7946'])
     expect(addresses.get('n2')).toContain('/ip4/203.0.113.9/tcp/7946')
 
-    // Gone, it is called again and again, at the addresses that it gave.
+    // Peers keep redialling the stopped member at its advertised addresses.
     boaster.kill('SIGKILL')
     await allSee([first, second], { n0: 'alive', n1: 'alive', n2: 'failed' })
     await eventually('both to have wanted to call it', () =>
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES))('with --lan-only', () => {
     await passed(lasting(30, 2))
     expect(everything.flatMap(packets => packets())).toEqual([])
 
-    // The captures would have seen one.
+    // Control: the captures do detect an outgoing packet.
     for (const host of hosts.slice(0, 2)) host.run('bash', '-c', 'echo > /dev/udp/203.0.113.9/9')
     await eventually('both captures to see a datagram that asks for its router', () =>
       everything.every(packets => packets().length > 0),

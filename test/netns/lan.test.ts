@@ -8,7 +8,7 @@ import { allSee, allSeeAlive, hostsOn, on, statuses } from './support.ts'
 
 // None of these hosts has a default route: the LAN has no way out.
 
-describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address given', () => {
+describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', () => {
   let world: World
   let lan: Lan
   let box: Sandbox
@@ -33,16 +33,16 @@ describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address give
     world?.close()
   })
 
-  test('finds itself by mDNS alone', () => allSeeAlive(daemons), 90_000)
+  test('five hosts discover each other through mDNS alone', () => allSeeAlive(daemons), 90_000)
 
-  test('takes back a host whose interface was taken away and put in again', async () => {
+  test('a host rejoins after its interface is removed and added again', async () => {
     hosts[4]!.unplug('eth0')
     await allSee(daemons.slice(0, 4), { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'alive', n4: 'failed' })
     hosts[4]!.plug(lan, 'eth0', ['10.77.0.5/24'])
     await allSeeAlive(daemons)
   }, 120_000)
 
-  test('is found by a daemon that was started before its host had an interface', async () => {
+  test('a daemon that starts before its host has an interface discovers the fleet', async () => {
     const late = world.host('late')
     const daemon = await box.start({ ...on(late), flags, mdns: true, join: [token] })
     expect(await statuses(daemon)).toEqual(new Map([['late', 'alive']]))
@@ -51,7 +51,7 @@ describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address give
     daemons.push(daemon)
   }, 120_000)
 
-  test('never admits a daemon of another fleet, which never learns of it', async () => {
+  test('a daemon of another fleet is not admitted and learns of no members', async () => {
     const theirs = await sandbox()
     try {
       const host = world.host('foreign')
@@ -66,7 +66,7 @@ describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address give
     }
   }, 90_000)
 
-  test('is found on each of two LANs by a host that is on both', async () => {
+  test('a host on two LANs discovers peers on both', async () => {
     const other = world.lan()
     hosts[0]!.plug(other, 'eth1', ['10.88.0.1/24'])
     const beyond = world.host('beyond')

@@ -4,7 +4,7 @@ import { lacks } from '../support/needs.ts'
 import { createWorld, NAMESPACES, type World } from '../support/netns.ts'
 import { allSeeAlive, everFailed, fleetOn, hostsOn, lasting, passed } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('a network that loses 30 of 100 packets', () => {
+describe.skipIf(lacks(...NAMESPACES))('30% packet loss', () => {
   let world: World
   let box: Sandbox
   afterAll(async () => {
@@ -13,7 +13,7 @@ describe.skipIf(lacks(...NAMESPACES))('a network that loses 30 of 100 packets', 
   })
 
   const seconds = lasting(300, 10)
-  test(`for ${seconds} s costs nobody its place`, async () => {
+  test(`marks no member failed during ${seconds} s of packet loss`, async () => {
     world = createWorld()
     box = await sandbox()
     const hosts = hostsOn(world, world.lan(), 4)

@@ -11,7 +11,7 @@ import { addressOf, allSee, allSeeAlive, hostsOn, on, PORT } from './support.ts'
 const NAME = 'seeds.fleet.test'
 const NAME_SERVER = '10.77.0.253'
 
-describe.skipIf(lacks(...NAMESPACES))('a name in --join', () => {
+describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
   let world: World
   let box: Sandbox
   let lan: Lan
@@ -89,7 +89,7 @@ describe.skipIf(lacks(...NAMESPACES))('a name in --join', () => {
     await allSeeAlive([...first, ...second], 45)
   }, 120_000)
 
-  test('with --lan-only goes to a name server on the LAN, and never to a forwarder on the host', async () => {
+  test('--lan-only queries a name server on the LAN, never a local forwarder', async () => {
     publish(addressOf(0))
     const [seed, host] = hostsOn(world, lan, 2) as [Host, Host]
     const [askedOnLan, askedOfStub] = await Promise.all([lanNameServer(), nameServer(host, '127.0.0.53')])

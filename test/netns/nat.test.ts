@@ -11,10 +11,10 @@ import { allSee, allSeeAlive, everFailed, fleetOn, hostsOn, lasting, passed, sta
 
 const IMAGE = 4 * 2 ** 20
 
-describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, and two that everybody can dial', () => {
+describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two public relays', () => {
   let world: World
   let box: Sandbox
-  /** Two that everybody can dial, and two that nobody can. */
+  /** Two public hosts, then two behind NAT. */
   let daemons: [Daemon, Daemon, Daemon, Daemon]
 
   beforeAll(async () => {
@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
   const relays = (): string[] =>
     daemons.slice(0, 2).map((relay, index) => `/ip4/10.77.0.${index + 1}/tcp/7946/p2p/${idOf(relay)}/p2p-circuit`)
 
-  test('are found through those, and connected to each other', async () => {
+  test('NATed hosts advertise relay addresses and connect to each other', async () => {
     for (const [name, own] of [
       ['n2', '/ip4/192.168.2.2/tcp/7946'],
       ['n3', '/ip4/192.168.3.2/tcp/7946'],
@@ -62,7 +62,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     )
   }, 90_000)
 
-  test('answer each other without the help of gossip', async () => {
+  test('NATed hosts acknowledge a query without falling back to gossip', async () => {
     const { code, stdout, stderr } = await daemons[2].ctl('--format', 'json', '--timeout', '3s', 'query', 'who')
     expect(code, stderr).toBe(0)
     const acks = stdout.split('\n').filter(line => line.includes('"ack"'))
@@ -70,7 +70,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     expect(daemons[3].log()).not.toContain('failed to send query answer to peer')
   }, 60_000)
 
-  test('give each other images, which those between never have', async () => {
+  test('a NATed host fetches an image that only the other NATed host has', async () => {
     writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))
     const image = [join(box.dir, 'disk.img'), '--name', 'disk', '--version', '1', '--kind', 'file']
     const { digest } = await daemons[2].json<{ digest: string }>('image', 'build', ...image)
@@ -80,7 +80,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     expect(peers.filter(({ bytes }) => bytes > 0).map(({ name, bytes }) => `${name} ${bytes}`)).toEqual([`n2 ${IMAGE}`])
   }, 90_000)
 
-  test('are brought to an image by a rollout, one at a time, that one of them begins', async () => {
+  test('a rolling update started on a NATed host completes', async () => {
     const dir = join(box.dir, 'app')
     mkdirSync(dir)
     writeFileSync(join(dir, 'assets.bin'), randomBytes(IMAGE))
@@ -102,13 +102,13 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     expect(result.code, `${result.stderr}${result.stdout}`).toBe(0)
   }, 120_000)
 
-  test('lose nobody meanwhile, and are not lost', async () => {
+  test('marks no member failed while connections are relayed', async () => {
     await passed(lasting(60, 0))
     await allSeeAlive(daemons)
     for (const daemon of daemons) expect({ [daemon.name]: everFailed(daemon) }).toEqual({ [daemon.name]: [] })
   }, 120_000)
 
-  test('stay connected when one of those is permanently lost', async () => {
+  test('NATed hosts stay connected after one relay is killed', async () => {
     daemons[0].kill('SIGKILL')
     await allSee(daemons.slice(1), { n0: 'failed', n1: 'alive', n2: 'alive', n3: 'alive' })
     writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))

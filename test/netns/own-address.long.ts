@@ -6,7 +6,7 @@ import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../sup
 import { addressesAt, DOCKER, docker, hostAt, multiaddr } from './bridge-hosts.ts'
 import { addressOf, allSee, allSeeAlive, on } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('with 172.17.0.1 on several hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('hosts that share the address 172.17.0.1', () => {
   let world: World
   let box: Sandbox
   let lan: Lan
@@ -21,10 +21,10 @@ describe.skipIf(lacks(...NAMESPACES))('with 172.17.0.1 on several hosts', () => 
   })
 
   test(
-    "a killed member that advertised docker0, as 36cb64e does, is not mistaken for the observer's own host",
+    'an observer does not mistake its own docker0 address for that of a killed member',
     async () => {
       await buildOldRelease()
-      // The observers have docker0 with a container, without one, and not at all.
+      // docker0 is active on one observer, idle on another and absent on the third.
       const idle = (host: Host): void => host.bridge('docker0', `${DOCKER}/16`, 'idle')
       const hosts = [docker, idle, () => {}, docker].map((prepare, index) => hostAt(world, lan, index, prepare))
       const daemons = await box.fleet(4, index => ({

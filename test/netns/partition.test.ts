@@ -5,7 +5,7 @@ import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { addressOf, allSee, allSeeAlive, everFailed, fleetOn, hostsOn, lasting, passed, statuses } from './support.ts'
 
-describe.skipIf(lacks(...NAMESPACES))('four hosts on one network', () => {
+describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
   let world: World
   let box: Sandbox
   let hosts: Host[]
@@ -22,7 +22,7 @@ describe.skipIf(lacks(...NAMESPACES))('four hosts on one network', () => {
     world?.close()
   })
 
-  test('a host that does not hear one of the others, though that one hears it, loses nobody', async () => {
+  test('marks no member failed when a link drops packets in one direction', async () => {
     hosts[0]!.deafTo(addressOf(1))
     await passed(lasting(30, 6))
     for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])
@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES))('four hosts on one network', () => {
     await allSeeAlive(daemons)
   }, 120_000)
 
-  test('a link that flaps, two seconds off and four seconds on, loses nobody for long', async () => {
+  test('all members are alive after a link stops flapping', async () => {
     for (let round = 0; round < lasting(4, 1); round++) {
       hosts[3]!.cable('eth0', 'down')
       await passed(2)
@@ -42,7 +42,7 @@ describe.skipIf(lacks(...NAMESPACES))('four hosts on one network', () => {
   }, 120_000)
 
   const seconds = lasting(60, 12)
-  test(`two and two that were cut apart for ${seconds} s come together by themselves`, async () => {
+  test(`two halves rejoin automatically after a partition of ${seconds} s`, async () => {
     const halves = [
       [0, 1],
       [2, 3],
@@ -50,7 +50,7 @@ describe.skipIf(lacks(...NAMESPACES))('four hosts on one network', () => {
     for (const [mine, theirs] of [halves, [...halves].reverse()] as const)
       for (const index of mine!) hosts[index]!.deafTo(...theirs!.map(addressOf))
     await passed(seconds)
-    // A slice of the time is enough to doubt a half, not to be sure.
+    // The short run is long enough for suspicion, but not always for failure.
     const lost = FULL ? ['failed'] : ['failed', 'suspect']
     for (const half of halves)
       await allSee(

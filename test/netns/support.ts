@@ -6,7 +6,7 @@ import { eventually } from '../support/wait.ts'
 
 /** The port of every daemon: each has a host of its own. */
 export const PORT = 7946
-/** What a daemon listens on when nobody says anything else. */
+/** The default listen addresses. */
 export const ANY = [`0.0.0.0:${PORT}`, `[::]:${PORT}`]
 
 /** Hosts n0, n1, ... at 10.77.0.1, 10.77.0.2, ... of one LAN. */
@@ -20,12 +20,12 @@ export function hostsOn(world: World, lan: Lan, count: number): Host[] {
 
 export const addressOf = (index: number): string => `10.77.0.${index + 1}`
 
-/** What makes a daemon run on a host. */
+/** The options that run a daemon on a host. */
 export function on(host: Host): Pick<DaemonOptions, 'name' | 'within' | 'listen' | 'port'> {
   return { name: host.name, within: host.within, listen: ANY, port: PORT }
 }
 
-/** A fleet with a daemon on each host, found through the first one. */
+/** Starts a daemon on each host. All join through the first. */
 export async function fleetOn(
   box: Sandbox,
   hosts: readonly Host[],
@@ -86,8 +86,8 @@ export function everFailed(daemon: Daemon): string[] {
     .map(line => (JSON.parse(line) as { name: string }).name)
 }
 
-/** How long a fault lasts, in seconds, or how often it comes. */
+/** Selects a fault's duration in seconds, or its repeat count, for a full or a short run. */
 export const lasting = (full: number, slice: number): number => (FULL ? full : slice)
 
-/** The fault's own length: nothing is assumed to have happened by its end. */
+/** Sleeps for the duration of a fault. Do not use it to wait for a condition. */
 export const passed = (seconds: number): Promise<void> => new Promise(resolve => setTimeout(resolve, seconds * 1000))

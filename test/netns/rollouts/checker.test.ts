@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { examine, type Happening, mostAtOnce, type Sighting, type Trace } from './checker.ts'
 
-/** One replacement as its node tells of it. */
+/** The events that a node logs for one replacement. */
 function replacement(node: string, token: number, at: number): Happening[] {
   return [
     { node, at, what: 'permit-taken', token },
@@ -31,59 +31,63 @@ const without = (node: string, ...what: Happening['what'][]): Trace => ({
   happenings: GOOD.happenings.filter(one => one.node !== node || !what.includes(one.what)),
 })
 
-test('nothing is wrong with two at a time under growing tokens', () => {
+test('accepts a trace that stays within the budget and has increasing tokens', () => {
   expect(examine(GOOD)).toEqual([])
 })
 
 test.each<[string, Trace, RegExp]>([
-  ['three out of service at once', and(...replacement('d', 4, 1_250)), /^I1: 3 members .* at 1260/],
+  ['three nodes out of service under a budget of two', and(...replacement('d', 4, 1_250)), /^I1: 3 members .* at 1260/],
   [
-    'three programs down at once, though no daemon says so',
+    'three programs down at once that no daemon logged',
     and({ node: 'd', at: 1_310, what: 'stopped' }, { node: 'e', at: 1_320, what: 'stopped' }),
     /^I1: 3 programs .* at 1320/,
   ],
   [
-    'one that never came back',
+    'a budget overrun caused by a node that never returned',
     without('a', 'disrupt-end', 'running', 'activated', 'permit-returned'),
     /^I1: 3 members/,
   ],
   [
-    'a program that is stopped under no permit',
+    'a program that is stopped without a permit',
     and({ node: 'd', at: 9_000, what: 'stopped' }),
     /^I2: the program of d/,
   ],
-  ['a program that is still down when the permit goes back', without('c', 'running'), /^I2: the program of c/],
-  ['a token of two nodes', and(...replacement('d', 1, 9_000)), /^I2: token 1 is used by a and by d/],
-  [
-    'a token that does not grow',
-    and({ node: 'c', at: 9_000, what: 'permit-taken', token: 2 }),
-    /^I2: c is given token 2/,
-  ],
-  ['a drain under a token that was not given', without('b', 'permit-taken'), /^I2: b goes out of service/],
+  ['a program that is still down when its permit is released', without('c', 'running'), /^I2: the program of c/],
+  ['a token used by two nodes', and(...replacement('d', 1, 9_000)), /^I2: token 1 is used by a and by d/],
+  ['a decreasing token', and({ node: 'c', at: 9_000, what: 'permit-taken', token: 2 }), /^I2: c is given token 2/],
+  ['a drain under a token that was never granted', without('b', 'permit-taken'), /^I2: b goes out of service/],
   [
     'a token that is used twice',
     and({ node: 'a', at: 1_400, what: 'activated', token: 1, generation: 1, image: 'v2' }),
     /^I2: token 1 is used twice/,
   ],
   [
-    'a replacement of an older generation',
+    'a replacement for a superseded generation',
     { ...and(...replacement('d', 4, 9_000)), sightings: [...GOOD.sightings, seen(3_500, 8, [], 4, { generation: 2 })] },
     /^I3: d goes down at 9100 for generation 1/,
   ],
-  ['two values of one version', andSeen(seen(3_100, 7, [9], 4)), /^lost value: .* two values of version 1.7/],
-  ['an answer that is older than one before it', andSeen(seen(3_100, 6, [3], 4)), /^lost value: .*1.6 after .* 1.7/],
-  ['a version that is newer and knows less', andSeen(seen(3_100, 8, [], 3)), /^lost value: version 1.8 is behind/],
-  ['a grant that is forgotten', andSeen(seen(1_710, 5, [], 3)), /^lost value: token 3 is not granted any more/],
+  ['two values for one ledger version', andSeen(seen(3_100, 7, [9], 4)), /^lost value: .* two values of version 1.7/],
+  ['a stale ledger read', andSeen(seen(3_100, 6, [3], 4)), /^lost value: .*1.6 after .* 1.7/],
+  [
+    'a newer ledger version with a lower token counter',
+    andSeen(seen(3_100, 8, [], 3)),
+    /^lost value: version 1.8 is behind/,
+  ],
+  [
+    'a grant that is missing from a later read',
+    andSeen(seen(1_710, 5, [], 3)),
+    /^lost value: token 3 is not granted any more/,
+  ],
   ['a permit that is lost while it is in use', andSeen(seen(1_320, 4, [2], 3)), /^lost value: a is out of service/],
-  ['a permit that comes back', andSeen(seen(3_100, 8, [1], 4)), /^lost value: token 1 is held again/],
-])('it reports %s', (_, trace, violation) => {
+  ['a released permit that reappears', andSeen(seen(3_100, 8, [1], 4)), /^lost value: token 1 is held again/],
+])('reports %s', (_, trace, violation) => {
   expect(
     examine(trace).some(text => violation.test(text)),
     JSON.stringify(examine(trace)),
   ).toBe(true)
 })
 
-test('who was written off counts no more, and before that it does', () => {
+test('counts a down node against the budget only until it is written off', () => {
   const gone = without('a', 'disrupt-end', 'running', 'activated', 'permit-returned')
   const sightings = GOOD.sightings.slice(0, 2)
   const off = (at: number): Trace => ({
@@ -95,7 +99,7 @@ test('who was written off counts no more, and before that it does', () => {
   expect(examine(off(1_615)).join()).toMatch(/I1: 3 members/)
 })
 
-test('the most at once is what counting at every moment finds', () => {
+test('mostAtOnce matches a brute-force count of overlapping intervals', () => {
   const interval = fc.record({
     node: fc.constantFrom('a', 'b', 'c', 'd'),
     begin: fc.nat(30),

@@ -1,9 +1,9 @@
 /**
- * Judges what the members of a group did, both sides of every partition summed. Pure: it is given what each process wrote down of itself, and knows
- * nothing of daemons. All times are of the one wall clock that every process of a machine shares, in milliseconds.
+ * The recorded history of a group, including both sides of every partition. The checker is a pure function of it. Times
+ * are in milliseconds on the wall clock that all processes share.
  */
 export interface Trace {
-  /** How many may be down at once. */
+  /** The budget: how many hosts may be down at once. */
   readonly k: number
   readonly happenings: readonly Happening[]
   readonly sightings: readonly Sighting[]
@@ -11,18 +11,18 @@ export interface Trace {
 
 export type Happening = { readonly node: string; readonly at: number } & (
   | { readonly what: 'permit-taken' | 'permit-returned'; readonly token: number }
-  /** Out of service from here on; in service again. */
+  /** The node goes out of service, or returns to service. */
   | { readonly what: 'disrupt-begin' | 'disrupt-end'; readonly token: number }
-  /** An image was put in place, forward or back. */
+  /** An image was activated, in an update or a rollback. */
   | { readonly what: 'activated'; readonly token: number; readonly generation: number; readonly image: string }
-  /** The program in the slot says of itself that it runs, or that it was told to stop. */
+  /** The program itself logged that it started, or that it was told to stop. */
   | { readonly what: 'running'; readonly image: string }
   | { readonly what: 'stopped' }
-  /** The operator is about to say that this node counts no more. */
+  /** The operator is about to write this node off. */
   | { readonly what: 'written-off' }
 )
 
-/** What a member was told by a majority of voters, somewhere between its question and the answer. */
+/** A quorum read of the ledger, which took effect between `asked` and `answered`. */
 export interface Sighting {
   readonly by: string
   readonly asked: number
@@ -32,7 +32,7 @@ export interface Sighting {
   readonly generation: number
   readonly nextToken: number
   readonly permits: readonly number[]
-  /** All of the value: two of one version are the same. */
+  /** The whole value. Reads of the same version must agree on it. */
   readonly content: string
 }
 
@@ -40,19 +40,19 @@ export interface Interval {
   readonly node: string
   readonly token: number
   readonly begin: number
-  /** Infinite while it lasts. */
+  /** Infinity while the interval is open. */
   readonly end: number
 }
 
 /** A re-read of the permit is good for this long (`PERMIT_READ_VALID_MS` of rollout/replacement). */
 const PERMIT_READ_VALID_MS = 5_000
 
-/** What is wrong with a trace, in sentences that begin with the name of what is violated. */
+/** Returns the violations in a trace. Each starts with the name of the invariant. */
 export function examine(trace: Trace): string[] {
   return [...budget(trace), ...tokens(trace), ...outages(trace), ...history(trace), ...acknowledged(trace)]
 }
 
-/** Times out of service as the daemons had it, from the first drain under a token until it was about to go back. */
+/** Disruptions as the daemons logged them, from the first drain under a token until just before its release. */
 export function disruptionsOf({ happenings }: Trace): Interval[] {
   const found = new Map<string, Interval>()
   for (const happening of inOrder(happenings)) {
@@ -71,7 +71,7 @@ export function disruptionsOf({ happenings }: Trace): Interval[] {
   return [...found.values()]
 }
 
-/** Times in which no program ran, as the programs had it; before the first start there was nothing to be missed. */
+/** Outages as the programs logged them. The time before the first start does not count. */
 export function outagesOf({ happenings }: Trace): Omit<Interval, 'token'>[] {
   const open = new Map<string, number>()
   const found: Omit<Interval, 'token'>[] = []
@@ -88,7 +88,7 @@ export function outagesOf({ happenings }: Trace): Omit<Interval, 'token'>[] {
   return found
 }
 
-/** The most intervals that there were at any one moment, and when that was first so. */
+/** The peak number of nodes with overlapping intervals, and when it was first reached. */
 export function mostAtOnce(list: readonly Pick<Interval, 'node' | 'begin' | 'end'>[]): { count: number; at: number } {
   let most = { count: 0, at: 0 }
   for (const begin of list.map(interval => interval.begin).sort((a, b) => a - b)) {
@@ -98,7 +98,7 @@ export function mostAtOnce(list: readonly Pick<Interval, 'node' | 'begin' | 'end
   return most
 }
 
-/** I1: no more than K at once, by what the daemons say and by what the programs say. */
+/** I1: at most K hosts are down at once, according to both the daemons and the programs. */
 function* budget(trace: Trace): Generator<string> {
   const disrupted = mostAtOnce(disruptionsOf(trace))
   if (disrupted.count > trace.k)
@@ -107,7 +107,7 @@ function* budget(trace: Trace): Generator<string> {
   if (down.count > trace.k) yield `I1: ${down.count} programs are down at ${down.at}, and K is ${trace.k}`
 }
 
-/** I2: each token is one node's, is used once, and a node's tokens grow; nobody goes down under a token that it was not given. */
+/** I2: a token belongs to one node and is used once, a node's tokens increase, and every drain has a granted token. */
 function* tokens(trace: Trace): Generator<string> {
   const owners = new Map<number, string>()
   const taken = new Map<string, { token: number; at: number }>()
@@ -135,7 +135,7 @@ function* tokens(trace: Trace): Generator<string> {
   }
 }
 
-/** Whatever stops a program is a disruption under a permit, of the newest generation that a quorum was seen to hold. */
+/** Every outage is covered by a permit of the newest generation that a quorum read has shown. */
 function* outages(trace: Trace): Generator<string> {
   const disruptions = disruptionsOf(trace)
   for (const { node, begin, end } of outagesOf(trace)) {
@@ -152,7 +152,7 @@ function* outages(trace: Trace): Generator<string> {
   }
 }
 
-/** One history: of one version there is one value, and no answer is older than one that was there before its question. */
+/** Linearizability: each version has one value, and no read is older than one that completed before it began. */
 function* history({ sightings }: Trace): Generator<string> {
   const contents = new Map<string, Sighting>()
   for (const sighting of sightings) {
@@ -176,7 +176,7 @@ function* history({ sightings }: Trace): Generator<string> {
   }
 }
 
-/** What a member was told to be committed every later reader finds. */
+/** Every acknowledged write is visible to all later reads. */
 function* acknowledged(trace: Trace): Generator<string> {
   const disruptions = disruptionsOf(trace)
   for (const happening of trace.happenings) {

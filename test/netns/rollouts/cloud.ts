@@ -7,7 +7,7 @@ import { on } from '../support.ts'
 
 export const GROUP = 'web'
 
-/** What every host is made from: a server that answers as its image has it, and says when it begins to. */
+/** The server that every host runs. Its image sets the response, and it logs when it starts serving. */
 const SERVER = `
 import { createServer } from 'node:http'
 import { appendFileSync, readFileSync } from 'node:fs'
@@ -17,27 +17,27 @@ createServer((_, response) => response.writeHead(status).end()).listen(8080, '12
 })
 `
 
-/** Asks the cloud, and waits until it has done it. The same may be asked again and again. */
+/** Sends an idempotent request to the cloud and waits for it to complete. */
 const ask = (dir: string, what: string): string => `
 ask=${dir}/ask/${what}-$FLEET_HOST
 [ -e $ask.done ] && exit 0
 printf '%s\\n%s\\n%s\\n' "$FLEET_DIRECTORY" "$FLEET_IMAGE" "$FLEET_REPLACES" > $ask.tmp && mv $ask.tmp $ask.ask
 while [ ! -e $ask.done ]; do sleep 0.2; done`
 
-/** A cloud whose hosts are network namespaces: it makes them and ends them when fleetd's commands ask for it. */
+/** A fake cloud that launches and terminates network namespaces at fleetd's request. */
 export interface Cloud {
-  /** Those that there are, by name, with the daemon on each. */
+  /** The running hosts and their daemons, by name. */
   readonly hosts: ReadonlyMap<string, { readonly host: Host; daemon: Daemon | undefined }>
-  /** Names of all that there ever were, in the order in which they were made. */
+  /** The names of all hosts ever launched, in launch order. */
   readonly made: readonly string[]
-  /** Boots a host from what an image holds. */
+  /** Boots a host from an image's files. */
   boot(name: string, content: string, settings: { image?: string; replaces?: string }): Promise<Daemon>
-  /** When hosts began to serve and when they stopped to, in the order of time. */
+  /** When hosts started and stopped serving, oldest first. */
   trace(): { readonly what: 'up' | 'down'; readonly at: number; readonly host: string }[]
   close(): Promise<void>
 }
 
-/** The files of an image, of which hosts that are made answer with `status`. */
+/** The files of an image whose hosts respond with `status`. */
 export function content(box: Sandbox, version: string, status = 200): string {
   const dir = join(box.dir, `image-${version}`)
   mkdirSync(dir)
@@ -103,7 +103,7 @@ export function cloudOn(world: World, lan: Lan, box: Sandbox, invite: string): C
     },
   }
 
-  /** As a cloud's interface: one host for each name that is asked for, and none after it is to be ended. */
+  /** Like a cloud API: launches one host per name, and none after that name is terminated. */
   const serve = async (asked: string): Promise<void> => {
     const [, what, name] = /^(launch|terminate)-(.+)\.ask$/.exec(asked)!
     const [from = '', , replaces] = readFileSync(join(dir, 'ask', asked), 'utf8').split('\n')
@@ -116,12 +116,12 @@ export function cloudOn(world: World, lan: Lan, box: Sandbox, invite: string): C
     if (what === 'terminate') {
       const gone = hosts.get(name!)
       hosts.delete(name!)
-      // Everything that runs on it, at once, as when a machine is taken away.
+      // Kill all its processes at once, as terminating a machine does.
       for (const pid of gone?.host.pids() ?? []) {
         try {
           process.kill(pid, 'SIGKILL')
         } catch {
-          // It has ended meanwhile.
+          // The process has already exited.
         }
       }
     }

@@ -9,13 +9,13 @@ import { addressOf, allSeeAlive, hostsOn, on } from '../support.ts'
 import { disruptionsOf, examine, mostAtOnce, outagesOf } from './checker.ts'
 import { createRecorder, type Recorder } from './recorder.ts'
 
-/** How many may be down at once in every rollout here. */
+/** The disruption budget of every rollout in these tests. */
 export const K = 2
 const GROUP = 'web'
-/** What a rollout may take, in seconds: the bound ends a broken run. */
+/** The rollout timeout, in seconds. Only a broken run reaches it. */
 const PATIENCE = 150
 
-/** The host's program: it says when it runs and when it was told to stop, in milliseconds of the wall clock. */
+/** The app. It logs the wall-clock time, in milliseconds, when it starts and when it is told to stop. */
 const PROGRAM = `
 t() { date +%s%3N; }
 trap 'echo "stopped $(t)" >> "$TRACE"; exit 0' TERM
@@ -23,42 +23,42 @@ echo "running $(t) $FLEET_IMAGE" >> "$TRACE"
 while :; do sleep 3600 & wait $!; done
 `
 
-/** Real daemons, each on a host of its own, that replace what they run while the network and the hosts fail. */
+/** Real daemons on separate hosts, for rollouts under network and host faults. */
 export interface RolloutFleet {
   readonly hosts: readonly Host[]
   /** The daemon that runs on each host now. */
   readonly daemons: Daemon[]
   readonly recorder: Recorder
   readonly box: Sandbox
-  /** Makes the next image, at this daemon, and gives its name, which no rollout had before. */
+  /** Builds a new image on this daemon, and returns its unique name. */
   image(at: number): Promise<string>
-  /** `rollout start` of a new image, given to this daemon; resolves once it is under way. */
+  /** Starts a rollout of a new image on this daemon, and resolves once it is under way. */
   begin(at: number): Promise<string>
   /** With a budget of K, unless flags say otherwise. */
   start(at: number, image: string, ...flags: string[]): Promise<CtlResult>
   status(at: number): Promise<RolloutStatusView>
   ledger(at: number): Promise<LedgerView>
   verb(at: number, ...args: string[]): Promise<void>
-  /** Waits until the ledger, as this daemon reads it, is so. */
+  /** Waits until the ledger, read through this daemon, meets the condition. */
   until(at: number, what: string, holds: (status: RolloutStatusView) => boolean): Promise<RolloutStatusView>
   done(at: number): Promise<RolloutStatusView>
   ids(at: number): Promise<Map<string, NodeId>>
   /** Indexes of the hosts whose daemons vote. */
   voters(at: number): Promise<number[]>
-  /** The first of these hosts that has drained under a permit since now, and its token. */
+  /** Waits for the next of these hosts to drain under a permit, and returns it with its token. */
   nextHolder(among: readonly number[]): Promise<{ index: number; token: number }>
-  /** From now on, no drain hook ends. */
+  /** Makes all further drain hooks block. */
   stallDrains(): void
-  /** Nothing passes between these sides, either way. */
+  /** Partitions these sides in both directions. */
   cut(...sides: readonly (readonly number[])[]): void
   heal(): void
-  /** Kills everything that runs on a host: it lost its power. */
+  /** Simulates a power cut by killing every process on the host. */
   powerOff(index: number): Promise<void>
-  /** A daemon on that host again, with what its disk has. */
+  /** Restarts the host's daemon on its existing data directory. */
   powerOn(index: number): Promise<void>
-  /** An operator's word that this host counts no more; `node`: under which identity, where its name has another by now. */
+  /** Writes the host off. `node` selects the identity if the name has since been reused. */
   writeOff(at: number, index: number, node?: NodeId): Promise<void>
-  /** Nothing that any member did breaks what is promised; and at least so many were replaced, K of them together at times, or `least`. */
+  /** Checks all invariants, the minimum number of replacements, and that concurrency reached `least` (default K). */
   judge(replacements: number, least?: number): void
   close(): Promise<void>
 }
@@ -235,9 +235,9 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')
   } catch {
-    // It has ended meanwhile.
+    // The process has already exited.
   }
 }
 
-/** Removes all that a host had on its disk. */
+/** Erases a host's data. */
 export const wipe = (daemon: Daemon): void => rmSync(daemon.dir, { recursive: true, force: true })

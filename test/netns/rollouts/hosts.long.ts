@@ -6,9 +6,9 @@ import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
-// Rollouts while hosts fail. After each, what every process did is judged. Two hosts and a disk are lost on the way.
+// The trace is checked after each test. The tests share one fleet, which loses two hosts and a disk.
 
-describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at once', () => {
+describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts, budget of two)', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]
   let fleet: RolloutFleet
   let replaced = 0
@@ -22,7 +22,7 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     replaced += replacements
     fleet.judge(replaced, least)
   }
-  /** Hosts whose loss costs no vote. */
+  /** The hosts that are not voters. */
   const loose = async (): Promise<number[]> => {
     const voters = await fleet.voters(0)
     return here.filter(index => !voters.includes(index))
@@ -31,25 +31,25 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     await fleet.powerOff(index)
     here = here.filter(other => other !== index)
   }
-  /** All have gone but one, which is not there. */
+  /** Waits until every host but the lost one is updated. */
   const allButOne = () =>
     fleet.until(0, 'all but one to have gone', ({ phase, ok, total }) => phase === 'done' || ok >= total - 1)
 
-  test('the host at which the plan was given is lost for good, and the others go on', async () => {
+  test('completes a rollout after the host that started it is permanently lost', async () => {
     const [initiator] = await loose()
     const holder = fleet.nextHolder(here)
     await fleet.begin(initiator!)
     await holder
     await lose(initiator!)
     await allButOne()
-    // Also if the rollout ended without it, or it would count against the budget of the next ones.
+    // Write it off even if the rollout is done, or it would count against the budget of later rollouts.
     await fleet.writeOff(0, initiator!)
     await fleet.done(0)
-    // The lost one is one of the two that may be down.
+    // The lost host uses half of the budget.
     judged(here.length, 1)
   }, 240_000)
 
-  test('a host that is lost in the middle of its own replacement counts until it is written off', async () => {
+  test('a host that dies during its update holds its permit until it is written off', async () => {
     const holding = fleet.nextHolder(await loose())
     await fleet.begin(0)
     const { index, token } = await holding
@@ -64,7 +64,7 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     judged(here.length)
   }, 240_000)
 
-  test('a host that stands still for 30 s after its grant does nothing of what is over meanwhile', async () => {
+  test('a permit holder frozen for 30 s drops the aborted rollout and catches up with the next', async () => {
     const holding = fleet.nextHolder(here.filter(index => index !== 0))
     await fleet.begin(0)
     const { index, token } = await holding
@@ -89,7 +89,7 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     judged(here.length)
   }, 240_000)
 
-  test('all voters are killed at once in mid-rollout, and it goes on where it was once they are back', async () => {
+  test('resumes a rollout after all voters are killed and restarted', async () => {
     const holder = fleet.nextHolder(here)
     await fleet.begin(0)
     await holder
@@ -103,7 +103,7 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     judged(here.length)
   }, 240_000)
 
-  test('a voter whose disk is empty comes back as somebody else, and never votes under its old name', async () => {
+  test('a wiped voter rejoins with a new node ID, and its old ID is removed from the voters', async () => {
     const victim = (await fleet.voters(0)).find(index => index !== 0)!
     const name = fleet.hosts[victim]!.name
     const before = (await fleet.ids(0)).get(name)!
@@ -125,7 +125,7 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
       const { targets } = await fleet.ledger(0)
       return fleet.recorder.running(name) === targets.app
     })
-    // It is gone for good, and another takes its place: it too, but as who it is now.
+    // Another node replaces the old identity as a voter. It may be the same host under its new ID.
     await eventually('another to vote in its place', async () => {
       const voters = (await fleet.ledger(0)).voters.map(({ node }) => node)
       return voters.length === 5 && !voters.includes(before as NodeId)

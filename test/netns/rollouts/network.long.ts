@@ -7,9 +7,9 @@ import { NAMESPACES } from '../../support/netns.ts'
 import { addressOf, allSeeAlive, passed } from '../support.ts'
 import { K, type RolloutFleet, rolloutFleet } from './fleet.ts'
 
-// Rollouts while the network fails. After each, what every process did is judged, both sides summed.
+// After each test, the combined trace of both sides of the partition is checked.
 
-describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at once', () => {
+describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven hosts, budget of two)', () => {
   const ALL = [0, 1, 2, 3, 4, 5, 6]
   let fleet: RolloutFleet
   let replaced = 0
@@ -19,7 +19,7 @@ describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at 
   }, 180_000)
   afterAll(() => fleet?.close())
 
-  /** A rollout is under way, and the first has drained. */
+  /** Starts a rollout and waits for the first host to drain. */
   const inTheMiddle = async (): Promise<void> => {
     const holder = fleet.nextHolder(ALL)
     await fleet.begin(0)
@@ -33,14 +33,14 @@ describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at 
     await allSeeAlive(fleet.daemons)
   }
 
-  test('cut into four and three in mid-rollout, they finish once they are together again', async () => {
+  test('completes a rollout after a 4/3 partition heals', async () => {
     await inTheMiddle()
     fleet.cut([0, 1, 2, 3], [4, 5, 6])
     await passed(15)
     await judged()
   }, 240_000)
 
-  test('cut into four and three again and again, they finish', async () => {
+  test('completes a rollout despite a flapping 4/3 partition', async () => {
     await inTheMiddle()
     for (let round = 0; round < 6; round++) {
       fleet.cut([0, 1, 2, 3], [4, 5, 6])
@@ -51,7 +51,7 @@ describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at 
     await judged()
   }, 240_000)
 
-  test('with hosts that hear nothing of the others, though they are heard, they finish', async () => {
+  test('completes a rollout despite asymmetric partitions', async () => {
     await inTheMiddle()
     for (const index of [4, 5, 6]) fleet.hosts[index]!.deafTo(...[0, 1, 2, 3].map(addressOf))
     await passed(8)
@@ -62,7 +62,7 @@ describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at 
     await judged()
   }, 240_000)
 
-  test('of two plans that two operators submit at two hosts within 50 ms, one begins and the other is told so', async () => {
+  test('accepts one of two plans submitted concurrently and rejects the other with 409', async () => {
     const images = [await fleet.image(0), await fleet.image(0)]
     const bodies: string[] = []
     for (const [index, image] of images.entries()) {

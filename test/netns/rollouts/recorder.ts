@@ -5,23 +5,23 @@ import { auditEntries } from '../../support/audit.ts'
 import type { Daemon } from '../../support/daemons.ts'
 import type { Happening, Sighting, Trace } from './checker.ts'
 
-/** How often somebody is asked what the ledger says. Milliseconds. */
+/** The interval between ledger reads, in milliseconds. */
 const LOOK_EVERY = 150
-/** A daemon that is stopped or has no quorum is not waited for. Milliseconds. */
+/** The read timeout, in milliseconds. A daemon may be stopped or have no quorum. */
 const PATIENCE = 4_000
 const EVENTS = ['permit-taken', 'permit-returned', 'disrupt-begin', 'disrupt-end'] as const
 
-/** Gathers what the processes of a fleet write down of themselves, and what its ledger is seen to say meanwhile. */
+/** Builds a trace from the logs of a fleet's processes and from periodic ledger reads. */
 export interface Recorder {
-  /** Every daemon process that there ever was on a host. */
+  /** Adds a daemon process to the trace. Call it again after each restart. */
   follow(daemon: Daemon): void
-  /** What the test itself does to a member. */
+  /** Records an action of the test on a member. */
   note(happening: Happening): void
-  /** Before a data directory is removed: what its audit log says is kept. */
+  /** Saves the audit log of a data directory that is about to be removed. */
   rescue(daemon: Daemon): void
-  /** The image that the program of a member said last that it runs. */
+  /** The image that a member's program last reported running. */
   running(name: string): string | undefined
-  /** What went before is none of the trace. */
+  /** Excludes all earlier events from the trace. */
   begin(): void
   trace(k: number): Trace
   stop(): void
@@ -58,7 +58,7 @@ export function createRecorder(group: string, programs: (name: string) => string
       since = Date.now()
     },
     trace(k) {
-      // A host's later daemons go on in the same audit log and beside the same program.
+      // A restarted daemon shares the audit log and the program of its predecessor.
       const hosts = [...new Map(daemons.map(daemon => [daemon.name, daemon])).values()]
       const happenings = [
         ...noted,
@@ -92,7 +92,7 @@ function look({ name, socket }: Daemon, group: string): Promise<Sighting> {
         const value = JSON.parse(body) as LedgerView
         const { epoch, version, generation, nextToken } = value
         const permits = value.permits.map(({ token }) => token)
-        // A node is named as the member that was asked knows it.
+        // Node names come from the member that was queried.
         const content = JSON.stringify(value, (key, field) => (key === 'name' ? undefined : field))
         done({ by: name, asked, answered, epoch, version, generation, nextToken, permits, content })
       })
@@ -101,7 +101,7 @@ function look({ name, socket }: Daemon, group: string): Promise<Sighting> {
   })
 }
 
-/** What a daemon logged at the moment of doing it. */
+/** The events in a daemon's log. */
 function readLog(daemon: Daemon): Happening[] {
   const found: Happening[] = []
   for (const line of daemon.log().split('\n')) {

@@ -9,7 +9,7 @@ import { eventually } from '../../support/wait.ts'
 import { on } from '../support.ts'
 import { type Cloud, cloudOn, content, GROUP } from './cloud.ts'
 
-// Hosts that replace themselves by new ones, with real daemons on hosts that are made and ended as they ask for it.
+// Surge rollouts with real daemons, on hosts that a fake cloud launches and terminates.
 
 const skip = lacks(...NAMESPACES)
 const HOSTS = ['web-1', 'web-2', 'web-3']
@@ -41,7 +41,7 @@ const here = async (): Promise<MembersResult['members']> => {
   const { members } = await office.json<MembersResult>('members')
   return members.filter(member => member.group === GROUP && member.status !== 'left')
 }
-/** Waits until the hosts that there are, as the fleet and the cloud see it, all run this version. */
+/** Waits until the fleet and the cloud agree that all hosts run this version. */
 const allRun = (version: string): Promise<unknown> => {
   let seen: unknown
   return eventually(
@@ -55,7 +55,7 @@ const allRun = (version: string): Promise<unknown> => {
     { seconds: 600, everyMs: 500, seen: () => seen },
   )
 }
-/** The fewest hosts that served at once, from when all of the first did. */
+/** The minimum number of hosts serving at once, after all initial hosts were up. */
 function fewest(): number {
   const serving = new Set<string>()
   let least = Number.POSITIVE_INFINITY
@@ -92,7 +92,7 @@ afterAll(async () => {
 }, 60_000)
 
 test.skipIf(skip)(
-  'three hosts are replaced by three others, and never do fewer than three serve',
+  'replaces three hosts while at least three keep serving',
   async () => {
     await build('v2')
     expect(await start('v2')).toMatchObject({ code: 0 })
@@ -107,7 +107,7 @@ test.skipIf(skip)(
 )
 
 test.skipIf(skip)(
-  'a broken image leaves the hosts untouched, and its own host is ended',
+  'terminates the new host of a broken image and leaves the old hosts untouched',
   async () => {
     const before = [...cloud.hosts.keys()].sort()
     await build('v3', 500)
@@ -121,7 +121,7 @@ test.skipIf(skip)(
 )
 
 test.skipIf(skip)(
-  'three at once, one of whose daemons is killed while its new host starts: it goes on with that one, and none is left over',
+  'a daemon killed during a launch resumes with the same new host and leaks none',
   async () => {
     await build('v4')
     const count = cloud.made.length
@@ -142,7 +142,7 @@ test.skipIf(skip)(
 )
 
 test.skipIf(skip)(
-  'a replica moves to another host before its own hands over',
+  'moves a replica to another host before its current host is replaced',
   async () => {
     expectExit(await office.ctl(...deployOf(box, 'worker', 'v1', { placement: { replicas: 1, failover: '1h' } })), 0)
     const daemons = (): Daemon[] => [...cloud.hosts.values()].map(({ daemon }) => daemon!)

@@ -8,7 +8,7 @@ import { lanFleet, POLL, runPrinted, served } from './lan-fleet.ts'
 const SLOW = { rollout: { minHealthy: '5s' } }
 
 describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeout: 600_000 }, () => {
-  test('five that are killed and replaced once a minute end on the last of three releases', async () => {
+  test('five hosts converge on the last of three releases while hosts are replaced every minute', async () => {
     const { live, add, release, reclaimAfter, terminate, firstOn, allServe, ledger } = await lanFleet(5)
     const random = seededRandom(1)
     await reclaimAfter('10s')
@@ -28,7 +28,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     await expect.poll(() => live[0].ctl('doctor'), POLL).toMatchObject({ code: 0 })
   })
 
-  test('a release that kills its hosts is rolled back after two of them, and is not denied', async () => {
+  test('rolls back a release after it kills two hosts, without denylisting it', async () => {
     const { live, release, reclaimAfter, terminate, firstOn, allServe, status, ledger } = await lanFleet(5)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
@@ -40,7 +40,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     expect(await ledger()).toMatchObject({ denied: [], permits: [], nextToken: 8 })
   })
 
-  test('a reclaimed host that was only cut off rejoins and catches up', async () => {
+  test('a partitioned host whose permit was reclaimed rejoins and catches up', async () => {
     const { live, release, reclaimAfter, firstOn, allServe, ledger } = await lanFleet(3)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })

@@ -76,45 +76,49 @@ function comeAndGo({ cable }: Host, seed: number): void {
 const linkBytes = ({ host }: Machine): number[] =>
   ['rx', 'tx'].map(way => Number(host.run('cat', `/sys/class/net/eth0/statistics/${way}_bytes`)))
 
-describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl', 'tc'))('twelve devices', { timeout: 1_500_000 }, () => {
-  test.each([
-    ['each updating by itself', { coordination: 'local' }],
-    ['sharing a budget', {}],
-  ])('that are online a fifth of the time end on the last of three releases, %s', async (mode, rollout) => {
-    const { box, shore, devices, stored, release } = await ships(rollout)
-    const before = devices.map(linkBytes)
-    const began = performance.now()
-    for (const [seed, { host }] of devices.entries()) comeAndGo(host, seed)
+describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl', 'tc'))(
+  'twelve intermittently connected devices',
+  { timeout: 1_500_000 },
+  () => {
+    test.each([
+      ['each updating by itself', { coordination: 'local' }],
+      ['sharing a budget', {}],
+    ])('devices that are online a fifth of the time converge on the latest release, %s', async (mode, rollout) => {
+      const { box, shore, devices, stored, release } = await ships(rollout)
+      const before = devices.map(linkBytes)
+      const began = performance.now()
+      for (const [seed, { host }] of devices.entries()) comeAndGo(host, seed)
 
-    let last: string[] = []
-    for (const version of ['v1', 'v2', 'v3']) {
-      last = release(version)
-      const result = await shore.ctl(...last)
-      console.log(result.stdout + result.stderr)
-      expectExit(result, 0)
-    }
-    await expect.poll(() => devices.map(served), POLL).toEqual(devices.map(() => 'v3'))
-    const used = devices.map((device, at) => linkBytes(device).map((bytes, way) => bytes - before[at][way]))
-    const kB = (way: number): string => {
-      const all = used.map(bytes => Math.round(bytes[way] / 1_000))
-      return `${Math.round(all.reduce((a, b) => a + b) / DEVICES)} kB (${Math.min(...all)} to ${Math.max(...all)})`
-    }
-    const seconds = Math.round((performance.now() - began) / 1_000)
-    console.log(
-      `${mode}: in ${seconds} s a device received ${kB(0)} and sent ${kB(1)}; a change is ${CHANGE_BYTES / 1_000} kB`,
-    )
+      let last: string[] = []
+      for (const version of ['v1', 'v2', 'v3']) {
+        last = release(version)
+        const result = await shore.ctl(...last)
+        console.log(result.stdout + result.stderr)
+        expectExit(result, 0)
+      }
+      await expect.poll(() => devices.map(served), POLL).toEqual(devices.map(() => 'v3'))
+      const used = devices.map((device, at) => linkBytes(device).map((bytes, way) => bytes - before[at][way]))
+      const kB = (way: number): string => {
+        const all = used.map(bytes => Math.round(bytes[way] / 1_000))
+        return `${Math.round(all.reduce((a, b) => a + b) / DEVICES)} kB (${Math.min(...all)} to ${Math.max(...all)})`
+      }
+      const seconds = Math.round((performance.now() - began) / 1_000)
+      console.log(
+        `${mode}: in ${seconds} s a device received ${kB(0)} and sent ${kB(1)}; a change is ${CHANGE_BYTES / 1_000} kB`,
+      )
 
-    const [{ hosts }] = (await shore.json<{ apps: AppView[] }>('status', 'nav')).apps
-    const behind = hosts.find(({ name }) => name === stored.name)
-    expect(behind).toMatchObject({ version: 'nav:v0', behind: 3 })
-    expect(Math.abs(Date.now() - behind.lastSeen - seconds * 1_000)).toBeLessThan(90_000)
-    expect((await shore.ctl('status', 'nav')).stdout).toMatch(
-      /n13: .* last seen \d.* ago with nav:v0, 3 releases behind/,
-    )
+      const [{ hosts }] = (await shore.json<{ apps: AppView[] }>('status', 'nav')).apps
+      const behind = hosts.find(({ name }) => name === stored.name)
+      expect(behind).toMatchObject({ version: 'nav:v0', behind: 3 })
+      expect(Math.abs(Date.now() - behind.lastSeen - seconds * 1_000)).toBeLessThan(90_000)
+      expect((await shore.ctl('status', 'nav')).stdout).toMatch(
+        /n13: .* last seen \d.* ago with nav:v0, 3 releases behind/,
+      )
 
-    const bundle = join(box.dir, 'nav.bundle')
-    expectExit(await shore.ctl(...last, '--export', bundle), 0)
-    expectExit(await stored.ctl('image', 'import', bundle), 0)
-    await expect.poll(() => served(stored), POLL).toBe('v3')
-  })
-})
+      const bundle = join(box.dir, 'nav.bundle')
+      expectExit(await shore.ctl(...last, '--export', bundle), 0)
+      expectExit(await stored.ctl('image', 'import', bundle), 0)
+      await expect.poll(() => served(stored), POLL).toBe('v3')
+    })
+  },
+)

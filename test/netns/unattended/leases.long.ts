@@ -41,7 +41,7 @@ const untilHealthy = (daemon: Daemon): Promise<boolean> =>
     WAIT,
   )
 
-describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDRESS', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases', { timeout: 300_000 }, () => {
   let world: World
   let box: Sandbox
   let lan: Lan
@@ -58,7 +58,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDR
   const release = async (daemon: Daemon, name: string, run: object, source = '.'): Promise<void> =>
     expectExit(await deploy(daemon, join(box.dir, name), { name, run, source }), 0)
 
-  test('moves to a lease that arrives after the boot, and to one that changed while fleetd was down', async () => {
+  test('rebinds a program to a lease that arrives late or changed while fleetd was down', async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     setLease(host, null)
     const daemon = await box.start({ ...on(host), init: true })
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDR
     await untilHealthy(restarted)
   })
 
-  test('keeps its address while the link flaps, and moves to a new lease without a quorum', async () => {
+  test('keeps the address while the link flaps, and rebinds to a new lease without a quorum', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]
@@ -101,7 +101,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDR
     expect(await pageAt(client, NEW_LEASE)).toEqual([addressOf(0), addressOf(0), NEW_LEASE])
   })
 
-  test('is not restarted without a permit while it serves on an address that the host still has', async () => {
+  test('does not restart a program without a permit while its old address is still valid', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]
@@ -123,7 +123,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('a program that uses FLEET_ADDR
     expect(await pageAt(host, '10.78.0.1')).toHaveLength(3)
   })
 
-  test.skipIf(lacks(...PODMAN_NEEDS, 'nsenter'))('publishes the ports of its container on a new lease', async () => {
+  test.skipIf(lacks(...PODMAN_NEEDS, 'nsenter'))("republishes a container's ports on the new address", async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     const closePodman = await privatePodman()
     // `ip netns exec` would hide the cgroups from podman.

@@ -18,11 +18,11 @@ async function nextPackage(box) {
   return directory
 }
 
-describe.skipIf(lacks(...NAMESPACES))('a host that loses its network', { timeout: 400_000 }, () => {
+describe.skipIf(lacks(...NAMESPACES))('network loss during a fleetd upgrade', { timeout: 400_000 }, () => {
   test.each([
     ['before the new fleetd starts', 'exiting so that the launcher starts fleetd'],
     ['while the new fleetd is verified', 'healthy; must stay healthy'],
-  ])('in its first upgrade, %s, goes back and tries again', async (_, moment) => {
+  ])('a host reverts and retries its first upgrade if it loses the network %s', async (_, moment) => {
     const { box, live, ledger } = await lanFleet(3, [], { hasLauncher: true })
     const directory = await nextPackage(box)
     void live[0].ctl('upgrade', directory, '--min-healthy', '5s', '--deadline', '20s')
@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES))('a host that loses its network', { timeout
     expect(members.map(({ version }) => version)).toEqual([NEXT, NEXT, NEXT])
   })
 
-  test('whenever it runs the new fleetd ends the upgrade with exit code 3, and denies nothing', async () => {
+  test('exits with 3 and denylists nothing if the new fleetd always loses the network', async () => {
     const { box, live, ledger } = await lanFleet(3, [], { hasLauncher: true })
     const args = ['upgrade', await nextPackage(box), '--min-healthy', '5s', '--deadline', '12s']
     const first = live[0].ctl(...args)

@@ -12,11 +12,11 @@ const isVerifyingV2 = machine => machine.log().split('fetching shop:v2').slice(1
 const firstToVerifyV2 = live =>
   eventually('a host to verify v2', () => live.find(isVerifyingV2), { seconds: 60, everyMs: 20 })
 
-describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its network', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a rollout', { timeout: 300_000 }, () => {
   test.each([
     ['pass', 'true', 'its checks pass, but its peers did not confirm that within 20 s'],
     ['need the network', NEEDS_NETWORK, 'it was cut off from its peers'],
-  ])('during its turn goes back and tries again, if its checks %s', async (_, check, reason) => {
+  ])('a host disconnected during its update reverts and retries if its checks %s', async (_, check, reason) => {
     const { live, release, firstOn, allServe, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     await live[0].ctl(...release('v2', { check, rollout: { ...rollout, progressDeadline: '10s' } }), '--detach')
@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     expect(victim.log()).toContain(reason)
   })
 
-  test('because it is frozen past the deadline does not fail the release', async () => {
+  test('a host frozen past its health deadline does not fail the release', async () => {
     const { box, live, release, allServe, ledger } = await lanFleet(3)
     const thawed = gate(box, 'thawed')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     await allServe('v2')
   })
 
-  test('just before its deadline does not fail the release', async () => {
+  test('a host disconnected just before its health deadline does not fail the release', async () => {
     const { live, release, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     const deploy = release('v2', { check: 'false', rollout: { minHealthy: '100ms', deadline: '1500ms', maxFailed: 1 } })
@@ -57,14 +57,14 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     victim.host.drop('iifname eth0')
     live.push(...live.splice(live.indexOf(victim), 1))
     await expect.poll(() => victim.log(), POLL).toContain('not healthy within 1.5 s')
-    // The next attempt would be judged.
+    // A failure of the next attempt would count against the release.
     expect(await live[0].ctl('rollout', 'pause')).toMatchObject({ code: 0 })
     victim.host.hearAll()
     await expect.poll(ledger, POLL).toMatchObject({ permits: [] })
     expect(await ledger()).toMatchObject({ phase: 'paused', denied: [] })
   })
 
-  test('after its turn does not fail the release', async () => {
+  test('a host disconnected after its update does not fail the release', async () => {
     const { live, release, firstOn, allServe, ledger, status } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     await live[0].ctl(...release('v2', { check: NEEDS_NETWORK, rollout: { minHealthy: '20s' } }), '--detach')
@@ -77,7 +77,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('a host that loses its 
     await allServe('v2')
   })
 
-  test('whenever it runs the new release ends the rollout, and does not deny the release', async () => {
+  test('ends the rollout without denylisting a release that always disconnects its host', async () => {
     const { live, release, allServe, ledger } = await lanFleet(3)
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
     await live[0].ctl(...release('v2', { rollout: { minHealthy: '4s', deadline: '10s' } }), '--detach')

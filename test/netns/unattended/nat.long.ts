@@ -51,7 +51,7 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
     300_000,
   )
 
-  test('a deploy survives the loss of the relay in use, and crosses each uplink at most 1.5 times', async () => {
+  test('a deploy survives a relay failure and sends at most 1.5 image copies over each uplink', async () => {
     const { publicHosts, sites, daemons } = await startFleet(2, 2)
     // Slow enough for the relay to be killed in mid-transfer.
     for (const { router } of sites) router.rateBothWays('wan', '20mbit')

@@ -26,7 +26,7 @@ async function leave(daemon: Daemon): Promise<void> {
   await daemon.exited()
 }
 
-describe.skipIf(lacks(...NAMESPACES))('after the founder has left', () => {
+describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has left', () => {
   beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
   test('a new group deploys, and the founder joins its ledger when it returns', async () => {
@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NAMESPACES))('after the founder has left', () => {
     await votersBecome(db[0]!, db, 'db')
   }, 400_000)
 
-  test('a new group deploys after the founder and its heir were revoked and every host was replaced', async () => {
+  test('a new group deploys after the founder and its successor are revoked and all hosts replaced', async () => {
     const hosts = hostsOn(world, world.lan(), 5)
     const [founder, heir] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
     await allSeeAlive([founder, heir])

@@ -4,7 +4,7 @@ import { NAMESPACES } from '../../support/netns.ts'
 import { lanFleet, POLL } from './lan-fleet.ts'
 
 test.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))(
-  'without a quorum, commands name the voters and say whether the rollout goes on',
+  'without a quorum, commands list the voters and report whether the rollout continues',
   { timeout: 300_000 },
   async () => {
     const { live, release, allServe, ledger } = await lanFleet(3)

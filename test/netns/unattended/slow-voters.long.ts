@@ -29,7 +29,7 @@ async function throttle(daemon: Daemon, seconds: number): Promise<void> {
 }
 
 describe.skipIf(lacks(...NAMESPACES))('eight overloaded daemons', () => {
-  test('never propose fewer voters while they replace one', async () => {
+  test('never proposes a smaller voter set while replacing a voter', async () => {
     const daemons = await fleetOn(box, hostsOn(world, world.lan(), 8), { group: 'web' })
     await votersBecome(daemons[0]!, 5)
     const votersAt = async (daemon: Daemon): Promise<Daemon[]> =>
