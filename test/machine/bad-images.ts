@@ -19,28 +19,31 @@ export function testBadImages(images: readonly BadImage[]): void {
   })
   afterAll(() => machine?.lab.close())
 
-  test.for(images)('$fault is booted once, and the machine returns by itself', async ({ fault, reason, journal }) => {
-    const { lab, vm, start, publish, ends, runs, identity } = machine
-    const [before, boots] = [await identity(), vm.boots()]
-    const image = await publish(fault.toLowerCase(), FAULTS[fault])
-    await start(image, '--deadline', '60s')
-    const status = await ends('rolled-back')
-    console.log(status.reason)
-    expect(status.reason).toContain(reason)
-    expect(vm.boots()).toEqual([...boots, 'root-b', 'root-a'])
-    await runs(null)
-    expect(await identity()).toEqual(before)
+  test.for(images)(
+    'boots an image with fault $fault once, then falls back to the previous system',
+    async ({ fault, reason, journal }) => {
+      const { lab, vm, start, publish, ends, runs, identity } = machine
+      const [before, boots] = [await identity(), vm.boots()]
+      const image = await publish(fault.toLowerCase(), FAULTS[fault])
+      await start(image, '--deadline', '60s')
+      const status = await ends('rolled-back')
+      console.log(status.reason)
+      expect(status.reason).toContain(reason)
+      expect(vm.boots()).toEqual([...boots, 'root-b', 'root-a'])
+      await runs(null)
+      expect(await identity()).toEqual(before)
 
-    const list = () => lab.ops.json<{ evidence: { digest: string; version: string }[] }>('evidence', 'list')
-    const { digest } = await eventually(
-      'the evidence',
-      async () => (await list()).evidence.find(({ version }) => version === image),
-      { seconds: 120, everyMs: 2_000 },
-    )
-    expect((await lab.ops.ctl('evidence', 'get', digest)).stdout).toContain(journal)
-  })
+      const list = () => lab.ops.json<{ evidence: { digest: string; version: string }[] }>('evidence', 'list')
+      const { digest } = await eventually(
+        'the evidence',
+        async () => (await list()).evidence.find(({ version }) => version === image),
+        { seconds: 120, everyMs: 2_000 },
+      )
+      expect((await lab.ops.ctl('evidence', 'get', digest)).stdout).toContain(journal)
+    },
+  )
 
-  test('a good image works afterwards', async () => {
+  test('rolls out a good image after the failed ones', async () => {
     const { start, publish, ends, runs } = machine
     await start(await publish('good'))
     await ends('done')

@@ -32,7 +32,7 @@ test('a machine runs a deployed app', async () => {
   expect(await lab.askApp(vm)).toMatch(/^\d+$/)
 })
 
-test('a machine keeps its identity, its journal and the data of its app over a reset', async () => {
+test('a machine keeps its identity, journal and app data across a reset', async () => {
   const identity = async () => ({
     node: (await lab.member('m1'))?.id,
     machine: await vm.run('cat /etc/machine-id'),

@@ -65,7 +65,7 @@ test('a program runs within its limits, and cannot raise them', async () => {
   expect((await vm.attempt(raise)).output).toContain('Permission denied')
 })
 
-test('a busy program gets only its share of the processor', async () => {
+test('throttles a busy program to its CPU limit', async () => {
   const usage = `sed -n 's/^usage_usec //p' ${CGROUP}/cpu.stat`
   const used = await vm.run(`touch ${DATA}/spin; sleep 2; ${usage}; sleep 10; ${usage}; rm ${DATA}/spin`, 120)
   const [before = 0, after = 0] = used.split('\n').map(Number)
@@ -73,7 +73,7 @@ test('a busy program gets only its share of the processor', async () => {
   expect((after - before) / 10e6).toBeLessThan(0.35)
 })
 
-test('the limits outlast a restart of the daemon, and status names the kill of the adopted program', async () => {
+test("limits survive a daemon restart, and status reports the adopted program's OOM kill", async () => {
   const before = await pid()
   await restartDaemon()
   expect(await vm.run(`cat ${CGROUP}/cgroup.procs`)).toContain(before)
@@ -82,7 +82,7 @@ test('the limits outlast a restart of the daemon, and status names the kill of t
   await expect.poll(pid, POLL).not.toBe(before)
 })
 
-test('deploy names the kill of a release that needs more memory than it may have', async () => {
+test('deploy reports the OOM kill of a release that exceeds its memory limit', async () => {
   const failed = await release('cd . && perl hog.pl at-once', LIMITS)
   expectExit(failed, 3)
   expect(failed.stdout).toContain('m1: the program ended (out of memory, SIGKILL)')

@@ -29,7 +29,7 @@ async function reset(): Promise<void> {
   await vm.prints(/Command line:.*fleetd ready/s, { after: vm.console().length })
 }
 
-test('a reset during the write boots the old system, which writes again', async () => {
+test('a reset during the image write boots the old system, which repeats the write', async () => {
   const { vm, start, runs } = machine
   await start(image, '--min-healthy', '2m')
   // Polling in the guest would take most of its emulated processor.
@@ -43,13 +43,13 @@ test('a reset during the write boots the old system, which writes again', async 
   await runs(null)
 })
 
-test('a reset after arming boots the new system', async () => {
+test('a reset after the trial boot is armed boots the new system', async () => {
   await resetAt('command reboot')
   expect(machine.vm.boots().slice(2)).toEqual(['root-b'])
   await machine.runs('1')
 })
 
-test('a reset during the trial boots the old system, and fails the rollout', async () => {
+test('a reset during the trial boot falls back to the old system and fails the rollout', async () => {
   const { vm, ends, runs } = machine
   await reset()
   expect((await ends('rolled-back')).reason).toContain('the machine was reset during the trial')
@@ -57,7 +57,7 @@ test('a reset during the trial boots the old system, and fails the rollout', asy
   await runs(null)
 })
 
-test('a reset after the commit never goes back', async () => {
+test('a reset after the commit keeps the new system', async () => {
   const { vm, start, ends, runs } = machine
   // The image was not denied.
   await start(image)

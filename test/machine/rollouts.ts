@@ -27,7 +27,7 @@ export async function machineWithApp() {
     /** An image that names its version in /etc/version. */
     publish: async (version: string, changes: Changes = {}) =>
       lab.publish(version, await installedSystem(), { '/etc/version': version, ...changes }),
-    /** Nobody watches: fleetctl only submits the plan. */
+    /** Submits the plan without watching the rollout. */
     async start(image: string, ...flags: string[]) {
       const plan = ['--group', GROUP, '--layer', 'os', '--image', image, '--progress-deadline', '30m', '--no-copy']
       const before = (await status().catch(() => undefined))?.generation

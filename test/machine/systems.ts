@@ -1,4 +1,4 @@
-// The systems that examples/machine/build makes for the tests, cached by what goes into them.
+// Test systems from examples/machine/build, cached by their inputs.
 import { execFile, execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
@@ -77,7 +77,7 @@ export async function buildSystem({ packages = [], overlays = [] }: SystemOption
 
 /** The Debian package of this checkout. `npm run test:machine` builds it once for all files. */
 export async function fleetdPackage(): Promise<string> {
-  // With a fixed date, a commit that leaves fleetd as it is leaves the package as it is.
+  // A fixed date keeps the package identical across commits that do not change fleetd.
   const env = { ...process.env, SOURCE_DATE_EPOCH: '1700000000' }
   const args = ['run', '--silent', 'package:deb', '--', '--out', join(ROOT, 'tmp/machine')]
   process.env.FLEETD_TEST_DEB ??= (await run('npm', args, { cwd: ROOT, env })).stdout.trim().split('\n').at(-1)!

@@ -24,7 +24,7 @@ const bytesSent = (): number =>
     ...machine.lab.host.run('ss', '-tinH', 'state', 'established', 'sport = :7946').matchAll(/bytes_sent:(\d+)/g),
   ].reduce((sum, [, bytes]) => sum + Number(bytes), 0)
 
-test('the first image takes one reboot', async () => {
+test('installs the first system image with one reboot', async () => {
   const { lab, vm, start, ends } = machine
   await start(await lab.publish('1', await installedSystem()))
   await ends('done')
@@ -55,7 +55,7 @@ test('undo takes one reboot, and keeps the identity and the data', async () => {
   expect(await machine.identity()).toEqual(before)
 })
 
-test('the data partition holds at most 1.3 times one image', async () => {
+test('the data partition uses at most 1.3 times the size of one image', async () => {
   const { image } = await updatedSystem()
   const imageBytes = statSync(join(image, 'root.img')).size + statSync(join(image, 'vmlinuz')).size
   const used = Number(await machine.vm.run('df --block-size=1 --output=used /var | tail -1'))

@@ -70,7 +70,7 @@ afterAll(async () => {
   await lab.close()
 })
 
-test('Packer builds two versions of the host', async () => {
+test('Packer builds two versions of the host image', async () => {
   const base = await buildSystem({ packages: ['openssh-server', 'busybox'], overlays: [join(EXAMPLE, 'base')] })
   for (const version of ['1', '2']) await onHost(join(EXAMPLE, 'build'), base.disk, pool, version)
 
@@ -108,7 +108,7 @@ test("the VMs' key can only launch and terminate, and only with valid names", as
   expect(await vms()).toMatchObject([{ name: 'web' }])
 })
 
-test('a surge rollout replaces the VM, and its qemu ends', async () => {
+test('a surge rollout replaces the VM and terminates the old qemu process', async () => {
   const [old] = await vms()
   const { code, stdout, stderr } = await surge('2', '6m')
   expect(code, stdout + stderr).toBe(0)
@@ -121,7 +121,7 @@ test('a surge rollout replaces the VM, and its qemu ends', async () => {
   expect((await member('web'))?.status).toBe('left')
 })
 
-test('a successor that panics is ended, and the old host keeps serving', async () => {
+test('terminates a replacement VM that panics, and keeps the old host serving', async () => {
   const bad = join(pool, 'disks/3')
   mkdirSync(join(bad, 'image'), { recursive: true })
   writeFileSync(join(bad, 'image/disk-name'), '3\n')
