@@ -1,15 +1,15 @@
 import type { CtlResult } from '../support/daemons.ts'
 import type { Fleet } from './fleet.ts'
 
-/** One thing that happens to a fleet on an ordinary bad day. `weight`: how often it is chosen, next to the others. */
+/** An operation or fault in the soak test. `weight` is its relative frequency. */
 export interface Action {
   readonly name: string
   readonly weight: number
-  /** Gives false when it could not be done now, and rejects when a daemon refuses it. What it does to the fleet has to hold at the end; how fast it was does not count. */
+  /** Returns false if the action is not possible now, and rejects if a daemon refuses it. Speed is not checked. */
   run(fleet: Fleet, serial: number): Promise<boolean>
 }
 
-/** A daemon that runs takes them whatever the network does. */
+/** A running daemon must accept these commands even during a partition. */
 function succeeded({ code, stderr }: CtlResult): true {
   if (code !== 0) throw new Error(`fleetctl exited with ${code}: ${stderr}`)
   return true
@@ -72,7 +72,7 @@ export const ACTIONS: readonly Action[] = [
   },
 ]
 
-/** One of the actions, by weight. */
+/** Picks a random action by weight. */
 export function choose(fleet: Fleet): Action {
   let at = fleet.random.int(ACTIONS.reduce((sum, { weight }) => sum + weight, 0))
   for (const action of ACTIONS) {

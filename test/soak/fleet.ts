@@ -6,12 +6,12 @@ import { eventually } from '../support/wait.ts'
 import { GAUGED, metricsOf } from './gauges.ts'
 import { complaintsIn } from './log.ts'
 
-/** A fleet under fire, and what was done to it. */
+/** The fleet under test, and a record of the actions on it. */
 export interface Fleet {
   readonly random: Random
-  /** From now on the first `count` daemons are ended no more, so that one can see how they grow. */
+  /** Exempts the first `count` daemons from kills and restarts, so that their growth can be measured. */
   spare(count: number): void
-  /** One that may be ended, at random. */
+  /** A random daemon that is not exempt. */
   mortal(): Daemon | undefined
   /** All daemons, in random order. */
   shuffled(): Daemon[]
@@ -19,18 +19,18 @@ export interface Fleet {
   /** When the process of a daemon was started, by performance.now(). */
   readonly started: ReadonlyMap<string, number>
   restart(daemon: Daemon, how: 'SIGTERM' | 'SIGKILL'): Promise<void>
-  /** Cuts a random half of the hosts off from the other half: from now on nothing passes, in either direction, until `heal`. */
+  /** Partitions the hosts into two random halves until `heal`. */
   part(): void
   heal(): void
   parted(): boolean
-  /** What the daemons complained of in their logs so far, those of processes that were ended too. */
+  /** Unexpected errors in the daemons' logs, including those of exited processes. */
   complaints(): string[]
-  /** Names of the events that a daemon has confirmed to have fired. */
+  /** The names of the events that a daemon has acknowledged. */
   readonly fired: Set<string>
   close(): Promise<void>
 }
 
-/** Each daemon gets a host of its own, on one LAN of network namespaces: `cannot` of test/support/netns.ts says where there are none. */
+/** Starts each daemon in its own network namespace, all on one LAN. */
 export async function startFleet(count: number, random: Random): Promise<Fleet> {
   const world = createWorld()
   const box = await sandbox()
@@ -149,10 +149,10 @@ export async function untilAllEvents(fleet: Fleet, seconds: number): Promise<voi
   )
 }
 
-/** Neighbours that a member of a fleet of more than eleven wants (docs/membership.md). */
+/** The target number of neighbours in a fleet of more than eleven members (docs/membership.md). */
 const NEIGHBOURS = 10
 
-/** Waits until connections that the overlay does not want any more are closed: what a daemon holds is compared from one pause to the next. */
+/** Waits until surplus overlay connections are closed, so that samples from different pauses are comparable. */
 export async function untilTrimmed(fleet: Fleet, seconds: number): Promise<void> {
   let most = ''
   await eventually(

@@ -3,11 +3,11 @@ import type { Daemon } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 
-/** How often a daemon is looked at for one sample, and how long after each other. Milliseconds. */
+/** The number of readings per sample, and the interval between them in milliseconds. */
 const LOOKS = 3
 const BETWEEN_LOOKS = 300
 
-/** What would grow in a daemon that leaks, right after its garbage was collected. */
+/** Leak indicators, read right after a garbage collection. */
 export interface Gauges {
   /** Bytes. */
   readonly heap: number
@@ -16,14 +16,14 @@ export interface Gauges {
   readonly resources: number
   /** Of all emitters and event targets (listeners.mjs). */
   readonly listeners: number
-  /** Resident bytes; reported, and held against nobody: what the allocator keeps is not a leak. */
+  /** Resident bytes. Reported but not checked, because memory that the allocator retains is not a leak. */
   readonly resident: number
 }
 
-/** What a daemon has to be started within, for its gauges to be read. */
+/** The command prefix that makes a daemon's gauges readable. */
 export const GAUGED = ['env', `NODE_OPTIONS=--trace-warnings --import=${new URL('listeners.mjs', import.meta.url)}`]
 
-/** Has a daemon that is `GAUGED` collect its garbage, and reads what is left. */
+/** Triggers a garbage collection in a `GAUGED` daemon, and reads its gauges. */
 export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
   const before = (await metricsOf(daemon)).get('fleet_collections_total') ?? 0
   const logged = daemon.log().length
@@ -37,7 +37,7 @@ export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
     return (now.get('fleet_collections_total') ?? 0) > before ? now : undefined
   })
   const all = [metrics]
-  // What is only under way at one moment is no leak, and on a busy machine there is always something.
+  // Work in flight is not a leak, and a busy machine always has some.
   while (all.length < LOOKS) {
     await pause(BETWEEN_LOOKS)
     all.push(await metricsOf(daemon))

@@ -1,30 +1,30 @@
 import type { Gauges } from './gauges.ts'
 
-/** Heap after a collection may be this many times what it was. */
+/** The factor by which the live heap may grow. */
 const HEAP = 1.1
-/** They come and go with connections, each of which has eleven listeners; more than those of ten are a leak. */
+/** These counts vary with connections, each of which has eleven listeners. Allow for ten connections. */
 const SLACK = { files: 10, resources: 10, listeners: 110 }
 
-/** What a process held in a quiet moment, and how long it had run then, in milliseconds. */
+/** A process's gauges during a pause, and its age in milliseconds. */
 export interface Sample {
   readonly age: number
   readonly gauges: Gauges
 }
 
-/** One process of a daemon, from its start to its end or that of the soak. */
+/** One daemon process, from its start until it exits or the soak ends. */
 export interface Life {
   readonly daemon: string
   readonly samples: readonly Sample[]
 }
 
-/** What a process held when it had warmed up, and what it held last. */
+/** A process's first sample after warm-up, and its last sample. */
 export interface Growth {
   readonly daemon: string
   readonly from: Sample
   readonly to: Sample
 }
 
-/** Of the lives that were seen twice after their first `warmUp` milliseconds: how they grew between the first time and the last. */
+/** The growth of each process that has at least two samples after its first `warmUp` milliseconds. */
 export function growths(lives: readonly Life[], warmUp: number): Growth[] {
   return lives.flatMap(({ daemon, samples }) => {
     const [from, ...later] = samples.filter(({ age }) => age >= warmUp)
@@ -33,7 +33,7 @@ export function growths(lives: readonly Life[], warmUp: number): Growth[] {
   })
 }
 
-/** What grew too much, in a sentence each. */
+/** Returns a message for each gauge that grew too much. */
 export function faultsOf({ daemon, from, to }: Growth): string[] {
   const faults: string[] = []
   const since = `between minute ${minutes(from.age)} and minute ${minutes(to.age)} of its life`

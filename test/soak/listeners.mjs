@@ -1,5 +1,5 @@
-// Loaded into a daemon before its own code: on SIGUSR2 it prints how many listeners all emitters and event targets have that are still in memory.
-// Node's own warning counts by target, and the busiest targets have it switched off.
+// Preloaded into a daemon. On SIGUSR2 it prints the total number of listeners on all live emitters and event targets.
+// Node's own warning counts per target, and the busiest targets disable it.
 import { EventEmitter, getEventListeners } from 'node:events'
 
 /** @type {Map<WeakRef<EventEmitter | EventTarget>, Set<string | symbol>>} */
@@ -32,7 +32,7 @@ for (const [prototype, method] of ways) {
   Reflect.set(prototype, method, counted)
 }
 
-// Behind the collection that the daemon makes on the same signal.
+// Runs after the garbage collection that the same signal triggers in the daemon.
 process.on('SIGUSR2', () =>
   setImmediate(() => {
     let count = 0

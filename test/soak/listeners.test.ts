@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 
-/** What listeners.mjs counts behind a program. */
+/** The count that listeners.mjs reports after a program has run. */
 function counted(program: string): number {
   const script = `${program}; setTimeout(() => { gc(); process.emit('SIGUSR2') })`
   const flags = ['--expose-gc', '--no-warnings', `--import=${new URL('listeners.mjs', import.meta.url)}`]
@@ -9,7 +9,7 @@ function counted(program: string): number {
   return Number(/^listeners: (\d+)$/m.exec(String(printed))![1])
 }
 
-test('the soak counts listeners that stay, on emitters and signals, and not those that are removed or gone with their target', () => {
+test('counts live listeners on emitters and signals, but not removed or garbage-collected ones', () => {
   const leaking = `
     globalThis.kept = [new events.EventEmitter(), new AbortController().signal]
     for (let n = 0; n < 100; n++) {

@@ -1,9 +1,9 @@
 const COMPLAINT = /MaxListenersExceededWarning|unhandled promise rejection|network event handler failed/
-/** Of a warning's stack, which Node prints behind it. */
+/** A stack frame that Node prints after a warning. */
 const FRAME = /^\s+at /
 const MAX_LINES = 12
 
-/** What a daemon complained of in its log that no fault from outside explains, with where it came from. */
+/** The errors in a daemon's log that no injected fault explains, with their stack traces. */
 export function complaintsIn(log: string): string[] {
   const lines = log.split('\n')
   return lines.flatMap((line, index) => {

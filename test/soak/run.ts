@@ -1,7 +1,7 @@
-// A long bad day: `npm run soak -- [--daemons 20] [--minutes 30] [--every 5] [--seed N]`.
-// Events, queries, tag changes, restarts, kills and partitions. Every so many minutes the faults pause: then there has to be one view
-// everywhere and every event everywhere, and no process may hold more than in the first pause that found it as old as that.
-// Exits with 1, saying what did not hold. To add an action: a line in actions.ts.
+// Soak test: `npm run soak -- [--daemons 20] [--minutes 30] [--every 5] [--seed N]`.
+// Runs random events, queries, tag changes, restarts, kills and partitions. The faults pause every `--every` minutes.
+// All daemons must then agree on the members and have every event, and no process may have grown since its warm-up.
+// Prints the violations and exits with 1 if there are any. Add new actions to actions.ts.
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { seededRandom } from '../../protocol/index.ts'
@@ -12,13 +12,16 @@ import { type Fleet, startFleet, untilAllEvents, untilOneView, untilTrimmed } fr
 import { gaugesOf } from './gauges.ts'
 import { faultsOf, growths, type Life, mib, minutes as minutesOf, type Sample } from './growth.ts'
 
-/** Of so many daemons one is never ended; when a third of the time is over as many more are spared, which shows how those grow that were ended before. */
+/**
+ * One in this many daemons is never stopped. After a third of the run as many again are spared, to measure the growth
+ * of restarted daemons.
+ */
 const SPARED = 4
-/** Between two actions, milliseconds at most. */
+/** The maximum delay between actions, in milliseconds. */
 const BETWEEN = 1_000
 /** How long a partition lasts, milliseconds. */
 const PARTED = { least: 5_000, most: 20_000 }
-/** How long the fleet may take to come together once the faults are over. Seconds. */
+/** The time allowed for convergence after the faults stop, in seconds. */
 const SETTLE = 180
 
 const { values } = parseArgs({
@@ -44,7 +47,7 @@ if (missing !== undefined) throw new Error(`the soak needs ${missing}`)
 const done = new Map(ACTIONS.map(({ name }) => [name, { done: 0, failed: 0 }]))
 let serial = 0
 
-/** Lets things happen to the fleet until `end`, by performance.now(). */
+/** Runs random actions until performance.now() reaches `end`. */
 async function harass(fleet: Fleet, end: number): Promise<void> {
   let healAt = Number.POSITIVE_INFINITY
   while (performance.now() < end) {
@@ -64,10 +67,10 @@ async function harass(fleet: Fleet, end: number): Promise<void> {
   fleet.heal()
 }
 
-/** Of each process, by its daemon and when it was started. */
+/** The samples of each process, keyed by daemon name and start time. */
 const lives = new Map<string, { daemon: string; samples: Sample[] }>()
 
-/** The faults are over: the fleet comes together, and what its daemons hold is read. */
+/** Waits for the fleet to converge, then samples every daemon. */
 async function settle(fleet: Fleet): Promise<void> {
   await untilOneView(fleet, SETTLE)
   await untilAllEvents(fleet, SETTLE)
