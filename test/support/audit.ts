@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type AuditEntry, readLine } from '../../protocol/index.ts'
 
-/** What stands in the audit log of a data directory, oldest first. */
+/** The entries in a data directory's audit log, oldest first. */
 export function auditEntries(dataDir: string): AuditEntry[] {
   const folder = join(dataDir, 'audit')
   if (!existsSync(folder)) return []

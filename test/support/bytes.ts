@@ -1,6 +1,6 @@
 import { sha256 } from '../../protocol/index.ts'
 
-/** Bytes that do not compress, the same for a name in every run: where random ones are cut into pieces decides how much of them is sent. */
+/** Incompressible bytes seeded by a name. With random bytes, chunk boundaries and transfer sizes would vary. */
 export const bytesNamed = (name: string, length: number): Buffer =>
   Buffer.concat(
     Array.from({ length: Math.ceil(length / 32) }, (_, at) => Buffer.from(sha256(Buffer.from(`${name} ${at}`)), 'hex')),

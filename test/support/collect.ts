@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm'
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
-/** Waits for `work` while garbage is collected all the time, as a daemon that has much of it does. */
+/** Waits for `work` while forcing frequent garbage collections, as in a busy daemon. */
 export async function amongCollections<T>(work: Promise<T>): Promise<T> {
   const timer = setInterval(collect, 20)
   try {

@@ -42,7 +42,7 @@ export interface DaemonOptions {
   readonly port?: number
   /** Instead of 127.0.0.1 and a free port. */
   readonly listen?: readonly string[]
-  /** What the program is put behind, as `ip netns exec NAME`; it has to become the program, with the same pid. */
+  /** A command prefix, such as `ip netns exec NAME`. It must exec the program, so that the pid stays the same. */
   readonly within?: readonly string[]
   readonly mdns?: boolean
   /** Another build of the daemon. */
@@ -60,12 +60,12 @@ export interface Daemon {
   /** What it has logged so far. */
   log(): string
   ctl(...args: string[]): CtlRun
-  /** Runs fleetctl with `--format json` and gives what it printed. Throws when it did not exit with 0. */
+  /** Runs fleetctl with `--format json` and returns the parsed output. Throws on a non-zero exit code. */
   json<T = Record<string, unknown>>(...args: string[]): Promise<T>
   kill(signal: NodeJS.Signals): void
   /** Resolves with the exit code (or null when killed). */
   exited(): Promise<number | null>
-  /** The same daemon again on the same data directory, with other options where given. */
+  /** Restarts the daemon on the same data directory. Any given options override the old ones. */
   restart(changes?: Partial<DaemonOptions>): Promise<Daemon>
 }
 
@@ -73,7 +73,7 @@ export interface Sandbox {
   readonly dir: string
   /** Starts a daemon; resolves once it logged `fleetd ready`. */
   start(options: DaemonOptions): Promise<Daemon>
-  /** A first daemon that makes a fleet, and `count - 1` that join it through it. */
+  /** Starts one daemon that creates a fleet, and `count - 1` that join through it. */
   fleet(count: number, options?: (index: number) => Partial<DaemonOptions>): Promise<Daemon[]>
   readonly operatorKey: string
   close(): Promise<void>
@@ -100,7 +100,7 @@ export async function sandbox(): Promise<Sandbox> {
       ...['--data-dir', dataDir, '--name', options.name, '--api', `unix:${socket}`],
       ...listen.flatMap(address => ['--listen', address]),
       ...['--config', configFile, '--profile', 'local', '--log-format', 'json', '--log-level', 'debug'],
-      // Many daemons on one host: the page is for the one that asks for it.
+      // The daemons share a host, so the web UI is off unless a test asks for it.
       ...(options.flags?.includes('--web') === true ? [] : ['--web', 'off']),
       ...(options.mdns === true ? [] : ['--no-mdns']),
       ...(options.init === true ? ['--init', '--operator-key', operatorKey] : []),
@@ -222,10 +222,10 @@ function killOrphans(dir: string): void {
       )
         process.kill(pid, 'SIGKILL')
     } catch {
-      // It is gone, or not ours to look at.
+      // The process has exited or belongs to another user.
     }
   }
 }
 
-/** The machine's extra certificates triple the time that Node takes to start, and tests reach nothing that needs them. */
+/** Extra CA certificates triple Node's startup time, and no test needs them. */
 const inherited = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: undefined })

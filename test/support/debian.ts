@@ -32,19 +32,19 @@ export interface Debian {
   readonly root: string
   /** The pid of its systemd, seen from outside. */
   pid(): string
-  /** Runs a command inside and gives what it printed. Throws when it fails, with both outputs. */
+  /** Runs a command inside and returns its output. On failure, throws with stdout and stderr. */
   run(command: string, ...args: readonly string[]): string
-  /** The same, with the exit code in place of throwing. */
+  /** The same, but returns the exit code instead of throwing. */
   attempt(command: string, ...args: readonly string[]): { readonly code: number; readonly output: string }
   /** Runs a shell command inside without blocking. Rejects if it fails. */
   shell(command: string): Promise<string>
-  /** Has its own systemd shut down in order, and boots the same files again. */
+  /** Shuts down cleanly through systemd, and boots the same files again. */
   reboot(): Promise<void>
-  /** Ends everything inside and removes it. */
+  /** Kills all its processes and removes its files. */
   close(): Promise<void>
 }
 
-/** Installs a fresh Debian and boots it. The first on a machine takes some minutes for the downloads; later ones are copies. */
+/** Installs and boots a fresh Debian. The first call on a machine downloads for minutes; later calls use a copy. */
 export async function bootDebian(): Promise<Debian> {
   const base = installed()
   const root = mkdtempSync(join(tmpdir(), 'fleetd-debian-'))
@@ -80,7 +80,7 @@ export async function bootDebian(): Promise<Debian> {
     const { status, stdout, stderr } = spawnSync('nsenter', [...enter(), command, ...args], { encoding: 'utf8' })
     return { code: status ?? 1, output: stdout + stderr }
   }
-  // Degraded is as good: a container loads no kernel modules, and Debian's unit for that says so.
+  // Accept "degraded": the unit that loads kernel modules fails in a container.
   const untilBooted = () =>
     eventually(
       'Debian to have booted',
@@ -157,7 +157,7 @@ function mirror(): string[] {
   return found === undefined ? [] : [found]
 }
 
-/** Where control groups of version 2 are, alone or beside version 1. */
+/** The cgroup v2 mount point, in the unified or the hybrid layout. */
 function controlGroups(): string | undefined {
   return ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
 }

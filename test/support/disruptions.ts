@@ -1,18 +1,18 @@
 import type { Daemon } from './daemons.ts'
 
-/** A time in which a node was voluntarily out of service, as its daemon logged it: from the drain until it offered its permit back. */
+/** A voluntary disruption, as the node's daemon logged it: from the drain until it began to release its permit. */
 export interface Disruption {
   readonly name: string
   readonly token: number
-  /** Milliseconds of the one clock of this host. */
+  /** Wall-clock milliseconds. */
   readonly begin: number
-  /** Infinite while it lasts. */
+  /** Infinity until the disruption ends. */
   readonly end: number
 }
 
 const marks = new WeakMap<Daemon, number>()
 
-/** What the logs of these daemons say of disruptions, since `forget` was last called. */
+/** The disruptions that these daemons have logged since the last `forget`. */
 export function disruptions(daemons: readonly Daemon[]): { list(): Disruption[]; forget(): void } {
   return {
     list: () =>
@@ -25,7 +25,7 @@ export function disruptions(daemons: readonly Daemon[]): { list(): Disruption[];
   }
 }
 
-/** The most of them that there were at any one moment. */
+/** The peak number of concurrent disruptions. */
 export function mostAtOnce(list: readonly Disruption[]): number {
   return Math.max(0, ...list.map(({ begin }) => list.filter(other => other.begin <= begin && begin < other.end).length))
 }
@@ -38,7 +38,7 @@ function read(name: string, log: string): Disruption[] {
     const at = Date.parse(time)
     const before = found.get(token)
     if (event === 'disrupt-begin') found.set(token, before ?? { name, token, begin: at, end: Number.POSITIVE_INFINITY })
-    // Said again after a restart: the first counts.
+    // A restarted daemon logs it again. Keep the first entry.
     else if (before?.end === Number.POSITIVE_INFINITY) found.set(token, { ...before, end: at })
   }
   return [...found.values()]

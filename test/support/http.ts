@@ -7,7 +7,7 @@ export interface HttpAnswer {
   readonly body: string
 }
 
-/** Asks a daemon at its socket. */
+/** Sends a request to a daemon's Unix socket. */
 export function fetchFrom(socketPath: string, path: string, method: 'GET' | 'POST' = 'GET'): Promise<HttpAnswer> {
   return new Promise((done, fail) => {
     const asked = request({ socketPath, path, method, agent: false }, answer => {

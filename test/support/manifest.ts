@@ -1,6 +1,6 @@
 import { type ChunkRef, encodeIndex, type Manifest, sha256 } from '../../protocol/index.ts'
 
-/** The manifest of an image of these chunks that has nothing special about it, but for what `change` says. */
+/** A default manifest for these chunks, with the overrides in `change`. */
 export function manifestOf(index: readonly ChunkRef[], change: Partial<Manifest> = {}): Manifest {
   return {
     format: 1,

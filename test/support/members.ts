@@ -2,7 +2,7 @@ import { createMemberDirectory, type MemberDirectory } from '../../daemon/cluste
 import type { MemberSnapshot } from '../../membership/index.ts'
 import { type Address, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 
-/** A member that is there and of which nothing more is known than what is given. */
+/** A live member with defaults for all fields that are not given. */
 export const memberView = (name: string, known: Partial<MemberSnapshot> = {}): MemberSnapshot => ({
   id: `id-of-${name}` as NodeId,
   name,

@@ -3,7 +3,7 @@ import { unpooledMemory } from '../../daemon/network/frame-memory.ts'
 import type { Channel } from '../../daemon/network/network.ts'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 
-/** Frames that may wait at a receiver before its sender has to: back-pressure, as a transport's window makes it. */
+/** How many frames a receiver buffers before the sender blocks, like a transport's flow-control window. */
 const WINDOW = 4
 
 type Deliver = (from: NodeId, to: NodeId, action: () => void) => void

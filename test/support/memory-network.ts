@@ -21,15 +21,15 @@ import {
 import { memoryChannel } from './memory-channel.ts'
 
 /**
- * A network in one process, for tests: what one node does reaches another as one delivery after the other, in the order
- * it was done. Nothing is lost; a cut holds deliveries back until it heals, as TCP does.
+ * An in-process network for tests that delivers messages one at a time, in order. Nothing is lost: a partition delays
+ * deliveries until it heals, as TCP does.
  */
 export interface MemoryHub {
-  /** A node that others can dial at `address` (one of its own choice when none is given) once it is started. */
+  /** Creates a node that others can dial once it is started. `address` is generated if omitted. */
   createNetwork(options: { key: KeyPair; admission: Admission; address?: Address }): Network
-  /** Cuts two nodes off from each other, both ways: dials time out, the rest waits. */
+  /** Partitions two nodes in both directions: dials time out, and other traffic is queued. */
   partition(a: NodeId, b: NodeId): void
-  /** Ends every cut. */
+  /** Heals all partitions. */
   heal(): void
   /** The node's process dies: its links are reset, and dialling it is refused. */
   kill(node: NodeId): void
@@ -91,12 +91,12 @@ interface Hub {
 interface Node {
   readonly address: Address
   readonly admission: Admission
-  /** Peers that are admitted here, with what they showed. */
+  /** The admitted peers and their credentials. */
   readonly admitted: Map<NodeId, Uint8Array>
   readonly linked: Set<NodeId>
   readonly requestHandlers: Map<string, RequestHandler>
   readonly channelHandlers: Map<string, (channel: Channel) => void>
-  /** Called when the node goes, with the reason that its peers are told. */
+  /** Called when the node stops, with the reason that its peers see. */
   readonly dying: Set<() => void>
   events(): NetworkEvents | undefined
   linkUp(peer: NodeId): void

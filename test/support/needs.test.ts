@@ -8,14 +8,14 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
-test('outside CI, a test with unmet needs is skipped and they are named', () => {
+test('outside CI, skips a test with missing prerequisites and lists them', () => {
   vi.stubEnv('CI', undefined)
   const warn = vi.spyOn(console, 'warn').mockReturnValue()
   expect(lacks(...NEEDS)).toBe(true)
   expect(warn).toHaveBeenCalledWith('skipping a test that needs no-such-program, luck')
 })
 
-test('in CI, an unmet need is a failure', () => {
+test('in CI, fails on a missing prerequisite', () => {
   vi.stubEnv('CI', 'true')
   expect(() => lacks(...NEEDS)).toThrow('without no-such-program, luck,')
   expect(lacks('sh', '/bin/sh', ability('luck', 'true'))).toBe(false)

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { ability, type Need } from './needs.ts'
 
 /*
- * Hosts as network namespaces, joined by bridges that stand in namespaces of their own: no packet of a test leaves them, and the
- * host's own network is not touched. Names carry the pid of the test, so that what a killed one left is found and removed.
+ * Hosts are network namespaces, joined by bridges in separate namespaces, so tests never touch the machine's network.
+ * Names include the test's pid, so that the leftovers of a killed test can be found and removed.
  */
 
 const PREFIX = 'ftest'
@@ -16,45 +16,45 @@ export const NAMESPACES: readonly Need[] = [
 ]
 
 export interface Lan {
-  /** The namespace that its bridge stands in. */
+  /** The namespace of its bridge. */
   readonly space: string
 }
 
 export interface Host {
   readonly name: string
   readonly space: string
-  /** What a command is put behind to run on this host. */
+  /** The prefix that runs a command on this host. */
   readonly within: readonly string[]
-  /** Runs a command on this host and gives what it printed. Throws when it fails. */
+  /** Runs a command on this host and returns its output. Throws if it fails. */
   run(...command: readonly string[]): string
-  /** What runs on it. */
+  /** The processes on this host. */
   pids(): number[]
-  /** Puts a cable from a LAN into a new interface with these addresses, as `10.0.0.1/24`. */
+  /** Connects a new interface to a LAN, with addresses such as `10.0.0.1/24`. */
   plug(lan: Lan, iface: string, addresses: readonly string[]): void
   /** Adds a bridge that leads nowhere, as Docker does. It has a carrier unless `idle`, as with no container running. */
   bridge(iface: string, address: string, state?: 'idle'): void
-  /** Takes an interface away, as when its card is pulled. */
+  /** Removes an interface. */
   unplug(iface: string): void
-  /** Cuts the cable of an interface, or mends it: the interface stays, without a carrier. */
+  /** Disconnects or reconnects an interface's cable. A disconnected interface remains, without a carrier. */
   cable(iface: string, state: 'up' | 'down'): void
-  /** From now on nothing comes in from these addresses, without an answer. More calls add to it. */
+  /** Silently drops incoming packets from these addresses. Calls are cumulative. */
   deafTo(...addresses: readonly string[]): void
-  /** From now on what comes in and matches, in the words of nft, gets no answer. */
+  /** Silently drops incoming packets that match an nft expression. */
   drop(match: string): void
-  /** From now on so many of a hundred packets that come in are lost. */
+  /** Drops this percentage of incoming packets. */
   lose(percent: number): void
-  /** Bits per second that leave an interface, as `2mbit`. */
+  /** Limits an interface's outgoing rate, such as `2mbit`. */
   rate(iface: string, rate: string): void
-  /** Bits per second that leave an interface, and that come in: a host's whole link. */
+  /** Limits an interface's rate in both directions. */
   rateBothWays(iface: string, rate: string): void
-  /** Ends what `deafTo`, `drop` and `lose` began. */
+  /** Removes the rules of `deafTo`, `drop` and `lose`. */
   hearAll(): void
 }
 
 export interface World {
   lan(): Lan
   host(name: string): Host
-  /** Removes everything, and ends whatever still runs inside. */
+  /** Removes all namespaces and kills their processes. */
   close(): void
 }
 
@@ -85,7 +85,7 @@ export function createWorld(): World {
       const lan = { space: space(`lan${spaces.length}`) }
       ip('-n', lan.space, 'link', 'add', 'br0', 'type', 'bridge', 'forward_delay', '0', 'mcast_snooping', '0')
       ip('-n', lan.space, 'link', 'set', 'br0', 'up')
-      // A switch has no firewall. Where br_netfilter is loaded, every packet would pass one on the processors that the hosts need.
+      // With br_netfilter loaded, every bridged packet would pass the firewall and use CPU that the hosts need.
       ip(
         'netns',
         'exec',
@@ -160,7 +160,7 @@ function ip(...args: readonly string[]): void {
   execFileSync('ip', args, { stdio: ['ignore', 'ignore', 'pipe'] })
 }
 
-/** A token bucket on what leaves this device of this namespace: tc-tbf(8). */
+/** Limits a device's egress with a token bucket: see tc-tbf(8). */
 function shape(space: string, device: string, rate: string): void {
   const bucket = ['tbf', 'rate', rate, 'burst', '32kb', 'latency', '400ms']
   execFileSync('ip', ['netns', 'exec', space, 'tc', 'qdisc', 'replace', 'dev', device, 'root', ...bucket])
@@ -178,13 +178,13 @@ function remove(name: string): void {
     try {
       process.kill(pid, 'SIGKILL')
     } catch {
-      // It has ended meanwhile.
+      // The process has already exited.
     }
   }
   spawnSync('ip', ['netns', 'del', name])
 }
 
-/** What tests that were killed before they could clean up have left behind. */
+/** Removes the namespaces that killed tests have left behind. */
 function removeLeftovers(): void {
   const names = spawnSync('ip', ['netns', 'list']).stdout.toString().split('\n')
   for (const name of names.map(line => line.split(' ')[0] ?? '')) {

@@ -1,5 +1,5 @@
-// Ports for programs that listen later, or listen again after a restart. The kernel may give an ephemeral port to another
-// test in the meantime, so these come from below that range, in blocks that each belong to one process.
+// Ports for programs that listen later, or again after a restart. The kernel may give an ephemeral port to another test
+// in the meantime, so these come from below that range, in blocks that each belong to one process.
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 

@@ -7,7 +7,7 @@ export const SLOT_BYTES = 64 * 1024
 export type Slot = 'a' | 'b'
 export type Fault = 'panic' | 'no-fleetd' | 'no-network' | 'breaks-app' | 'unhealthy'
 
-/** What a pretended root file system holds. */
+/** The content of a simulated root file system. */
 export interface System {
   readonly name: string
   readonly fault?: Fault | undefined

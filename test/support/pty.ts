@@ -2,21 +2,21 @@ import { spawn } from 'node:child_process'
 import { stripVTControlCharacters } from 'node:util'
 import { eventually } from './wait.ts'
 
-/** A program that has a terminal, as if a person sat there. */
+/** A program that runs in a pseudo-terminal. */
 export interface Pty {
-  /** As if it were typed. */
+  /** Sends keyboard input. */
   type(text: string): void
-  /** What has been written so far: with its escape sequences, or as text. */
+  /** The output so far, with escape sequences or as plain text. */
   raw(): string
   text(): string
-  /** Waits until `pattern` is in what was written since the last call; gives that. */
+  /** Waits until the output since the last call matches `pattern`, and returns that output. */
   until(pattern: RegExp): Promise<string>
-  /** Waits until the program has ended; gives its exit code. */
+  /** Waits for the program to exit, and returns its exit code. */
   ended(): Promise<number | null>
   close(): void
 }
 
-/** Runs a line of sh in a terminal of so many columns (util-linux's script has the terminal). */
+/** Runs a shell command in a terminal of the given width, using util-linux's `script`. */
 export function openPty(command: string, { columns = 80, env = {} as NodeJS.ProcessEnv } = {}): Pty {
   const child = spawn(
     'script',

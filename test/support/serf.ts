@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 
-/** The `serf` program (Debian package `serf`), as it is, against something that speaks its agent's protocol. */
+/** Runs the unmodified `serf` CLI (Debian package `serf`) against a Serf RPC server. */
 
 export interface SerfResult {
   readonly code: number
@@ -20,7 +20,7 @@ export function serf(address: string, command: string, ...args: string[]): Promi
 export interface SerfMonitor {
   /** What it has printed so far. */
   text(): string
-  /** As Ctrl-C does; gives the exit code. */
+  /** Interrupts it like Ctrl-C, and returns the exit code. */
   interrupt(): Promise<number | null>
   exited(): Promise<number | null>
 }

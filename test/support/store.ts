@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HEAD, nextRecord, readHead } from '../../rollout/images/packs/format.ts'
 
-/** The chunks on the disk of a daemon, which may be dead: those that are what their names say, in bytes and by name, and the names of those that are not. */
+/** Scans a daemon's chunks on disk. Returns the total size and digests of valid ones, and the digests of the rest. */
 export function storedChunks(dataDir: string): { good: number; names: Set<string>; wrong: string[] } {
   const lengths = new Map<string, number>()
   const wrong: string[] = []
@@ -26,7 +26,7 @@ export function storedChunks(dataDir: string): { good: number; names: Set<string
   return { good, names: new Set(lengths.keys()), wrong }
 }
 
-/** Flips a bit of a chunk on the disk of a daemon, behind its back: of the one with this digest, or of any. Gives its digest. */
+/** Flips a bit on disk in the chunk with this digest, or in any chunk. Returns the chunk's digest. */
 export function rotChunk(dataDir: string, wanted?: string): string {
   for (const name of readdirSync(join(dataDir, 'packs'))) {
     const path = join(dataDir, 'packs', name)

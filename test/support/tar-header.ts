@@ -1,4 +1,4 @@
-/** A header of tar (POSIX ustar) with a checksum that is right, whatever else is in it; `size` as it is to be written. */
+/** A POSIX ustar header with a valid checksum, even if its fields are invalid. `size` is written verbatim. */
 export function tarHeader(type: string, size: string | Uint8Array, name = 'a'): Buffer {
   const block = Buffer.alloc(512)
   block.write(name, 0)

@@ -1,7 +1,7 @@
 /**
- * Polls `probe` until it gives something other than undefined or false, and returns that. Fails after `seconds`, saying
- * what was waited for and what was last seen: the bound is there to end a broken run, never to time a good one.
- * Unless `everyMs` is given, a long wait rests for as long as a probe takes, so that running fleetctl does not use a core.
+ * Polls `probe` until it returns something other than undefined or false, and returns that. After `seconds` it fails
+ * with the condition and the last value seen. The timeout ends a broken run and is not a performance check.
+ * Without `everyMs`, a long wait sleeps for as long as each probe takes, so that fleetctl does not occupy a core.
  */
 export async function eventually<T>(
   what: string,
