@@ -51,7 +51,7 @@ function examine(lines: readonly string[], heads: readonly SignedHead[] = []): A
 }
 
 describe('an audit log', () => {
-  it('is good as its node wrote it, and reads as what was written', () => {
+  it('verifies an unmodified log without problems', () => {
     fc.assert(
       fc.property(log(), ({ lines, heads }) => {
         const report = examine(lines, heads)
@@ -61,7 +61,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('takes the longest entry, and cuts what is longer', () => {
+  it('truncates oversized fields so that an entry fits the line limit', () => {
     const long = '\u0001'.repeat(5_000)
     const detail = Object.fromEntries(Array.from({ length: 20 }, (_, index) => [`${index}${long}`, long]))
     const { line } = nextEntry({ seq: 0, hash: auditGenesis(node) }, 1 as Millis, {
@@ -71,14 +71,14 @@ describe('an audit log', () => {
     expect(readLine(line).entry?.text).toHaveLength(1_024)
   })
 
-  it('names the entry of a byte that was changed, whichever byte and whatever it became', () => {
+  it('identifies the modified entry after a single-byte change', () => {
     fc.assert(
       fc.property(log(), fc.nat(), fc.integer({ min: 1, max: 255 }), ({ lines }, place, flip) => {
         const bytes = Buffer.from(lines.map(line => `${line}\n`).join(''))
         const at = place % bytes.byteLength
         const changed = bytes.subarray(0, at).filter(byte => byte === 10).byteLength + 1
         bytes[at]! ^= flip
-        // Whoever reads a file without a last line's end has a torn entry before him, which is the file's business.
+        // Changing the final newline leaves a torn entry, which the file reader handles instead.
         const { problems } = examine(
           bytes
             .toString()
@@ -92,7 +92,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('shows entries that were taken out, told twice or put in another order', () => {
+  it('detects removed, duplicated and reordered entries', () => {
     fc.assert(
       fc.property(log(3), fc.nat(), fc.nat(), ({ lines }, one, other) => {
         const a = one % (lines.length - 1)
@@ -104,7 +104,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('shows a beginning that is missing, unless an entry says that it was let go', () => {
+  it('reports missing leading entries unless a log-trimmed entry accounts for them', () => {
     const whats = Array.from(
       { length: 4 },
       (): AuditEntryInput => ({ kind: 'taint', subject: '', by: '', text: '', detail: {} }),
@@ -120,7 +120,7 @@ describe('an audit log', () => {
     expect(examine([...lines.slice(2), said.line], heads)).toMatchObject({ first: 3, last: 5, problems: [] })
   })
 
-  it('shows with one kept head that its end was cut off', () => {
+  it('detects a truncated log by comparing it with stored heads', () => {
     fc.assert(
       fc.property(log(2), fc.nat(), ({ lines, heads }, cut) => {
         const left = 1 + (cut % (lines.length - 1))
@@ -130,7 +130,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('shows with one kept head behind it that an entry was written anew, with all hashes made right', () => {
+  it('detects a rewritten and rehashed entry by comparing the log with a stored head', () => {
     fc.assert(
       fc.property(fc.array(what, { minLength: 2, maxLength: 8 }), fc.nat(), fc.nat(), (whats, place, kept) => {
         const { heads } = logOf(whats)
@@ -145,7 +145,7 @@ describe('an audit log', () => {
     )
   })
 
-  it('is not that of another node', () => {
+  it('rejects a log written by another node', () => {
     const other = logOf(
       [{ kind: 'started', subject: '', by: '', text: '', detail: {} }],
       nodeIdOf(generateKeyPair().publicKey),
@@ -153,7 +153,7 @@ describe('an audit log', () => {
     expect(examine(other.lines).problems).toMatchObject([{ entry: 1 }])
   })
 
-  it('is read without a throw from any text', () => {
+  it('never throws on arbitrary input', () => {
     fc.assert(
       fc.property(fc.array(fc.string({ unit: 'binary' })), lines => {
         examine(lines)

@@ -22,7 +22,7 @@ test('a delta rebuilds its target from pieces of the base and new bytes', () => 
   )
 })
 
-test('a delta is little larger than what was inserted, however large the base', () => {
+test('a delta against a large base is only slightly larger than the inserted bytes', () => {
   const base = randomBytes(200_000)
   const target = Buffer.concat([
     base.subarray(0, 5_001),
@@ -35,7 +35,7 @@ test('a delta is little larger than what was inserted, however large the base', 
 })
 
 test.each([
-  ['no list', encode('text')],
+  ['a delta that is not a list', encode('text')],
   ['a copy past the end of the base', encode([90, 11])],
   ['a negative offset', encode([-1, 5])],
   ['an offset without a length', encode([5])],

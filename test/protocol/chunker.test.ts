@@ -3,12 +3,12 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { CHUNK, chunks, sha256 } from '../../protocol/index.ts'
 
-/** The key stream of AES-128-CTR under a key and a counter of zeros: anybody can make it again. */
+/** Reproducible pseudo-random bytes: the AES-128-CTR key stream for a zero key and counter. */
 const noise = (bytes: number): Buffer =>
   createCipheriv('aes-128-ctr', Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(bytes))
 const CONTENT = Buffer.concat([noise(1_500_000), Buffer.alloc(700_000), noise(300_000)])
 
-/** Lengths of the chunks, and the digest of all of them together. The source overwrites each piece once it has been taken. */
+/** Returns the chunk lengths and the overall digest. The source overwrites each buffer after yielding it. */
 async function cutUp(content: Buffer, sizes: readonly number[]): Promise<{ lengths: number[]; digest: string }> {
   async function* pieces(): AsyncGenerator<Uint8Array> {
     for (let at = 0, turn = 0; at < content.byteLength; turn++) {
@@ -23,13 +23,13 @@ async function cutUp(content: Buffer, sizes: readonly number[]): Promise<{ lengt
   return { lengths: all.map(({ byteLength }) => byteLength), digest: sha256(Buffer.concat(all)) }
 }
 
-/** As every fleetd has cut it. One that cuts otherwise shares no chunks with these, and gives the same files another digest. */
+/** Every release uses these boundaries. Changing them would break deduplication and change image digests. */
 const GOLDEN = [
   97524, 71869, 107719, 84011, 76136, 63241, 90346, 107435, 66269, 34070, 66662, 112670, 50291, 66614, 24728, 71772,
   67499, 70489, 68121, 69733, 262144, 262144, 213972, 92065, 71869, 107719, 22888,
 ]
 
-test('content is cut where it always was, however it comes in', async () => {
+test('chunk boundaries match the golden values for any input buffer sizes', async () => {
   const sizes = fc.array(fc.oneof(fc.nat(10), fc.nat(5 * CHUNK.max), fc.constantFrom(CHUNK.max, 4 * CHUNK.max)))
   await fc.assert(
     fc.asyncProperty(sizes, async some => {
@@ -39,7 +39,7 @@ test('content is cut where it always was, however it comes in', async () => {
   )
 })
 
-test('nothing is no chunk, and what is short is one', async () => {
+test('empty input yields no chunks, and short input yields one', async () => {
   expect((await cutUp(Buffer.alloc(0), [])).lengths).toEqual([])
   for (const length of [1, CHUNK.min]) expect((await cutUp(noise(length), [])).lengths).toEqual([length])
 })

@@ -9,7 +9,7 @@ const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text.repla
 const refused = (bytes: Uint8Array, code = 'corrupt', message?: RegExp): void =>
   expect(thrown(() => decode(bytes, LIMIT))).toEqual(refusal(code, message))
 
-/** Buffers are how byte strings come back; to the reader they are bytes all the same. */
+/** Byte strings decode as Buffers, so convert them to Uint8Array for comparison. */
 const normal = (value: unknown): unknown => {
   if (value instanceof Uint8Array) return Uint8Array.from(value)
   if (Array.isArray(value)) return value.map(normal)
@@ -38,8 +38,8 @@ const { value: plain } = fc.letrec<{ value: unknown }>(tie => ({
   ),
 }))
 
-describe('what is encoded', () => {
-  it('comes back as it was', () => {
+describe('msgpack encoding', () => {
+  it('round-trips arbitrary values', () => {
     fc.assert(
       fc.property(plain, value => {
         expect(normal(decode(encode(value), LIMIT))).toEqual(value)
@@ -48,7 +48,7 @@ describe('what is encoded', () => {
     )
   })
 
-  it('is the same bytes each time', () => {
+  it('encodes deterministically', () => {
     fc.assert(
       fc.property(plain, value => {
         const bytes = encode(value)
@@ -58,13 +58,13 @@ describe('what is encoded', () => {
     )
   })
 
-  it('is left as it is by decoding it', () => {
+  it('decoding does not modify the input buffer', () => {
     const bytes = Uint8Array.from(encode(['x', Uint8Array.of(1)]))
     decode(bytes, LIMIT)
     expect(bytes).toEqual(Uint8Array.from(encode(['x', Uint8Array.of(1)])))
   })
 
-  it('stays as it is while other things are encoded', () => {
+  it('later encode calls do not overwrite an earlier result', () => {
     const bytes = encode(['first'])
     const before = Buffer.from(bytes).toString('hex')
     for (let i = 0; i < 1000; i++) encode([`other ${i}`, new Uint8Array(1000)])
@@ -72,10 +72,13 @@ describe('what is encoded', () => {
   })
 
   it.each([
-    ['lengths of every width', [0, 31, 32, 255, 256, 65_535, 65_536].map(n => ['x'.repeat(n), new Uint8Array(n)])],
-    ['lists of every width', [0, 15, 16, 65_536].map(n => Array(n).fill(7))],
     [
-      'maps of every width',
+      'strings and byte arrays of every header size',
+      [0, 31, 32, 255, 256, 65_535, 65_536].map(n => ['x'.repeat(n), new Uint8Array(n)]),
+    ],
+    ['lists of every header size', [0, 15, 16, 65_536].map(n => Array(n).fill(7))],
+    [
+      'maps of every header size',
       [0, 15, 16, 32_000].map(n => Object.fromEntries(Array.from({ length: n }, (_, i) => [`k${i}`, i]))),
     ],
     [
@@ -101,12 +104,12 @@ describe('what is encoded', () => {
         Infinity,
       ],
     ],
-  ])('comes back: %s', (_, value) => {
+  ])('round-trips %s', (_, value) => {
     expect(normal(decode(encode(value), 1 << 26))).toEqual(value)
   })
 })
 
-describe('garbage', () => {
+describe('malformed input', () => {
   const fleetErrorOrValue = (bytes: Uint8Array): void => {
     try {
       decode(bytes, LIMIT)
@@ -116,11 +119,11 @@ describe('garbage', () => {
     }
   }
 
-  it('never throws anything but a FleetError', () => {
+  it('throws only FleetError for random bytes', () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), fleetErrorOrValue), { numRuns: 5000 })
   })
 
-  it('made of good bytes with some changed never throws anything but a FleetError', () => {
+  it('throws only FleetError for corrupted messages', () => {
     fc.assert(
       fc.property(
         plain,
@@ -135,7 +138,7 @@ describe('garbage', () => {
     )
   })
 
-  it('is refused at every place where a message may be cut, and with anything behind it', () => {
+  it('rejects truncated messages and trailing bytes', () => {
     fc.assert(
       fc.property(plain, fc.uint8Array({ minLength: 1, maxLength: 4 }), (value, more) => {
         const bytes = encode(value)
@@ -146,15 +149,15 @@ describe('garbage', () => {
   })
 })
 
-describe('a message that would cost more than it weighs', () => {
-  it('is refused over the limit before it is looked at', () => {
+describe('decoder resource limits', () => {
+  it('rejects an oversized message before parsing it', () => {
     expect(thrown(() => decode(new Uint8Array(11).fill(0xc1), 10))).toEqual(
       refusal('too-large', /11 bytes .* limit of 10/),
     )
     expect(decode(encode('12345678'), 9)).toBe('12345678')
   })
 
-  it('cannot hold more than 262 144 values, in one list or in many', () => {
+  it('rejects more than 262,144 values, in one list or across several', () => {
     const most = 256 * 1024
     const list = (count: number) => Array.from({ length: count }, () => null)
     expect(decode(encode(list(most)), LIMIT)).toHaveLength(most)
@@ -162,14 +165,14 @@ describe('a message that would cost more than it weighs', () => {
     refused(encode([list(most / 2), list(most / 2)]), 'corrupt', /more than 262144 values/)
   })
 
-  it('cannot hold more than 32 768 entries of maps', () => {
+  it('rejects more than 32,768 map entries', () => {
     const map = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, null]))
     expect(Object.keys(decode(encode(map(32_768)), LIMIT) as object)).toHaveLength(32_768)
     refused(encode(map(32_769)), 'corrupt', /more than 32768 entries/)
     refused(encode([map(20_000), map(20_000)]), 'corrupt', /more than 32768 entries/)
   })
 
-  it('cannot be nested deeper than 16, in lists or in maps', () => {
+  it('rejects lists or maps nested more than 16 levels deep', () => {
     const lists = (depth: number): Uint8Array => Uint8Array.from([...Array<number>(depth).fill(0x91), 0xc0])
     const maps = (depth: number): Uint8Array => hex(`${'81a161'.repeat(depth)}c0`)
     expect(decode(lists(16), LIMIT)).toBeDefined()
@@ -181,12 +184,12 @@ describe('a message that would cost more than it weighs', () => {
   })
 
   it.each([
-    ['a list of 4 billion', 'ddffffffff'],
-    ['a list of 16 million, a hundred times nested', 'dd00ffffff'.repeat(100)],
-    ['a map of 4 billion', 'dfffffffff'],
-    ['text of 4 GiB', 'dbffffffff'],
-    ['bytes of 4 GiB', 'c6ffffffff'],
-  ])('cannot claim to be %s', (_, text) => {
+    ['a list of 4 billion items', 'ddffffffff'],
+    ['100 nested lists of 16 million items', 'dd00ffffff'.repeat(100)],
+    ['a map of 4 billion entries', 'dfffffffff'],
+    ['a 4 GiB string', 'dbffffffff'],
+    ['a 4 GiB byte array', 'c6ffffffff'],
+  ])('rejects a short message whose header declares %s', (_, text) => {
     refused(hex(text), 'corrupt', /cut short/)
   })
 })
@@ -201,16 +204,16 @@ describe('extension types', () => {
     ['an error', 'c70a6593a54572726f72a161c0'],
     ['a typed array', 'c705740101020304'],
     ['a reference', 'd67000000001'],
-    ['a bundle of text', 'd66200000001'],
-    ['one that nobody knows', 'c7015000'],
-    ['the tag that the specification never uses', 'c1'],
-  ])('are refused: %s', (_, text) => {
+    ['a string bundle', 'd66200000001'],
+    ['an unknown extension type', 'c7015000'],
+    ['the reserved tag 0xc1', 'c1'],
+  ])('rejects %s at the top level, in a list and in a map', (_, text) => {
     refused(hex(text), 'corrupt', /extension type/)
     refused(hex(`92 01 ${text}`), 'corrupt', /extension type/)
     refused(hex(`81 a161 ${text}`), 'corrupt', /extension type/)
   })
 
-  it('are refused wherever another encoder would put them', () => {
+  it("rejects msgpackr's structured-clone and record encodings", () => {
     const rich = new Packr({ moreTypes: true, structuredClone: true })
     for (const value of [
       new Date(0),
@@ -226,7 +229,7 @@ describe('extension types', () => {
     refused(Uint8Array.from(shared.encode([{ a: 1 }, { a: 2 }])))
   })
 
-  it('make nobody compile code out of a stranger’s bytes', () => {
+  it('never compiles code from an untrusted record definition', () => {
     const real = globalThis.Function
     let compiled = 0
     globalThis.Function = new Proxy(real, {
@@ -237,7 +240,7 @@ describe('extension types', () => {
     })
     try {
       const message = hex(`dc00c8 d4724092a161a1620102 ${'400102'.repeat(199)}`)
-      // The decoder beneath does it, so the one in front of it is what keeps it away.
+      // msgpackr alone does compile code, which shows that our validation is what prevents it.
       new Packr({ useRecords: false }).decode(message)
       expect(compiled).toBeGreaterThan(0)
       compiled = 0
@@ -248,14 +251,14 @@ describe('extension types', () => {
     }
   })
 
-  it('leave nothing behind for the message after', () => {
+  it('a rejected record definition does not affect the next message', () => {
     refused(hex('d4724091a16101'))
     expect(decode(encode([64, 65, 'x']), LIMIT)).toEqual([64, 65, 'x'])
   })
 })
 
-describe('keys of maps', () => {
-  it('do not reach the prototype', () => {
+describe('map keys', () => {
+  it('a __proto__ key does not pollute the prototype', () => {
     const value = decode(hex('81 a9 5f5f70726f746f5f5f 81 a161 01'), LIMIT) as object
     expect(Object.getPrototypeOf(value)).toBe(Object.prototype)
     expect('a' in value).toBe(false)

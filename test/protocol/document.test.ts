@@ -17,16 +17,16 @@ const home = fleet()
 const revocation = sign(REVOCATION, home.id, NOW, { node: node(home).id, reason: 'stolen' }, [home.operator])
 const document = encodeDocument('revocation', revocation.bytes)
 
-test('a document comes out as it went in, and is known by what was signed in it', () => {
+test('a document round-trips and has the ID of its statement', () => {
   expect(decodeDocument(document)).toMatchObject({ kind: 'revocation' })
   expect(Buffer.compare(decodeDocument(document).statement, revocation.bytes)).toBe(0)
   expect(documentId(document)).toBe(revocation.id)
 })
 
-test('whoever adds signatures to it, or writes its lengths in another way, has made no other document', () => {
+test("extra signatures and non-canonical length encodings do not change a document's ID", () => {
   const cosigned = cosign(REVOCATION, revocation, generateKeyPair())
   expect(documentId(encodeDocument('revocation', cosigned.bytes))).toBe(revocation.id)
-  // The envelope as bytes of a length of four bytes where one would do.
+  // Encodes the envelope with a four-byte length where one byte would do.
   const { byteLength } = revocation.bytes
   const length = Buffer.alloc(5, 0xc6)
   length.writeUInt32BE(byteLength, 1)
@@ -37,18 +37,18 @@ test('whoever adds signatures to it, or writes its lengths in another way, has m
   expect(documentId(encodeDocument('revocation', other.bytes))).not.toBe(revocation.id)
 })
 
-test('a document of a later kind is refused as such, and has the id that the later release gives it', () => {
+test('rejects an unknown document kind with an upgrade hint but still computes its ID', () => {
   const later = encode(['freeze', revocation.bytes])
   expect(thrown(() => decodeDocument(later))).toEqual(refusal('refused', /the kind "freeze".*upgrade fleetd/))
   expect(documentId(later)).toBe(revocation.id)
 })
 
 test.each([
-  ['nothing', new Uint8Array()],
-  ['a kind that is no name', encode(['\u001b[2J', revocation.bytes])],
-  ['something behind it', encode(['revocation', revocation.bytes, 1])],
-  ['no bytes in it', encode(['revocation', 'text'])],
-])('%s is no document, and is known by its digest', (_, bytes) => {
+  ['no content', new Uint8Array()],
+  ['an invalid kind', encode(['\u001b[2J', revocation.bytes])],
+  ['an extra element', encode(['revocation', revocation.bytes, 1])],
+  ['a string as its statement', encode(['revocation', 'text'])],
+])('rejects a document with %s and uses its digest as the ID', (_, bytes) => {
   expect(thrown(() => decodeDocument(bytes))).toEqual(refusal('corrupt'))
   expect(documentId(bytes)).toBe(sha256(bytes))
 })

@@ -3,7 +3,7 @@ import * as z from 'zod'
 import { check, fields } from '../../protocol/index.ts'
 import { recordOf } from '../../protocol/statements/fields.ts'
 
-test('a record of too many entries is refused before one of them is looked at', () => {
+test('rejects a map with too many entries before validating any of them', () => {
   let looked = 0
   const value = z.custom<number>(each => {
     looked += 1
@@ -26,7 +26,7 @@ test.each([
   ['time', -1],
   ['time', 1.5],
   ['time', 2 ** 53],
-] as const)('an invalid %s (%s) does not reach the refinement of its object', (name, value) => {
+] as const)("skips an object's refinement when its %s field is invalid (%s)", (name, value) => {
   const refinement = vi.fn(() => true)
   expect(check(z.object({ value: fields[name] }).refine(refinement), { value }).success).toBe(false)
   expect(refinement).not.toHaveBeenCalled()

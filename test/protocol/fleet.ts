@@ -18,7 +18,7 @@ import {
   sign,
 } from '../../protocol/index.ts'
 
-/** The time at which everything here happens. */
+/** The fixed current time of these tests. */
 export const NOW = millis(Date.UTC(2030, 0, 1))
 export const HOUR = 3_600_000
 export const at = (offset: number): Millis => millis(NOW + offset)
@@ -38,7 +38,7 @@ export function policy(operators: readonly KeyPair[], rest: Partial<Policy> = {}
   }
 }
 
-/** A fleet of its own: its operator, its authority, and what it takes to bring nodes in. */
+/** An independent test fleet with its operator key, first policy and authority. */
 export interface TestFleet {
   readonly operator: KeyPair
   readonly first: Statement<Policy>
@@ -123,7 +123,7 @@ export const refusal = (code: string, message: RegExp = /./): object => ({
   toString: () => `FleetError ${code} ${message}`,
 })
 
-/** What `work` threw. Fails when it threw nothing. */
+/** Returns the error that `work` throws, and fails if it does not throw. */
 export function thrown(work: () => unknown): unknown {
   try {
     work()

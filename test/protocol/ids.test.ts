@@ -16,7 +16,7 @@ import { refusal, thrown } from './fleet.ts'
 const seed = fc.uint8Array({ minLength: 32, maxLength: 32 })
 
 describe('a node id', () => {
-  it('and its public key are two forms of one thing', () => {
+  it('round-trips between a node ID and its public key', () => {
     fc.assert(
       fc.property(seed, bytes => {
         const { publicKey } = keyPairFromSeed(bytes)
@@ -28,7 +28,7 @@ describe('a node id', () => {
     )
   })
 
-  it('is that of the libp2p peer-id specification', () => {
+  it('encodes node IDs according to the libp2p peer ID specification', () => {
     // specs/peer-ids: the Ed25519 test vector's public key, and its identity multihash in base58btc.
     const publicKey = parsePublicKey('1ed1e8fae2c4a144b8be8fd4b47bf3d3b34b871c3cacf6010f0e42d474fce27e')
     expect(nodeIdOf(publicKey)).toBe(
@@ -37,7 +37,7 @@ describe('a node id', () => {
     expect(nodeIdOf(publicKey).startsWith('12D3Koo')).toBe(true)
   })
 
-  it('is not made of anything else', () => {
+  it('rejects malformed and non-Ed25519 node IDs', () => {
     const rsa = 'QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N'
     const good = nodeIdOf(generateKeyPair().publicKey)
     for (const text of [
@@ -59,7 +59,7 @@ describe('a node id', () => {
     )
   })
 
-  it('is still right after more strangers than are remembered', () => {
+  it('returns correct public keys after the node ID cache overflows', () => {
     const first = nodeIdOf(generateKeyPair().publicKey)
     const key = publicKeyOf(first)
     for (let i = 0; i < 20_100; i++) {
@@ -71,7 +71,7 @@ describe('a node id', () => {
 })
 
 describe('digests and public keys', () => {
-  it('are 64 lower-case hex digits', () => {
+  it('accepts only 64 lower-case hex digits', () => {
     const good = 'a1'.repeat(32)
     for (const parse of [parseDigest, parsePublicKey]) {
       expect(parse(good)).toBe(good)
@@ -80,7 +80,7 @@ describe('digests and public keys', () => {
     }
   })
 
-  it('are named in short when they are refused, however long they were', () => {
+  it('keeps the error message short for a very long invalid digest', () => {
     expect((thrown(() => parseDigest('x'.repeat(10_000))) as Error).message.length).toBeLessThan(200)
   })
 })

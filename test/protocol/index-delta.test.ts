@@ -4,7 +4,7 @@ import { applyIndexDelta, encodeIndex, encodeIndexDelta, maxIndexDeltaBytes, sha
 
 const refsOf = (ids: readonly number[]) => ids.map(id => ({ digest: sha256(Buffer.from(`${id}`)), length: id + 1 }))
 
-test('any index is rebuilt from its delta, which stays within the limit', () => {
+test('round-trips any chunk index through a delta within the size limit', () => {
   const index = fc.array(fc.nat(12), { maxLength: 30 }).map(refsOf)
   fc.assert(
     fc.property(index, index, (next, base) => {
@@ -16,7 +16,7 @@ test('any index is rebuilt from its delta, which stays within the limit', () => 
   )
 })
 
-test('one changed chunk costs the same in an index of any size', () => {
+test('encodes one changed chunk of 2,000 in a 60-byte delta', () => {
   const base = refsOf(Array.from({ length: 2000 }, (_, at) => at))
   expect(encodeIndexDelta(base.with(700, refsOf([9999])[0]!), base)).toHaveLength(3 * 8 + 36)
 })

@@ -4,7 +4,7 @@ import { encodeIndex, indexBytes, indexPart, LIMITS, type Manifest, sha256 } fro
 
 const refs = Array.from({ length: 50 }, (_, at) => ({ digest: sha256(Buffer.from(String(at))), length: at + 1 }))
 
-test('a part of an index is what is there in the whole', () => {
+test('indexPart returns the same bytes as a slice of the full index', () => {
   const whole = Buffer.from(encodeIndex(refs))
   fc.assert(
     fc.property(fc.nat(2_000), fc.nat(2_000), (from, length) => {
@@ -13,7 +13,7 @@ test('a part of an index is what is there in the whole', () => {
   )
 })
 
-test('an image of more chunks than an index may name is too large', () => {
+test('rejects an image whose chunk index would exceed the size limit', () => {
   const of = (chunks: number) => indexBytes({ name: 'shop', version: '1', chunks } as Manifest)
   expect(of(3)).toBe(108)
   expect(() => of(LIMITS.chunkIndex)).toThrow(expect.objectContaining({ code: 'too-large' }))

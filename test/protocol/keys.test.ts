@@ -13,7 +13,7 @@ const seed = fc.uint8Array({ minLength: 32, maxLength: 32 })
 const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'))
 
 describe('a key pair', () => {
-  it('signs as RFC 8032 says', () => {
+  it('matches the RFC 8032 test vector', () => {
     // RFC 8032 §7.1, TEST 3.
     const pair = keyPairFromSeed(hex('c5aa8df43f9f837bedb7442f31dcb7b166d38535076f094b85ce3a2e0b4458f7'))
     expect(pair.publicKey).toBe('fc51cd8e6218a1a38da47ed00230f0580816ed13ba3303ac5deb911548908025')
@@ -22,7 +22,7 @@ describe('a key pair', () => {
     )
   })
 
-  it('is the same from the same seed, and keeps a seed of its own', () => {
+  it('derives the same key from the same seed and copies the seed buffer', () => {
     fc.assert(
       fc.property(seed, bytes => {
         const given = Uint8Array.from(bytes)
@@ -35,19 +35,19 @@ describe('a key pair', () => {
     )
   })
 
-  it('is another one each time, and can be made again from its seed', () => {
+  it('generates distinct key pairs that can be restored from their seeds', () => {
     const made = Array.from({ length: 50 }, generateKeyPair)
     expect(new Set(made.map(pair => pair.publicKey)).size).toBe(50)
     for (const pair of made) expect(keyPairFromSeed(pair.seed).publicKey).toBe(pair.publicKey)
   })
 
-  it.each([0, 31, 33, 64])('is not made of %i bytes', length => {
+  it.each([0, 31, 33, 64])('rejects a seed of %i bytes', length => {
     expect(() => keyPairFromSeed(new Uint8Array(length))).toThrow(/32 bytes/)
   })
 })
 
 describe('a signature', () => {
-  it('verifies over exactly these bytes and under this key, and not otherwise', () => {
+  it('verifies only with the original message, signature and key', () => {
     fc.assert(
       fc.property(seed, fc.uint8Array({ maxLength: 200 }), fc.nat(), fc.nat(7), (bytes, message, where, bit) => {
         const pair = keyPairFromSeed(bytes)
@@ -63,7 +63,7 @@ describe('a signature', () => {
     )
   })
 
-  it('of another length, or under what is no key, is only false', () => {
+  it('returns false for a wrong signature length or an invalid key, without throwing', () => {
     const pair = generateKeyPair()
     const signature = pair.sign(Uint8Array.of(1))
     for (const bytes of [new Uint8Array(), signature.subarray(0, 63), Buffer.concat([signature, Buffer.of(0)])])
@@ -77,7 +77,7 @@ describe('a signature', () => {
     expect(verifySignature('not hex' as PublicKey, Uint8Array.of(1), signature)).toBe(false)
   })
 
-  it('does not verify a second time with its other half shifted by the order of the group', () => {
+  it('rejects a malleated signature with S increased by the group order', () => {
     // RFC 8032 §5.1.7: S must be below L; S + L would be a second signature of the same message.
     const order = 2n ** 252n + 27742317777372353535851937790883648493n
     const pair = generateKeyPair()
@@ -91,7 +91,7 @@ describe('a signature', () => {
 })
 
 describe('SHA-256', () => {
-  it('is that of FIPS 180-2, and of parts as of the whole', () => {
+  it('matches the FIPS 180-2 test vectors and hashes several parts as their concatenation', () => {
     expect(sha256(Buffer.from('abc'))).toBe('ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad')
     expect(sha256()).toBe('e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855')
     expect(sha256(Buffer.from('a'), Buffer.from('bc'))).toBe(sha256(Buffer.from('abc')))

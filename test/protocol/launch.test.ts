@@ -35,22 +35,22 @@ const replaces = (launch = asked(), claimant: NodeId = fresh.id, claimed = old.i
 const says = (who: typeof fresh, claim: ReturnType<typeof replaces>) => () =>
   openRecord(home.authority, signedRecord(home, who, claim), NOW)
 
-describe('a host that says to have been launched in the place of another', () => {
-  it('is believed when that one asked for it and gave it the key', () => {
+describe("a new host's claim to replace another", () => {
+  it("accepts a claim backed by the old host's launch request and key", () => {
     expect(says(fresh, replaces())().body.replaces).toMatchObject({ node: old.id, host: 'web-1-0a1b2c' })
   })
 
   it.each([
-    ['with a claim that it heard another make', says(stranger, replaces())],
-    ['of a node that did not ask', says(fresh, replaces(asked(), fresh.id, stranger.id))],
-    ['with a launch that somebody else signed', says(fresh, replaces(asked(stranger)))],
-    ['with another key than it was given', says(fresh, replaces(asked(), fresh.id, old.id, generateKeyPair()))],
-    ['under another name than was asked for', says(fresh, replaces(asked(old, { host: 'web-2' })))],
-  ])('is not believed %s', (_, claim) => {
+    ['replayed from another host', says(stranger, replaces())],
+    ['to replace a node that requested no launch', says(fresh, replaces(asked(), fresh.id, stranger.id))],
+    ['whose launch request another node signed', says(fresh, replaces(asked(stranger)))],
+    ['signed with the wrong launch key', says(fresh, replaces(asked(), fresh.id, old.id, generateKeyPair()))],
+    ['from a host whose name differs from the requested name', says(fresh, replaces(asked(old, { host: 'web-2' })))],
+  ])('rejects a claim %s', (_, claim) => {
     expect(thrown(claim)).toEqual(refusal('unauthorized'))
   })
 
-  it('is given all of it in one line of text, and a damaged one is refused', () => {
+  it('round-trips a launch token and rejects a corrupt token', () => {
     const launch = asked()
     const text = formatLaunchToken({ launch, key })
     expect(parseLaunchToken(text).launch.body).toEqual(launch.body)

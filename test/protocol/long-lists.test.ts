@@ -2,16 +2,16 @@ import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { check, decode, decodeList, encode, fields, joinList } from '../../protocol/index.ts'
 
-test.each([0, 15, 16, 65_536])('a list of %i is the same whether it is coded whole or by element', length => {
+test.each([0, 15, 16, 65_536])('element-wise and whole-list encoding agree for a list of %i items', length => {
   const list = Array.from({ length }, (_, at) => (at % 1_000 === 1 ? ['text', { at }] : at))
   expect([...decodeList(encode(list))]).toEqual(list)
   expect(decode(joinList(list.map(encode)), 2 ** 20)).toEqual(list)
 })
 
 test.each([
-  ['nothing', []],
+  ['empty input', []],
   ['a map', [0x80]],
-  ['half a header', [0xdc, 0]],
+  ['a truncated header', [0xdc, 0]],
   ['too few elements', [0xdd, 0xff, 0xff, 0xff, 0xff, 1]],
   ['trailing bytes', [0x91, 1, 2]],
   ['an extension type', [0x91, 0xd4, 0, 0]],

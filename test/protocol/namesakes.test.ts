@@ -20,10 +20,10 @@ test.each([
   ['old', 'old'],
   ['db', 'dead'],
   ['ship', 'afloat'],
-])('%s refers to %s', (reference, id) => {
+])('resolves the member reference %s to the node %s', (reference, id) => {
   expect(membersCalled(MEMBERS, reference).map(member => member.id)).toEqual([id])
 })
 
-test('service discovery omits a failed member only if a living one bears its name', () => {
+test('service discovery omits a failed member only if a live member has the same name', () => {
   expect(instancesOf(MEMBERS).map(({ node }) => node)).toEqual(['dead', 'afloat', 'sunk', 'new'])
 })

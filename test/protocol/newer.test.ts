@@ -38,22 +38,22 @@ const BODIES: [string, StatementKind<unknown>, object][] = [
   ['invite', INVITE, host.invite.body],
 ]
 
-describe.each(BODIES)('a %s', (_, kind, body) => {
-  test('opens with a new field that is not marked', () => {
+describe.each(BODIES)('critical fields of a %s', (_, kind, body) => {
+  test('accepts an unknown field that is not marked critical', () => {
     expect(reopened(kind, { ...body, freeze: true })).toMatchObject(body)
   })
 
-  test('opens when all its known fields are marked', () => {
+  test('accepts known fields that are marked critical', () => {
     expect(reopened(kind, markCritical(body, ...Object.keys(body)))).toMatchObject(body)
   })
 
-  test.each(['freeze', 'constructor'])('is refused when the unknown field %s is marked', field => {
+  test.each(['freeze', 'constructor'])('rejects the unknown critical field %s', field => {
     const newer = markCritical({ ...body, [field]: true }, field)
     expect(thrown(() => reopened(kind, newer))).toEqual(upgrade(`the field "${field}"`))
   })
 })
 
-test('marks reach into maps, lists and optional objects', () => {
+test('checks critical field paths inside maps, lists and optional objects', () => {
   const known = ['groups.*.protected', 'deployers.*.secrets']
   expect(reopened(POLICY, markCritical(POLICY_BODY, ...known)).version).toBe(1)
   expect(reopened(PLAN, markCritical(plan().body, 'zones.cap', 'windows.*.cron')).generation).toBeGreaterThan(0)
@@ -63,7 +63,7 @@ test('marks reach into maps, lists and optional objects', () => {
     )
 })
 
-test('a value that the schema rejects needs an upgrade only if its field is marked', () => {
+test('reports an invalid value as needing an upgrade only if its field is critical', () => {
   const body = { ...POLICY_BODY, groups: { web: { genesisVoters: [host.id], maxUnavailable: { perZone: 1 } } } }
   expect(thrown(() => reopened(POLICY, body))).toEqual(refusal('corrupt'))
   expect(thrown(() => reopened(POLICY, markCritical(body, 'groups.*.maxUnavailable')))).toEqual(
@@ -72,7 +72,7 @@ test('a value that the schema rejects needs an upgrade only if its field is mark
 })
 
 test.each([['freeze'], [[7]], [['\u001b[2J']], [Array.from({ length: 33 }, () => 'nonce')]])(
-  'the marks %j are malformed',
+  'rejects the malformed critical field list %j',
   critical => expect(thrown(() => reopened(POLICY, { ...POLICY_BODY, critical }))).toEqual(refusal('corrupt')),
 )
 
@@ -88,20 +88,20 @@ test.each<[StatementKind<unknown>, object, string]>([
   [PLAN, plan().body, 'purpose'],
   [POLICY, POLICY_BODY, 'pushes'],
   [MARK_ORDER, { node: host.id, layer: null, until: NOW, reason: '' }, 'act'],
-])('an instruction with a new enum value needs an upgrade (%#)', (kind, body, field) => {
+])('asks for an upgrade when a plan, policy or order has an unknown enum value (%#)', (kind, body, field) => {
   expect(thrown(() => reopened(kind, { ...body, [field]: 'later' }))).toEqual(
     upgrade(`the value "later" for "${field}"`),
   )
   expect(thrown(() => reopened(kind, { ...body, [field]: 7 }))).toEqual(refusal('corrupt'))
 })
 
-test('a higher domain number needs an upgrade, and another domain is malformed', () => {
+test('asks for an upgrade for a newer statement version and rejects a different kind as corrupt', () => {
   const as = (domain: string) => thrown(() => open(PLAN, home.id, signed({ ...PLAN, domain }, {})))
   expect(as('fleetd/plan/2')).toEqual(upgrade('the format fleetd/plan/2'))
   expect(as('fleetd/order/2')).toEqual(refusal('corrupt'))
 })
 
-test('a token whose invite has a critical field says to upgrade', () => {
+test("asks for an upgrade when a token's invite has an unknown critical field", () => {
   const key = generateKeyPair()
   const body = markCritical({ ...host.invite.body, key: key.publicKey }, 'subnet')
   const invite = sign(INVITE, home.id, NOW, body, [home.operator])
@@ -109,8 +109,8 @@ test('a token whose invite has a critical field says to upgrade', () => {
   expect(() => parseToken(token, NOW)).toThrow(/the invite uses the field "subnet".*upgrade fleetd/)
 })
 
-describe('a member with new enum values stays visible', () => {
-  test('in its record, which its invite still binds', () => {
+describe('unknown enum values from a newer member', () => {
+  test('accepts a record with unknown enum values and still enforces its invite', () => {
     const edge = node(home, { class: 'edge' } as unknown as Invite)
     const claim = (change: object) => openRecord(home.authority, signedRecord(home, edge, change), NOW).body
     const services = [{ name: 'feed', port: 443, protocol: 'quic' }]
@@ -121,7 +121,7 @@ describe('a member with new enum values stays visible', () => {
     expect(thrown(() => claim({ class: '\u001b[2J' }))).toEqual(refusal('corrupt'))
   })
 
-  test('in its health report', () => {
+  test('maps unrecognised health values in a health report to "unknown"', () => {
     const report = (health: string, state: string) => ({
       ...{ node: host.id, epoch: 1, seq: 1, health, reason: '', images: [], taint: [] },
       layers: [{ layer: 'app', digest: null, version: null, state: 'migrating', progress: 1, health }],
@@ -131,12 +131,12 @@ describe('a member with new enum values stays visible', () => {
     expect(reopened(VITALS, report('degraded', 'overdue'))).toEqual(report('unknown', 'unknown'))
   })
 
-  test('in a suspicion, whose new evidence counts as the weakest', () => {
+  test("treats a suspicion's unknown evidence type as silence", () => {
     const body = { subject: host.id, epoch: 1, seq: 1, evidence: 'power-off', since: NOW }
     expect(reopened(SUSPICION, body).evidence).toBe('silence')
   })
 
-  test('in the evidence that it saves', () => {
+  test('accepts an evidence bundle with an unknown cause', () => {
     const evidence = {
       ...{ format: 'fleetd/evidence/1', node: host.id, name: 'n1', layer: 'app', image: home.first.id, version: null },
       ...{ slot: 'a', at: NOW, cause: 'migrated', reason: '', log: '', drift: null },
@@ -149,7 +149,7 @@ describe('a member with new enum values stays visible', () => {
 test.each([
   [{ format: 3 }, 'manifest format 3'],
   [{ kind: 'disk' }, 'the value "disk" for "kind"'],
-])('a manifest with %j needs an upgrade', (change, what) => {
+])('asks for an upgrade for a manifest with %j', (change, what) => {
   const bytes = encode({ ...manifestOf([]), ...change })
   expect(thrown(() => openManifest(bytes, sha256(bytes)))).toEqual(upgrade(what))
 })

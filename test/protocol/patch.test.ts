@@ -7,12 +7,12 @@ import { bytesNamed } from '../support/bytes.ts'
 const salt = Buffer.alloc(SALT_BYTES, 7)
 const like = (old: Uint8Array) => ({ pieces: piecesOf(old), names: namesOf(salt, piecesOf(old)) })
 
-test('pieces are cut where they always were', () => {
+test('piece boundaries match the golden values', () => {
   const bytes = bytesNamed('piece', 8_192)
   expect(piecesOf(bytes).map(({ byteLength }) => byteLength)).toEqual([2082, 1030, 2017, 866, 964, 1233])
 })
 
-test('what is inserted, overwritten or cut out costs little more than itself', () => {
+test('a small insertion, overwrite or deletion produces a small patch', () => {
   const old = bytesNamed('old', 80_000)
   const edited = Buffer.from(old)
   edited.set(bytesNamed('edit', 4_096), 30_000)
@@ -28,11 +28,11 @@ test('what is inserted, overwritten or cut out costs little more than itself', (
   }
 })
 
-test('there is no patch for what has nothing in common', () => {
+test('returns no patch for unrelated data', () => {
   expect(makePatch(randomBytes(80_000), salt, like(randomBytes(80_000)).names)).toBeUndefined()
 })
 
-test('a patch makes the chunk, whatever is spliced from whatever, and pieces are never longer than they may be', () => {
+test('round-trips randomly spliced chunks and keeps pieces within the maximum size', () => {
   const part = fc.tuple(fc.nat(40_000), fc.nat(9_000), fc.boolean())
   fc.assert(
     fc.property(fc.array(part, { maxLength: 8 }), parts => {
@@ -51,14 +51,14 @@ test('a patch makes the chunk, whatever is spliced from whatever, and pieces are
 })
 
 test.each([
-  ['a piece that was not named', [[9], new Uint8Array()]],
-  ['a piece before the first', [[-0.5], new Uint8Array(9)]],
-  ['more of the rest than there is', [[-101], new Uint8Array(100)]],
-  ['nothing at all', [[], new Uint8Array(100)]],
-  ['too little', [[-99], new Uint8Array(99)]],
-  ['too much', [[-60, -60], new Uint8Array(120)]],
-  ['a name in place of a number', [['0'], new Uint8Array(100)]],
-  ['no steps', [{ length: 1 }, new Uint8Array(100)]],
+  ['an out-of-range piece index', [[9], new Uint8Array()]],
+  ['a negative fractional step', [[-0.5], new Uint8Array(9)]],
+  ['a literal longer than its data', [[-101], new Uint8Array(100)]],
+  ['an empty step list', [[], new Uint8Array(100)]],
+  ['too little output', [[-99], new Uint8Array(99)]],
+  ['too much output', [[-60, -60], new Uint8Array(120)]],
+  ['a string as a step', [['0'], new Uint8Array(100)]],
+  ['steps that are not a list', [{ length: 1 }, new Uint8Array(100)]],
 ])('a patch with %s is refused', (_, patch) => {
   expect(() => applyPatch(encode(patch), [], 100)).toThrow(/patch/)
 })

@@ -5,7 +5,7 @@ import { seededRandom } from '../../protocol/index.ts'
 const seed = fc.integer({ min: 0, max: 2 ** 31 - 1 })
 
 describe('a seeded generator', () => {
-  it('gives the same run for the same seed, and another for another', () => {
+  it('produces the same sequence for the same seed and different ones for different seeds', () => {
     const run = (from: number): number[] => {
       const random = seededRandom(from)
       return [random.int(1000), random.float(), ...random.shuffle([1, 2, 3, 4, 5]), random.pick([7, 8, 9])!]
@@ -18,7 +18,7 @@ describe('a seeded generator', () => {
     expect(new Set(Array.from({ length: 100 }, (_, from) => JSON.stringify(run(from)))).size).toBe(100)
   })
 
-  it('keeps to its bounds', () => {
+  it('returns integers and floats within their bounds', () => {
     fc.assert(
       fc.property(seed, fc.integer({ min: 1, max: 2 ** 31 }), (from, bound) => {
         const random = seededRandom(from)
@@ -32,14 +32,14 @@ describe('a seeded generator', () => {
     )
   })
 
-  it('reaches every value about as often as any other', () => {
+  it('distributes integers uniformly', () => {
     const random = seededRandom(42)
     const seen = new Array<number>(10).fill(0)
     for (let i = 0; i < 10_000; i++) seen[random.int(10)]! += 1
     for (const count of seen) expect(Math.abs(count - 1000)).toBeLessThan(150) // five standard deviations of 30
   })
 
-  it('shuffles into every order, loses nothing and leaves the list that it was given alone', () => {
+  it('shuffle produces every permutation and does not modify its input', () => {
     const random = seededRandom(1)
     const given = ['a', 'b', 'c']
     const orders = new Set(Array.from({ length: 500 }, () => random.shuffle(given).join('')))
@@ -52,7 +52,7 @@ describe('a seeded generator', () => {
     )
   })
 
-  it('picks one of what there is, or nothing', () => {
+  it('pick returns a list element, or undefined for an empty list', () => {
     const random = seededRandom(3)
     expect(random.pick([])).toBeUndefined()
     expect(random.pick(['only'])).toBe('only')

@@ -4,12 +4,12 @@ import { scheduleProblem, timesBetween } from '../../protocol/index.ts'
 const times = (schedule: string, timezone: string, from: string, to: string): string[] =>
   [...timesBetween({ schedule, timezone }, Date.parse(from), Date.parse(to))].map(at => new Date(at).toISOString())
 
-test('a time that daylight saving skips or repeats comes once', () => {
+test('fires once for a time that daylight saving skips or repeats', () => {
   expect(times('30 2 * * *', 'Europe/Berlin', '2027-03-27T12:00Z', '2027-03-28T12:00Z')).toHaveLength(1)
   expect(times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')).toHaveLength(1)
 })
 
-test('a repeated time is the same for a host that asks during the repeated hour', () => {
+test('does not fire a second time when evaluated during the repeated DST hour', () => {
   const [once] = times('30 2 * * *', 'Europe/Berlin', '2027-10-30T12:00Z', '2027-10-31T12:00Z')
   for (const from of ['00:10', '00:40', '01:10', '01:40']) {
     const found = times('30 2 * * *', 'Europe/Berlin', `2027-10-31T${from}Z`, '2027-10-31T12:00Z')
@@ -17,18 +17,19 @@ test('a repeated time is the same for a host that asks during the repeated hour'
   }
 })
 
-test('a frequent job goes on after the repeated hour, also for a host that asks during it', () => {
+test('a frequent schedule continues when evaluated during the repeated DST hour', () => {
   expect(times('*/10 * * * *', 'Europe/Berlin', '2027-10-31T01:15Z', '2027-10-31T02:15Z').slice(-2)).toEqual([
     '2027-10-31T02:00:00.000Z',
     '2027-10-31T02:10:00.000Z',
   ])
 })
 
-test.each(['0 3 * * *', '@daily', '*/15 9-17 * * MON-FRI', '0  0 1 jan *', '*/5 * * * * *'])('accepts %s', schedule =>
-  expect(scheduleProblem(schedule)).toBeUndefined(),
+test.each(['0 3 * * *', '@daily', '*/15 9-17 * * MON-FRI', '0  0 1 jan *', '*/5 * * * * *'])(
+  'accepts the schedule %s',
+  schedule => expect(scheduleProblem(schedule)).toBeUndefined(),
 )
 
 test.each(['', 'daily', '@reboot', '03:00', '61 * * * *', '0 0 30 2 *', '* * * * * *', '* * *'])(
-  'rejects "%s"',
+  'rejects the schedule "%s"',
   schedule => expect(scheduleProblem(schedule)).toBeDefined(),
 )

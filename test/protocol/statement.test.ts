@@ -41,12 +41,12 @@ const note = (text = 'hello'): Note => ({ text, blob: Uint8Array.of(1, 2, 3) })
 const refused = (kind: StatementKind<unknown>, bytes: Uint8Array, code: string, message?: RegExp, of = FLEET): void =>
   expect(thrown(() => open(kind, of, bytes))).toEqual(refusal(code, message))
 
-/** An envelope made by hand: what `sign` would never give. */
+/** Builds an envelope directly, for cases that `sign` would never produce. */
 const envelope = (signed: Uint8Array, signers: readonly KeyPair[]): Uint8Array =>
   encode([signed, signers.map(key => [Uint8Array.from(Buffer.from(key.publicKey, 'hex')), key.sign(signed)])])
 
 describe('a signed statement', () => {
-  it('opens as what was said, by whom and when', () => {
+  it('round-trips the body, signers and timestamp', () => {
     fc.assert(
       fc.property(
         fc.string(),
@@ -66,7 +66,7 @@ describe('a signed statement', () => {
     )
   })
 
-  it('is named by what was signed, however many signed it', () => {
+  it('derives the ID from the signed content, regardless of the signers', () => {
     const [a, b] = keys(2)
     const alone = sign(NOTE, FLEET, NOW, note(), [a!])
     const both = sign(NOTE, FLEET, NOW, note(), [a!, b!])
@@ -76,7 +76,7 @@ describe('a signed statement', () => {
     expect(alone.id).toBe(sha256(signed) as Digest)
   })
 
-  it('keeps what it said whatever becomes of the buffer that it came in', () => {
+  it('an opened statement is unaffected by later changes to the input buffer', () => {
     const buffer = Uint8Array.from(sign(NOTE, FLEET, NOW, note(), keys(1)).bytes)
     const before = Uint8Array.from(buffer)
     const opened = open(NOTE, FLEET, buffer)
@@ -85,7 +85,7 @@ describe('a signed statement', () => {
     expect(Uint8Array.from(opened.body.blob)).toEqual(Uint8Array.of(1, 2, 3))
   })
 
-  it('does not open with any bit of any byte changed', () => {
+  it('rejects a statement with any single bit flipped', () => {
     const made = sign(NOTE, FLEET, NOW, note(), keys(2))
     for (let at = 0; at < made.bytes.length; at++) {
       for (let bit = 0; bit < 8; bit++) {
@@ -98,7 +98,7 @@ describe('a signed statement', () => {
     }
   })
 
-  it('of every real kind does not open with a byte changed', () => {
+  it('rejects an invite, certificate, record or revocation with any byte changed', () => {
     const home = fleet()
     const member = node(home, { tags: { role: 'web' } })
     const kinds: [StatementKind<never>, Uint8Array][] = [
@@ -117,7 +117,7 @@ describe('a signed statement', () => {
     }
   })
 
-  it('is refused cut short, with more behind it, and as anything else than an envelope', () => {
+  it('rejects truncated input, trailing bytes and malformed envelopes', () => {
     const { bytes } = sign(NOTE, FLEET, NOW, note(), keys(1))
     for (let end = 0; end < bytes.length; end++) refused(NOTE, bytes.subarray(0, end), 'corrupt')
     refused(NOTE, Buffer.concat([bytes, Buffer.of(0xc0)]), 'corrupt')
@@ -131,7 +131,7 @@ describe('a signed statement', () => {
       refused(NOTE, encode(value), 'corrupt', /not a signed envelope/)
   })
 
-  it('does not count for another kind, another fleet or no fleet', () => {
+  it('rejects a statement of the wrong kind or fleet', () => {
     const { bytes } = sign(NOTE, FLEET, NOW, note(), keys(1))
     refused({ ...NOTE, domain: 'test/note/2' }, bytes, 'corrupt', /expected a statement of kind test\/note\/2/)
     expect(thrown(() => open(NOTE, OTHER, bytes))).toEqual(refusal('unauthorized', /another fleet/))
@@ -142,7 +142,7 @@ describe('a signed statement', () => {
     expect(new Set(domains).size).toBe(domains.length)
   })
 
-  it('needs a signature, and each one must verify', () => {
+  it('requires at least one signature and verifies every signature', () => {
     const [a, b] = keys(2)
     const body = encode([NOTE.domain, FLEET, NOW, note()])
     refused(NOTE, envelope(body, []), 'corrupt', /not a signed envelope/)
@@ -158,7 +158,7 @@ describe('a signed statement', () => {
     refused(NOTE, half, 'unauthorized', /does not verify/)
   })
 
-  it('is not signed twice by one key, nor by more than sixteen', () => {
+  it('rejects duplicate signers and more than 16 signers', () => {
     const key = generateKeyPair()
     const body = encode([NOTE.domain, FLEET, NOW, note()])
     refused(NOTE, envelope(body, [key, key]), 'corrupt', /twice/)
@@ -166,7 +166,7 @@ describe('a signed statement', () => {
     refused({ ...NOTE, maxBytes: 4096 }, envelope(body, keys(17)), 'corrupt', /not a signed envelope/)
   })
 
-  it('is refused before anything is built of it when it has more values than any statement needs', () => {
+  it('rejects a statement with too many msgpack values', () => {
     const roomy = { ...NOTE, maxBytes: 1024 * 1024 }
     const many = (count: number): unknown[] => Array.from({ length: count }, () => [])
     const signed = encode([NOTE.domain, FLEET, NOW, many(16 * 1024)])
@@ -175,22 +175,22 @@ describe('a signed statement', () => {
   })
 
   it.each([
-    ['a clock before all clocks', [NOTE.domain, FLEET, -1, note()]],
-    ['a clock that is no number', [NOTE.domain, FLEET, 'now', note()]],
-    ['a clock in parts of a millisecond', [NOTE.domain, FLEET, 1.5, note()]],
-    ['a clock past what can be counted', [NOTE.domain, FLEET, 2 ** 60, note()]],
-    ['a clock that is not a number at all', [NOTE.domain, FLEET, Number.NaN, note()]],
-    ['a fleet that is no digest', [NOTE.domain, 'fleet', NOW, note()]],
-    ['a domain without end', ['x'.repeat(65), FLEET, NOW, note()]],
-    ['a part too many', [NOTE.domain, FLEET, NOW, note(), 1]],
-    ['a part too few', [NOTE.domain, FLEET, NOW]],
-    ['a body of another shape', [NOTE.domain, FLEET, NOW, { text: 1 }]],
+    ['a negative timestamp', [NOTE.domain, FLEET, -1, note()]],
+    ['a string timestamp', [NOTE.domain, FLEET, 'now', note()]],
+    ['a fractional timestamp', [NOTE.domain, FLEET, 1.5, note()]],
+    ['a timestamp beyond the safe integer range', [NOTE.domain, FLEET, 2 ** 60, note()]],
+    ['a NaN timestamp', [NOTE.domain, FLEET, Number.NaN, note()]],
+    ['an invalid fleet ID', [NOTE.domain, 'fleet', NOW, note()]],
+    ['an overlong domain', ['x'.repeat(65), FLEET, NOW, note()]],
+    ['an extra element', [NOTE.domain, FLEET, NOW, note(), 1]],
+    ['a missing element', [NOTE.domain, FLEET, NOW]],
+    ['a body that fails its schema', [NOTE.domain, FLEET, NOW, { text: 1 }]],
     ['no body', [NOTE.domain, FLEET, NOW, null]],
-  ])('is refused, well signed as it is, with %s', (_, head) => {
+  ])('rejects a validly signed statement with %s', (_, head) => {
     refused(NOTE, envelope(encode(head), keys(1)), 'corrupt')
   })
 
-  it('is refused over its limit, on making and on opening', () => {
+  it('enforces the size limit when signing and when verifying', () => {
     const body: Note = { text: '', blob: new Uint8Array(NOTE.maxBytes) }
     expect(thrown(() => sign(NOTE, FLEET, NOW, body, keys(1)))).toEqual(refusal('too-large'))
     const { bytes } = sign({ ...NOTE, maxBytes: 8192 }, FLEET, NOW, body, keys(1))
@@ -199,7 +199,7 @@ describe('a signed statement', () => {
 })
 
 describe('a cosigned statement', () => {
-  it('has the signatures of all and is still the same statement', () => {
+  it('cosigning adds signers and keeps the statement ID', () => {
     const [a, b, c] = keys(3)
     const one = sign(NOTE, FLEET, NOW, note(), [a!])
     const three = cosign(NOTE, cosign(NOTE, one, b!), c!)
@@ -209,21 +209,21 @@ describe('a cosigned statement', () => {
     expect(three.signers).toEqual(opened.signers)
   })
 
-  it('is not signed twice by one key, however often it signs', () => {
+  it('cosigning again with the same key adds no duplicate signature', () => {
     const [a, b] = keys(2)
     const twice = cosign(NOTE, cosign(NOTE, sign(NOTE, FLEET, NOW, note(), [a!]), b!), a!)
     expect(open(NOTE, FLEET, twice.bytes).signers).toEqual([b!.publicKey, a!.publicKey])
   })
 
-  it('can be signed by one who only has the bytes', () => {
+  it('cosigns a statement that was decoded from bytes', () => {
     const [a, b] = keys(2)
     const received = open(NOTE, FLEET, sign(NOTE, FLEET, NOW, note(), [a!]).bytes)
     expect(open(NOTE, FLEET, cosign(NOTE, received, b!).bytes).signers).toHaveLength(2)
   })
 })
 
-describe('the node that signed', () => {
-  it('is known when it signed alone, and nobody is when several did', () => {
+describe('nodeSigner', () => {
+  it("returns the sole signer's node ID and rejects multiple signers", () => {
     const [a, b] = keys(2)
     expect(nodeSigner(sign(NOTE, FLEET, NOW, note(), [a!]))).toBe(nodeIdOf(a!.publicKey))
     expect(thrown(() => nodeSigner(sign(NOTE, FLEET, NOW, note(), [a!, b!])))).toEqual(

@@ -20,7 +20,7 @@ const invite = (tags: Record<string, string>) =>
 const signedBody = (bytes: Uint8Array): unknown =>
   (decode((decode(bytes, LIMITS.record) as Uint8Array[])[0]!, LIMITS.record) as unknown[])[3]
 
-test('keys that 0.1 rejects are signed in a field that it ignores, and read back as tags', () => {
+test('round-trips tag keys that 0.1 rejects through the extendedTags field', () => {
   const tags = { role: 'web', 'aws:zone': 'a', 'k8s.io/role': 'node' }
   const { bytes, body } = invite(tags)
   expect(signedBody(bytes)).toEqual({
@@ -32,12 +32,12 @@ test('keys that 0.1 rejects are signed in a field that it ignores, and read back
   expect(signedBody(invite({ role: 'web' }).bytes)).not.toHaveProperty('extendedTags')
 })
 
-test('the two fields together hold no more than 64 tags', () => {
+test('limits tags and extendedTags to 64 entries in total', () => {
   const { bytes } = invite({ ...tagsOf(40, ''), ...tagsOf(25, '', 'a:') })
   expect(() => open(INVITE, '', bytes)).toThrow('expected at most 64 tags')
 })
 
-test('the limit on all tags counts the bytes of keys and values', () => {
+test('the total tag size limit counts the bytes of keys and values', () => {
   const full = tagsOf(15, 'x'.repeat(509))
   expect(() => assertHostTags(full)).not.toThrow()
   expect(() => assertHostTags({ ...full, t00: `é${'x'.repeat(508)}` })).toThrow(
@@ -51,10 +51,10 @@ test.each([
   [{ ['k'.repeat(65)]: '' }, 'expected a key of at most 64 characters'],
   [{ a: 'x'.repeat(513) }, 'tag "a": expected at most 512 characters'],
   [tagsOf(65, ''), "this host's tags: expected at most 64 tags"],
-])('a broken tag rule is named (%#)', (tags, message) => {
+])('the error for invalid tags names the violated rule (%#)', (tags, message) => {
   expect(() => assertHostTags(tags)).toThrow(message)
 })
 
-test('an invite with too many tags says what to do', () => {
+test('rejects an invite with oversized tags and suggests setting them on the host', () => {
   expect(() => invite(tagsOf(4, 'x'.repeat(512)))).toThrow(/^the invite and its tags take \d+ bytes .* on the host/)
 })

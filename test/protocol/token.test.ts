@@ -31,7 +31,7 @@ function invite(home: TestFleet, rest: Partial<InviteToken> & { signer?: KeyPair
   return formatToken({ chain: [home.first.bytes], invite: statement, key, bootstrap: BOOTSTRAP, ...rest })
 }
 
-/** As a fleet of some size has them. */
+/** The groups of a medium-sized fleet. */
 const GROUPS = Object.fromEntries(
   Array.from({ length: 20 }, (_, at) => [
     `group-${at}`,
@@ -40,7 +40,7 @@ const GROUPS = Object.fromEntries(
 )
 
 describe('an invite token', () => {
-  it('tells a new host its fleet, its invite and whom to ask', () => {
+  it('carries the fleet ID, invite key and bootstrap addresses', () => {
     const home = fleet()
     const text = invite(home)
     expect(isToken(text)).toBe(true)
@@ -51,7 +51,7 @@ describe('an invite token', () => {
     expect(token.key.publicKey).toBe(token.invite.body.key)
   })
 
-  it('makes whoever holds it a member', () => {
+  it('lets the holder create a valid membership certificate', () => {
     const home = fleet()
     const token = parseToken(invite(home), NOW)
     const joining = nodeIdOf(generateKeyPair().publicKey)
@@ -59,7 +59,7 @@ describe('an invite token', () => {
     expect(checkCertificate(home.authority, certificate.bytes, NOW)).toMatchObject({ node: joining, fresh: true })
   })
 
-  it('carries the whole policy chain, and goes by the newest policy', () => {
+  it("verifies the invite against the latest policy in the token's chain", () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)
@@ -72,7 +72,7 @@ describe('an invite token', () => {
     )
   })
 
-  it('stays short however often the policy was changed', () => {
+  it('stays under 128 KiB after 200 policy changes', () => {
     const home = fleet()
     const chain = [home.first]
     for (let count = 0; count < 200; count++)
@@ -82,7 +82,7 @@ describe('an invite token', () => {
     expect(parseToken(text, NOW).chain).toHaveLength(201)
   })
 
-  it('ends when its invite expires, and says when that was and what to do', () => {
+  it('rejects an expired token and reports the expiry time and remedy', () => {
     const text = invite(fleet(), { expires: 0 })
     expect(parseToken(text, NOW)).toBeDefined()
     expect(thrown(() => parseToken(text, at(1)))).toEqual(
@@ -93,14 +93,14 @@ describe('an invite token', () => {
     )
   })
 
-  it('is not one when it begins with something else', () => {
+  it('rejects text without the "fleet1." prefix', () => {
     for (const text of ['', 'fleet1', 'fleet2.AAAA', '192.0.2.1:7946', `x${invite(fleet())}`]) {
       expect(isToken(text)).toBe(false)
       expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /must start with "fleet1\."/))
     }
   })
 
-  it('of an operator who is none, or of another fleet, is refused', () => {
+  it('rejects a token with a non-operator signer, the wrong fleet or a mismatched key', () => {
     const home = fleet()
     expect(thrown(() => parseToken(invite(home, { signer: generateKeyPair() }), NOW))).toEqual(
       refusal('unauthorized', /not signed by an operator/),
@@ -114,13 +114,13 @@ describe('an invite token', () => {
     )
   })
 
-  it('is refused wherever it is cut, as damaged', () => {
+  it('rejects a truncated token as damaged', () => {
     const text = invite(fleet())
     for (let end = 'fleet1.'.length; end < text.length - 1; end++)
       expect(thrown(() => parseToken(text.slice(0, end), NOW))).toEqual(refusal('bad-input', /damaged/))
   })
 
-  it('is refused, or is the same token, with one letter changed', () => {
+  it('a one-character change is rejected or affects only the bootstrap addresses', () => {
     const home = fleet()
     const text = invite(home)
     const good = parseToken(text, NOW)
@@ -130,7 +130,7 @@ describe('an invite token', () => {
         const changed = text.slice(0, where) + letter + text.slice(where + 1)
         try {
           const token = parseToken(changed, NOW)
-          // The way in is no part of what is signed: a wrong address leads to nobody who could be believed.
+          // Bootstrap addresses are unsigned, which is safe because a wrong peer cannot authenticate.
           expect({ ...token, bootstrap: [], key: token.key.publicKey }).toEqual({
             ...good,
             bootstrap: [],
@@ -145,7 +145,7 @@ describe('an invite token', () => {
     )
   })
 
-  it('made of garbage is refused as damaged', () => {
+  it('rejects malformed or random token content as damaged', () => {
     const as = (value: unknown): string => `fleet1.${Buffer.from(encode(value)).toString('base64url')}`
     const home = fleet()
     const packed = packChain([home.first.bytes])
@@ -170,7 +170,7 @@ describe('an invite token', () => {
     )
   })
 
-  it('is refused as damaged with a key cut short, and with a chain of hundreds of thousands of nothings', () => {
+  it('rejects a token with a truncated key or an overlong policy chain', () => {
     const as = (value: unknown): string => `fleet1.${Buffer.from(encode(value)).toString('base64url')}`
     const home = fleet()
     const member = node(home)
@@ -184,7 +184,7 @@ describe('an invite token', () => {
       expect(thrown(() => parseToken(as(bad), NOW))).toEqual(refusal('bad-input', /damaged/))
   })
 
-  it('is refused over its limit without being read', () => {
+  it('rejects an oversized token', () => {
     const text = `fleet1.${'A'.repeat(400_000)}`
     expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /damaged/))
   })

@@ -30,18 +30,18 @@ import { at, fleet, HOUR, keys, NOW, nextPolicy, node, policy, refusal, signedRe
 const unauthorized = (message?: RegExp): object => refusal('unauthorized', message)
 
 describe('a policy chain', () => {
-  it('begins with policy 1, whose digest names the fleet', () => {
+  it('uses the digest of policy 1 as the fleet ID', () => {
     const home = fleet()
     expect(home.authority.fleet).toBe(home.first.id)
     expect(home.authority.policy.version).toBe(1)
     expect(authorityFrom([home.first.bytes], home.id).fleet).toBe(home.id)
   })
 
-  it('of another fleet is not taken for the one that was expected', () => {
+  it('rejects a chain that does not match the expected fleet ID', () => {
     expect(thrown(() => authorityFrom([fleet().first.bytes], fleet().id))).toEqual(unauthorized(/belongs to fleet/))
   })
 
-  it('does not begin with nothing, with a later policy or with one that names a fleet', () => {
+  it('rejects a chain that is empty or does not start with a valid policy 1', () => {
     const operator = generateKeyPair()
     const home = fleet(operator)
     expect(thrown(() => authorityFrom([]))).toEqual(refusal('bad-input'))
@@ -53,7 +53,7 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([orphan.bytes]))).toEqual(unauthorized(/begins with policy 1/))
   })
 
-  it('needs the threshold of its own operators at policy 1', () => {
+  it('requires policy 1 to meet its own signature threshold', () => {
     const [a, b, c, stranger] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const first = (signers: KeyPair[]): Uint8Array =>
       sign(POLICY, '', NOW, policy([a, b, c], { threshold: 2 }), signers).bytes
@@ -64,7 +64,7 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([never.bytes]))).toEqual(unauthorized(/threshold 2 is more than its 1 operators/))
   })
 
-  it('goes on only with the threshold of the policy before and with that of the new one', () => {
+  it('requires a new policy to meet both the previous and its own signature threshold', () => {
     const [a, b, c, d] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const first = sign(POLICY, '', NOW, policy([a, b], { threshold: 2 }), [a, b])
     const authority = authorityFrom([first.bytes])
@@ -83,7 +83,7 @@ describe('a policy chain', () => {
     expect(withPolicy(authority, gathered.bytes).policy.version).toBe(2)
   })
 
-  it('skips no policy, takes none twice, and takes no other in the place of one', () => {
+  it('ignores a repeated policy and rejects gaps and forks', () => {
     const operator = generateKeyPair()
     const home = fleet(operator)
     const second = nextPolicy(home, home.first, [operator], [operator])
@@ -103,7 +103,7 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([home.first.bytes, third.bytes, second.bytes]))).toEqual(refusal('conflict'))
   })
 
-  it('takes nothing from another fleet, and is not changed by what it refuses', () => {
+  it('rejects a policy from another fleet and leaves the chain unchanged', () => {
     const home = fleet()
     const away = fleet()
     const foreign = nextPolicy(away, away.first, [away.operator], [away.operator, home.operator])
@@ -111,7 +111,7 @@ describe('a policy chain', () => {
     expect(home.authority.chain).toHaveLength(1)
   })
 
-  it('names voters that can have a majority, each once', () => {
+  it('requires an odd number of distinct genesis voters', () => {
     const operator = generateKeyPair()
     const voters = keys(4).map(key => nodeIdOf(key.publicKey))
     const chain = (genesisVoters: NodeId[]): Uint8Array[] => [
@@ -124,7 +124,7 @@ describe('a policy chain', () => {
 })
 
 describe('a certificate', () => {
-  it('gives its node a place through the invite that an operator signed', () => {
+  it('admits a node whose invite an operator signed', () => {
     const home = fleet()
     const member = node(home, { group: 'web' })
     const admitted = checkCertificate(home.authority, member.certificate, NOW)
@@ -132,14 +132,14 @@ describe('a certificate', () => {
     expect(admitted.invite.body.group).toBe('web')
   })
 
-  it('is fresh until its invite expires, and holds after that for those who know it', () => {
+  it('still verifies a certificate after its invite expires, but marks it as not fresh', () => {
     const home = fleet()
     const member = node(home)
     expect(checkCertificate(home.authority, member.certificate, at(HOUR)).fresh).toBe(true)
     expect(checkCertificate(home.authority, member.certificate, at(HOUR + 1)).fresh).toBe(false)
   })
 
-  it('does not hang from the invite of a stranger or of another fleet', () => {
+  it('rejects a certificate whose invite is from a non-operator or another fleet', () => {
     const home = fleet()
     const stranger = node(home, {}, generateKeyPair())
     expect(thrown(() => checkCertificate(home.authority, stranger.certificate, NOW))).toEqual(
@@ -158,7 +158,7 @@ describe('a certificate', () => {
     )
   })
 
-  it('is signed with the key of its invite, alone', () => {
+  it('rejects a certificate unless the invite key is its only signer', () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)
@@ -169,7 +169,7 @@ describe('a certificate', () => {
       ).toEqual(unauthorized(/not signed with the key of its invite/))
   })
 
-  it('carries an invite and nothing else', () => {
+  it('rejects a certificate with a malformed invite', () => {
     const home = fleet()
     const { inviteKey, id } = node(home)
     for (const invite of [new Uint8Array(), home.first.bytes, Uint8Array.of(0xc0)]) {
@@ -178,7 +178,7 @@ describe('a certificate', () => {
     }
   })
 
-  it('outlives the operator who let it in; the operator who was removed lets in nobody new', () => {
+  it("a removed operator's invites keep existing members valid but admit no new nodes", () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)
@@ -189,7 +189,7 @@ describe('a certificate', () => {
     const late = node(home, { expires: at(1000 * HOUR) }, operator)
     expect(checkCertificate(now, late.certificate, NOW).fresh).toBe(false)
     expect(checkCertificate(now, node(home, {}, successor).certificate, NOW).fresh).toBe(true)
-    // And nobody takes the successor's word before having the policy that names it.
+    // The successor's invites are rejected until the node has the policy that lists the successor.
     expect(thrown(() => checkCertificate(home.authority, node(home, {}, successor).certificate, NOW))).toEqual(
       unauthorized(/not signed by an operator/),
     )
@@ -200,7 +200,7 @@ describe('a revocation', () => {
   const revoke = (home: ReturnType<typeof fleet>, id: NodeId, signer = home.operator): Uint8Array =>
     sign(REVOCATION, home.id, NOW, { node: id, reason: 'stolen' }, [signer]).bytes
 
-  it('puts a node out for good: its certificate, record, vitals and suspicions', () => {
+  it("rejects a revoked node's certificate, record, health report and suspicions", () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)
@@ -232,12 +232,12 @@ describe('a revocation', () => {
     expect(thrown(() => openVitals(after, vitals))).toEqual(refusal('refused', /revoked/))
     expect(thrown(() => openSuspicion(after, suspicion))).toEqual(refusal('refused', /revoked/))
     expect(checkCertificate(after, other.certificate, NOW).node).toBe(other.id)
-    // A new invite does not bring the same key back.
+    // A new invite does not readmit a revoked key.
     const again = sign(CERTIFICATE, home.id, NOW, { node: member.id, invite: other.invite.bytes }, [other.inviteKey])
     expect(thrown(() => checkCertificate(after, again.bytes, NOW))).toEqual(refusal('refused', /revoked/))
   })
 
-  it('is an operator’s to make, of this fleet', () => {
+  it('rejects a revocation from a non-operator or another fleet', () => {
     const home = fleet()
     const member = node(home)
     for (const signer of [member.key, member.inviteKey, generateKeyPair()])
@@ -248,7 +248,7 @@ describe('a revocation', () => {
     expect(thrown(() => withRevocation(home.authority, revoke(away, member.id)))).toEqual(unauthorized(/another fleet/))
   })
 
-  it('counts once, and stays when the policy changes', () => {
+  it('a revocation is idempotent and survives a policy change', () => {
     const operator = generateKeyPair()
     const home = fleet(operator)
     const member = node(home)
@@ -259,7 +259,7 @@ describe('a revocation', () => {
     expect(rotated.revoked.has(member.id)).toBe(true)
   })
 
-  it('of an operator who was removed gives way to that of one who stayed, now and at a restart', () => {
+  it("a current operator's revocation replaces a removed operator's, also after a restart", () => {
     const [operator, successor] = [generateKeyPair(), generateKeyPair()]
     const home = fleet(operator)
     const member = node(home)
@@ -274,12 +274,12 @@ describe('a revocation', () => {
     const after = withRevocation(rotated, renewed)
     expect(signers(after)).toEqual([successor.publicKey])
     expect(withRevocation(after, revoke(home, member.id, successor))).toBe(after)
-    // Members keep the old one too, and pass it on: that is no fault.
+    // Members still store and gossip the old revocation, so receiving it is not an error.
     expect(withRevocation(after, old)).toBe(after)
     expect(signers([old, renewed].reduce(withStoredRevocation, rotated))).toEqual([successor.publicKey])
   })
 
-  it('that was kept is taken back at a restart, though its operator is none any more', () => {
+  it('restores a stored revocation that a former operator signed', () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)
@@ -298,7 +298,7 @@ describe('a revocation', () => {
 })
 
 describe('a publisher', () => {
-  it('is one whom the current policy names', () => {
+  it('recognises only the publishers listed in the current policy', () => {
     const [publisher, stranger] = keys(2) as [KeyPair, KeyPair]
     const home = fleet(generateKeyPair(), { publishers: [publisher.publicKey] })
     const endorsed = (signers: KeyPair[]) =>
@@ -311,7 +311,7 @@ describe('a publisher', () => {
 })
 
 describe('an invite', () => {
-  it('is refused with a malformed class or label', () => {
+  it('rejects an invite with a malformed class or label', () => {
     const home = fleet()
     const { publicKey } = generateKeyPair()
     for (const bounds of [{ class: 'no class' }, { group: '-x' }, { zone: '' }, { tags: { 'a b': 'c' } }]) {

@@ -48,25 +48,25 @@ const release = (name: string, layer = name, ...secrets: string[]): Manifest =>
   })
 
 describe("a deployer's plan", () => {
-  test("counts alone, whatever the operators' threshold", () => {
+  test("needs only the deployer's signature, regardless of the operator threshold", () => {
     const strict = policy([operator, generateKeyPair()], { threshold: 2, deployers: [grant] })
     expect(approvalsMissing({ policy: strict }, planBy(ci))).toBe(0)
     expect(approvalsMissing({ policy: strict }, planBy(operator))).toBe(1)
   })
 
-  test.each([{ layer: 'billing' }, { group: 'db' }])('is refused for %o', change => {
+  test.each([{ layer: 'billing' }, { group: 'db' }])("rejects a deployer's plan with %o", change => {
     expect(thrown(() => openPlan(authority, planBy(ci, change).bytes))).toEqual(
       refusal('unauthorized', /may not deploy/),
     )
   })
 
-  test('is refused for the agent layer, even if a grant names it', () => {
+  test("rejects a deployer's plan for the agent layer, even if a grant lists it", () => {
     const granted = withDeployers([{ ...grant, apps: ['shop', 'fleetd', 'agent'] }])
     expect(openPlan(granted, planBy(ci).bytes).body.layer).toBe('shop')
     expect(thrown(() => openPlan(granted, planBy(ci, { layer: 'agent' }).bytes))).toEqual(refusal('unauthorized'))
   })
 
-  test('cannot start once the key is removed, and still opens if it had started', () => {
+  test('rejects a new plan from a removed deployer but still loads a stored plan', () => {
     const { bytes, id } = planBy(ci)
     expect(openPlan(authority, bytes).id).toBe(id)
     expect(thrown(() => openPlan(withDeployers([]), bytes))).toEqual(refusal('unauthorized'))
@@ -75,19 +75,25 @@ describe("a deployer's plan", () => {
 })
 
 describe("a deployer's order", () => {
-  test.each(['pause', 'resume', 'promote', 'abort', 'undo'] as const)('may %s a generation of its app only', verb => {
-    const order = openOrder(authority, orderBy(ci, { verb }).bytes)
-    expect(() => assertMayOrder(authority, order, 'shop')).not.toThrow()
-    for (const layer of ['billing', undefined])
-      expect(thrown(() => assertMayOrder(authority, order, layer))).toEqual(refusal('unauthorized'))
-  })
+  test.each(['pause', 'resume', 'promote', 'abort', 'undo'] as const)(
+    'a deployer may %s only rollouts of its own app',
+    verb => {
+      const order = openOrder(authority, orderBy(ci, { verb }).bytes)
+      expect(() => assertMayOrder(authority, order, 'shop')).not.toThrow()
+      for (const layer of ['billing', undefined])
+        expect(thrown(() => assertMayOrder(authority, order, layer))).toEqual(refusal('unauthorized'))
+    },
+  )
 
-  test.each([{ verb: 'write-off' }, { verb: 'readmit' }, { group: 'db' }] as const)('is refused for %o', change => {
-    expect(thrown(() => openOrder(authority, orderBy(ci, change).bytes))).toEqual(refusal('unauthorized'))
-  })
+  test.each([{ verb: 'write-off' }, { verb: 'readmit' }, { group: 'db' }] as const)(
+    "rejects a deployer's order with %o",
+    change => {
+      expect(thrown(() => openOrder(authority, orderBy(ci, change).bytes))).toEqual(refusal('unauthorized'))
+    },
+  )
 })
 
-describe('a host', () => {
+describe('release authorisation on a host', () => {
   const run =
     (manifest: Manifest, endorser?: KeyPair, planner?: KeyPair, group = 'web', by = authority) =>
     (): void =>
@@ -106,7 +112,7 @@ describe('a host', () => {
     ],
     ["a deployer's release that an operator rolls out in another group", run(release('shop'), ci, operator, 'db')],
     ['a pushed image that an operator rolls out', run(manifestOf([]), undefined, operator)],
-    ['what a key deployed before it was removed', run(release('shop'), ci, ci, 'web', withDeployers([]))],
+    ['a release deployed before its deployer was removed', run(release('shop'), ci, ci, 'web', withDeployers([]))],
   ])('runs %s', (_, attempt) => expect(attempt).not.toThrow())
 
   test.each([
@@ -127,7 +133,7 @@ describe('a host', () => {
   ])('refuses %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
 })
 
-describe('members that are too old', () => {
+describe('members too old for deployer grants', () => {
   const members = [
     { name: 'new', status: 'alive', features: ['releases'] },
     { name: 'old', status: 'failed' },
@@ -136,9 +142,9 @@ describe('members that are too old', () => {
   const change = (deployers: Deployer[]) => (): void =>
     assertDeployersUnderstood(authority.policy, { ...authority.policy, deployers }, members)
 
-  test('are named when a grant is added or widened', () => {
+  test('rejects a widened grant and names the members that are too old', () => {
     expect(thrown(change([{ ...grant, secrets: ['TOKEN'] }]))).toEqual(refusal('refused', /fleetd on old is too old/))
   })
 
-  test('do not hold up the removal of a key', () => expect(change([billing])).not.toThrow())
+  test('allows removing a deployer while a member is too old', () => expect(change([billing])).not.toThrow())
 })

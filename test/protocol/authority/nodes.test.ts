@@ -21,7 +21,7 @@ import { at, fleet, HOUR, NOW, node, record, refusal, signedRecord, thrown } fro
 const unauthorized = (message?: RegExp): object => refusal('unauthorized', message)
 
 describe('a record', () => {
-  it('is a node’s own word under its own certificate', () => {
+  it("accepts a self-signed record with the node's own certificate", () => {
     const home = fleet()
     const member = node(home)
     expect(openRecord(home.authority, signedRecord(home, member, { seq: 7 }), NOW).body).toMatchObject({
@@ -30,7 +30,7 @@ describe('a record', () => {
     })
   })
 
-  it('is refused from another’s mouth, and with another’s certificate', () => {
+  it("rejects a record signed by another key or carrying another node's certificate", () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)
@@ -50,7 +50,7 @@ describe('a record', () => {
     )
   })
 
-  it('from another fleet, or with a certificate of one, is refused', () => {
+  it('rejects a record or certificate from another fleet', () => {
     const home = fleet()
     const away = fleet(home.operator, { nonce: 2 })
     const foreign = node(away)
@@ -61,7 +61,7 @@ describe('a record', () => {
     expect(thrown(() => openRecord(home.authority, smuggled.bytes, NOW))).toEqual(unauthorized(/another fleet/))
   })
 
-  it('may be signed by whatever clock: who is far ahead could otherwise never refute that he has failed', () => {
+  it('accepts a record despite clock skew, so that a skewed node can still refute', () => {
     const home = fleet()
     const member = node(home)
     const signedAt = (ahead: number): Uint8Array => sign(RECORD, home.id, at(ahead), record(member), [member.key]).bytes
@@ -75,8 +75,8 @@ describe('a record', () => {
     ['group', { group: 'web' }, { group: 'db' }],
     ['tag', { tags: { role: 'web' } }, { tags: { role: 'db' } }],
     ['missing tag', { tags: { role: 'web' } }, { tags: {} }],
-    ['tag named like a property of every object', { tags: { constructor: 'x' } }, { tags: {} }],
-  ] as const)('claims no other %s than its invite allows', (_, bounds, claim) => {
+    ['tag named after an Object.prototype property', { tags: { constructor: 'x' } }, { tags: {} }],
+  ] as const)("rejects a record that violates its invite's constraints: %s", (_, bounds, claim) => {
     const home = fleet()
     const member = node(home, bounds)
     expect(openRecord(home.authority, signedRecord(home, member, bounds), NOW)).toBeDefined()
@@ -85,7 +85,7 @@ describe('a record', () => {
     )
   })
 
-  it('may claim what its invite leaves open', () => {
+  it('allows any class, zone, group or tag that the invite does not constrain', () => {
     const free = { class: 'physical', zone: 'b', group: 'db', tags: { any: 'thing' } } as const
     const { key, expires } = node(fleet()).invite.body
     expect(() => assertWithinInvite(free, { key, expires })).not.toThrow()
@@ -93,8 +93,8 @@ describe('a record', () => {
   })
 })
 
-describe('vitals and suspicions', () => {
-  it('are refused from another’s mouth and from the future', () => {
+describe('health reports and suspicions', () => {
+  it('rejects a health report signed by another node and a suspicion with two signers', () => {
     const home = fleet()
     const member = node(home)
     const other = node(home)
@@ -118,7 +118,7 @@ describe('vitals and suspicions', () => {
 })
 
 describe('a user event', () => {
-  it("is its author's own word, until the author is revoked", () => {
+  it('accepts an event signed by its author until the author is revoked', () => {
     const home = fleet()
     const [author, other] = [node(home), node(home)]
     const body = {
@@ -143,7 +143,7 @@ describe('a user event', () => {
     )
   })
 
-  it('has a name that fits an environment variable, and a bounded payload', () => {
+  it('rejects an event with an invalid name, a zero sequence number or an oversized payload', () => {
     const home = fleet()
     const author = node(home)
     const made = (change: object): Uint8Array =>

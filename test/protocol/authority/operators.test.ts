@@ -43,7 +43,7 @@ describe('plans and orders', () => {
     reason: '',
   })
 
-  it('are an operator’s to give, under the current policy', () => {
+  it('accepts plans and orders from current operators and rejects other signers', () => {
     const operator = generateKeyPair()
     const successor = generateKeyPair()
     const home = fleet(operator)
@@ -66,7 +66,7 @@ describe('plans and orders', () => {
     }
   })
 
-  it('need the signatures of as many operators as the policy demands', () => {
+  it("requires a plan to meet the policy's signature threshold", () => {
     const [one, two, three, stranger] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const home = fleet(one)
     const shared = nextPolicy(home, home.first, [one, two, three], [one, two], { threshold: 2 })
@@ -87,7 +87,7 @@ describe('plans and orders', () => {
     expect(openPlan(home.authority, signedBy(one).bytes)).toBeDefined()
   })
 
-  it('that were kept are taken back at a restart, though the policy demands other signatures by now', () => {
+  it('loads a stored plan that was signed under an earlier policy', () => {
     const [operator, successor, stranger] = keys(3) as [KeyPair, KeyPair, KeyPair]
     const home = fleet(operator)
     const rotated = withPolicy(home.authority, nextPolicy(home, home.first, [successor], [operator, successor]).bytes)
@@ -103,7 +103,7 @@ describe('plans and orders', () => {
     }
   })
 
-  it('are refused where they contradict themselves', () => {
+  it('rejects a plan with inconsistent or out-of-range settings', () => {
     const home = fleet()
     const [a, b] = [node(home).id, node(home).id]
     const signed = (change: Partial<Plan>): Uint8Array =>

@@ -25,7 +25,7 @@ test.each([
   [' 1h 30m\r', 5_400_000],
   ['90 Minutes', 5_400_000],
   ['1m0.5s', 60_500],
-])('the duration %j is the same in a flag and in a file', (text, ms) => {
+])('parses the duration %j identically in flags and files', (text, ms) => {
   expect([duration(text), settings.duration.parse(text)]).toEqual([ms, ms])
 })
 
@@ -34,14 +34,17 @@ test.each([
   ['1h30', 'a unit after every number'],
   ['1M', 'M could mean months'],
   ['1,5h', 'without a comma'],
-])('the duration %j is refused with its cause', (text, cause) => {
+])('rejects the duration %j with a specific error', (text, cause) => {
   expect(() => duration(text)).toThrow(cause)
   expect(() => settings.duration.parse(text)).toThrow(cause)
 })
 
-test.each(['', 'h', '-1s', '1s!', '1e3s', '1 month', `${'9'.repeat(20)}d`])('%j is no duration', text => {
-  expect(parseDuration(text)).toBeUndefined()
-})
+test.each(['', 'h', '-1s', '1s!', '1e3s', '1 month', `${'9'.repeat(20)}d`])(
+  'returns undefined for the invalid duration %j',
+  text => {
+    expect(parseDuration(text)).toBeUndefined()
+  },
+)
 
 test('a maintenance window takes a compound duration', () => {
   expect(parseWindow('0 2 * * */1h30m/Europe/Berlin').duration).toBe(5_400_000)
@@ -66,20 +69,20 @@ test.each([
   ['[fd00::1]', { host: 'fd00::1', port: 1 }],
   ['fd00::7946', { host: 'fd00::7946', port: 1 }],
   ...['', '80', 'a:', '::1:7946', '[a]:1', 'a:65536'].map((text): [string, undefined] => [text, undefined]),
-])('the address %j is completed to %j', (text, endpoint) => {
+])('parses the address %j with defaults as %j', (text, endpoint) => {
   expect(parseEndpoint(text, { host: '0.0.0.0', port: 1 })).toEqual(endpoint)
 })
 
-test('a version with build metadata is stored and looked up under one name', () => {
+test('normalises "+" in a version to "_" for both storage and lookup', () => {
   expect(version('v1.2.3+build5')).toBe('v1.2.3_build5')
   expect(ROUTES['GET /v1/images/:ref'].params.parse({ ref: 'acme/shop:v1.2.3+build5' })).toEqual({
     ref: 'acme/shop:v1.2.3_build5',
   })
 })
 
-test('a choice may be in any case', () => expect(oneOf('info', 'warn')('INFO')).toBe('info'))
+test('matches enum choices case-insensitively', () => expect(oneOf('info', 'warn')('INFO')).toBe('info'))
 
-test('an invite and a key may have a byte order mark and white space around them', () => {
+test('accepts invite tokens and keys with a byte order mark and surrounding whitespace', () => {
   const key = generateKeyPair()
   const genesis = createFleetGenesis(key, '12D3KooWCFt4uGyqM1ZXJFDrnvMaX5cZ7gZADXNUiDvPR4WpvGLT' as NodeId, millis(1))
   const padded = (text: string): string => `\ufeff \r\n${text} \r\n`

@@ -21,7 +21,7 @@ function slowTest(): boolean {
   return true
 }
 
-test('lets other work run between slow matches', async () => {
+test('yields to the event loop between slow matches', async () => {
   let tested = 0
   const seen = new Promise<number>(resolve => setImmediate(() => resolve(tested)))
   await filterInTurns(Array.from({ length: 20 }), () => ++tested > 0 && slowTest())

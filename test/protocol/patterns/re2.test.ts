@@ -5,16 +5,16 @@ import { matcherOf } from '../../../protocol/patterns/index.ts'
 afterEach(() => vi.restoreAllMocks())
 
 test.each([
-  ['many counts', ['.{1000}'.repeat(36)]],
-  ['a long group with a count', [`(${'a'.repeat(200)}){1000}`]],
-  ['the same behind an empty quotation', [`(${'a'.repeat(200)})\\Q\\E{1000,}`]],
-  ['counts that look like characters', ['\\\\x{1000}'.repeat(28)]],
-  ['counts in counts', [`((${'a'.repeat(200)}){30}){0,30}`]],
+  ['many counted repetitions', ['.{1000}'.repeat(36)]],
+  ['a long repeated group', [`(${'a'.repeat(200)}){1000}`]],
+  ['a long group repeated after an empty quoted literal', [`(${'a'.repeat(200)})\\Q\\E{1000,}`]],
+  ['repetitions that look like hex escapes', ['\\\\x{1000}'.repeat(28)]],
+  ['nested repetitions', [`((${'a'.repeat(200)}){30}){0,30}`]],
   ['ranges over all of Unicode with case ignored', [`(?i)[${'B-\u{1e900}'.repeat(60)}]`]],
-  ['the same in escapes', [`(?si:${'[B-\\x{1e900}]'.repeat(19)})`]],
+  ['case-insensitive Unicode ranges written as escapes', [`(?si:${'[B-\\x{1e900}]'.repeat(19)})`]],
   ['a Unicode class a thousand times', ['^\\pL{990}$']],
-  ['many that are small', Array.from({ length: 8 }, (_, at) => `${at}[${'\\pL'.repeat(30)}]`)],
-])('what would hold the loop while it is compiled is refused before: %s', async (_, patterns) => {
+  ['many small patterns', Array.from({ length: 8 }, (_, at) => `${at}[${'\\pL'.repeat(30)}]`)],
+])('rejects expensive patterns before compiling them: %s', async (_, patterns) => {
   const compile = vi.spyOn(RE2JS, 'compile')
   await expect(matcherOf(patterns, 256)).rejects.toMatchObject({
     code: 'bad-input',
@@ -30,7 +30,7 @@ test.each([
   ['[\\pL\\x{2019}]+', 'l’ouest'],
   ['(?i)web-東京|web-大阪|web-札幌|web-福岡', 'WEB-大阪'],
   ['.{0,200}', 'anything'],
-])('what people write is taken: %s', async (pattern, value) => {
+])('compiles and matches the typical pattern %s', async (pattern, value) => {
   const compile = vi.spyOn(RE2JS, 'compile')
   expect((await matcherOf([pattern], 256))(pattern, value)).toBe(true)
   expect(compile).toHaveBeenCalledOnce()

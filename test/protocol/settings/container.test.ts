@@ -17,7 +17,7 @@ describe('ports', () => {
     '9000-9002:80-82',
     '9000-9009:80',
     `${variable('ADDRESS')}:${variable('TAG_PORT')}:80`,
-  ])('keeps %s', port => expect(parse({ ports: [port] }).data?.ports).toEqual([port]))
+  ])('accepts the port mapping %s unchanged', port => expect(parse({ ports: [port] }).data?.ports).toEqual([port]))
 
   it('turns numbers and the long syntax into the short syntax', () => {
     const long = [
@@ -38,12 +38,12 @@ describe('ports', () => {
     ['0:80', /65535/],
     ['90-80', /lower end/],
     ['80-81:80-85', /same length/],
-  ])('refuses %j', (port, message) => expect(problemOf({ ports: [port] })).toMatch(message))
+  ])('rejects the port mapping %j', (port, message) => expect(problemOf({ ports: [port] })).toMatch(message))
 })
 
 describe('volumes', () => {
   it.each(['/cache', 'db:/var/lib/db', './conf:/etc/app:ro,z', '.:/data', '/srv:/srv', `${variable('DATA')}/a:/a`])(
-    'keeps %s',
+    'accepts the volume %s unchanged',
     volume => expect(parse({ volumes: [volume] }).data?.volumes).toEqual([volume]),
   )
 
@@ -67,5 +67,5 @@ describe('volumes', () => {
     ['db:/db:ro,rw', /not both/],
     ['db:/a\nb', /control/],
     [{ type: 'tmpfs', target: '/tmp' }, /volume or bind/],
-  ])('refuses %j', (volume, message) => expect(problemOf({ volumes: [volume] })).toMatch(message))
+  ])('rejects the volume %j', (volume, message) => expect(problemOf({ volumes: [volume] })).toMatch(message))
 })

@@ -3,7 +3,7 @@ import { pack } from 'tar-stream'
 import { expect, test } from 'vitest'
 import { encodeHeader, headerBytes, type TarHeader } from '../../../protocol/tree/tar-header.ts'
 
-/** What tar-stream, which wrote the images of earlier releases, puts before an entry's content. */
+/** The header bytes from tar-stream, which earlier releases used to write images. */
 async function expected({ type, name, linkname, mode, size, mtimeSeconds }: TarHeader): Promise<Buffer> {
   const tar = pack()
   const header = { type: type as 'file', name, linkname, mode, size, mtime: new Date(mtimeSeconds * 1000) }
@@ -38,7 +38,7 @@ const header: fc.Arbitrary<TarHeader> = fc
     size: type === 'file' ? size : 0,
   }))
 
-test('a header has the bytes that tar-stream gives it', async () => {
+test('encodes headers byte for byte like tar-stream', async () => {
   const long = (length: number): [TarHeader] => [
     { type: 'file', name: 'é'.padEnd(length, 'x'), linkname: '', mode: 0o644, size: 1, mtimeSeconds: 0 },
   ]
