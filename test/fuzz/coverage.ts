@@ -2,28 +2,28 @@ import { type Profiler, Session } from 'node:inspector'
 
 /** Which parts of our code have run: V8's precise block coverage, which needs no instrumented build. */
 export interface Coverage {
-  /** What ran since the last call and is not counted yet; undefined when there is no such thing. */
+  /** The code that ran since the last call and is not yet recorded, or undefined if there is none. */
   take(): Fresh | undefined
-  /** Counts it from now on. */
+  /** Records this code as covered. */
   count(fresh: Fresh): void
-  /** Parts of functions that are counted. */
+  /** The number of covered blocks. */
   parts(): number
-  /** Forgets what was counted. */
+  /** Resets the recorded coverage. */
   clear(): void
-  /** Runs something at full speed, unwatched: counting slows code down several times. */
+  /** Runs `work` with coverage off, because coverage makes code several times slower. */
   without<T>(work: () => Promise<T>): Promise<T>
 }
 
 /** The bytes of source that ran, by function. */
 export type Fresh = ReadonlyMap<string, Uint8Array>
 
-/** `ours`: the scripts that count, by URL. */
+/** `ours` selects the scripts to measure, by URL. */
 export function watchCoverage(ours: (url: string) => boolean): Coverage {
   const session = new Session()
   session.connect()
   const post = (method: string, params?: object): unknown => {
     let answer: unknown
-    // The inspector of one's own thread answers before it returns.
+    // A same-thread inspector session calls back synchronously.
     session.post(method, params, (error, result) => {
       if (error !== null) throw new Error(`${method}: ${error.message}`)
       answer = result
@@ -75,7 +75,7 @@ export function watchCoverage(ours: (url: string) => boolean): Coverage {
   }
 }
 
-/** Ranges are nested, the outermost first, and each says of its bytes what those around it do not know better. */
+/** Ranges are nested, outermost first, and an inner range overrides those around it. */
 function paint(ranges: readonly Profiler.CoverageRange[]): Uint8Array {
   const [{ startOffset: from, endOffset: to }] = ranges as [Profiler.CoverageRange]
   const bytes = new Uint8Array(to - from)

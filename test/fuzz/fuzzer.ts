@@ -5,13 +5,13 @@ import { mutate } from './mutate.ts'
 import { check, heapInUse, STALL } from './oracles.ts'
 import { Broken, type Target } from './target.ts'
 
-/** Inputs that are run between two looks at the coverage, which cost some milliseconds each. */
+/** Inputs between coverage samples, which take a few milliseconds each. */
 const BATCH = 256
-/** Runs before the heap is measured for the first time: caches are full and code is compiled. */
+/** Executions before the first heap measurement, to fill caches and compile the code. */
 const WARM_UP = 5_000
-/** What the heap may grow by in a whole run: room for what the fuzzer itself keeps, and none for a leak of bytes per input. */
+/** Allowed heap growth per run: enough for the fuzzer's own state, but not for a per-input leak. */
 const GROWTH = 24 * 1024 * 1024
-/** Ways of being refused that are told apart; a decoder that quotes its input would have no end of them. */
+/** Caps the distinct rejection messages, which are unbounded if a decoder quotes its input. */
 const MAX_KINDS = 100
 
 export interface Finding {
@@ -21,30 +21,30 @@ export interface Finding {
 
 export interface Report {
   readonly target: string
-  /** Processor time that the process took, and how long it was by the clock: the machine may have had other things to do. */
+  /** CPU time and wall time, which differ on a busy machine. */
   readonly seconds: { readonly processor: number; readonly clock: number }
   readonly executions: number
-  /** How many were not refused. */
+  /** The number of accepted inputs. */
   readonly taken: number
-  /** Parts of our source that were reached. */
+  /** The number of covered blocks. */
   readonly parts: number
-  /** The longest that one input took, the best of several tries. Milliseconds. */
+  /** The slowest input's best time over several tries, in milliseconds. */
   readonly slowest: number
   readonly heap: { readonly before: number; readonly after: number }
   readonly findings: readonly Finding[]
-  /** Inputs that reach something that those before them do not, the smallest first. */
+  /** Inputs that each add coverage, smallest first. */
   readonly corpus: readonly Uint8Array[]
 }
 
 export interface Options {
-  /** By the clock; on a busy machine longer, until the process has had half as many of processor time. */
+  /** Wall time. On a busy machine the run continues until it has used half as much CPU time. */
   readonly seconds: number
   readonly seed: number
   readonly coverage: Coverage
   readonly tell: (line: string) => void
 }
 
-/** Runs mutated inputs for `seconds`, keeping those that reach new code to be mutated further. The same seed makes the same choices. */
+/** Runs mutated inputs for `seconds`, and further mutates those that add coverage. `seed` fixes the choices. */
 export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Options): Promise<Report> {
   const random = seededRandom(seed)
   const findings = new Map<string, Finding>()
@@ -53,18 +53,18 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   let executions = 0
   let taken = 0
   let slowest = 0
-  /** What takes longer than this while it is watched is timed unwatched. It sinks slowly, so that the slowest of the harmless is found too. */
+  /** Slower inputs are timed again without coverage. The threshold decays, to find the slowest harmless input too. */
   let bar = 1
   let before: number | undefined
 
-  /** True when it was refused in a way that is new. */
+  /** Returns true for a new kind of rejection. */
   const run = async (input: Uint8Array): Promise<boolean> => {
     executions += 1
     try {
       const outcome = await check(target, input)
       if (outcome.refusal === undefined) taken += 1
       if (outcome.held > bar) {
-        // The watched time says little: the coverage slows code down, and collections and other programs come in between.
+        // The first timing is unreliable: it includes coverage overhead, garbage collection and other processes.
         const best = await coverage.without(() => fastest(target, input))
         slowest = Math.max(slowest, best)
         bar = STALL
@@ -110,7 +110,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
         coverage.count(fresh)
         pool.push(input)
       }
-      // What no input reaches by itself has to do with what came before it, and would be new for ever.
+      // Record coverage that depends on earlier inputs too, or it would count as new in every batch.
       coverage.count(reached)
     }
     bar *= 0.999
@@ -121,7 +121,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
         `${target.name}: ${executions} runs, ${pool.length} inputs, ${coverage.parts()} parts, ${Math.round(spent())} s`,
       )
     }
-    // A target that never awaits would keep timers and signals from being heard.
+    // A synchronous target would otherwise starve timers and signal handlers.
     await new Promise(resolve => setImmediate(resolve))
   }
   const parts = coverage.parts()
@@ -144,7 +144,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   }
 }
 
-/** Seconds of processor time that this process has taken since now. */
+/** Returns a function that reports the CPU seconds used since this call. */
 function startProcessorClock(): () => number {
   const since = process.cpuUsage()
   return () => {
@@ -153,7 +153,7 @@ function startProcessorClock(): () => number {
   }
 }
 
-/** Small inputs are run fast and their mutations hit something; the large ones get a turn now and then. */
+/** Prefers small inputs, which run faster and mutate more effectively, but sometimes picks a large one. */
 function choose(random: Random, pool: readonly Uint8Array[]): Uint8Array {
   const newest = pool.slice(-64)
   const [one, other] = [random.pick(pool)!, random.pick(random.int(2) === 0 ? newest : pool)!]
@@ -161,18 +161,18 @@ function choose(random: Random, pool: readonly Uint8Array[]): Uint8Array {
   return random.int(16) === 0 && large.byteLength > 0 ? large : small
 }
 
-/** The best time of a few tries, because the machine has other things to do. Milliseconds. */
+/** The best of a few timings, in milliseconds, to filter out machine load. */
 async function fastest(target: Target, input: Uint8Array): Promise<number> {
   let best = Number.POSITIVE_INFINITY
   for (let tries = 0; tries < 5; tries++) best = Math.min(best, (await check(target, input)).held)
   return best
 }
 
-/** Texts that differ in more than their numbers, digests and quotations. A bounded number of them. */
+/** A bounded set of messages that ignores differences in numbers, digests and quoted text. */
 function createKinds() {
   const known = new Set<string>()
   return {
-    /** True when there was none of its kind. */
+    /** Returns true if the message is of a new kind. */
     add(text: string): boolean {
       if (known.size >= MAX_KINDS || known.has(kindOf(text))) return false
       known.add(kindOf(text))
@@ -183,7 +183,7 @@ function createKinds() {
 
 const kindOf = (text: string): string => text.slice(0, 500).replace(/"[^"]*"?|[0-9a-f]{8,}|\d+|12D3\w+/g, '#')
 
-/** Those of the inputs that are needed to reach all that they reach together, beyond the target's seeds. */
+/** Minimises the pool to the inputs that add coverage beyond the target's seeds. */
 async function smallest(target: Target, pool: readonly Uint8Array[], coverage: Coverage): Promise<Uint8Array[]> {
   coverage.clear()
   coverage.take()

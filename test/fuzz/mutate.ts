@@ -1,7 +1,7 @@
 import { encode, type Random } from '../../protocol/index.ts'
 import { parse, print, type Tree } from './tree.ts'
 
-/** Numbers at the borders of what msgpack, JavaScript and our schemas tell apart. */
+/** Boundary values of msgpack, JavaScript and our schemas. */
 const NUMBERS: readonly Tree[] = [
   ...[0, -0, 1, -1, 31, 32, 127, 128, 255, 256, 65_535, 65_536, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff, 2 ** 32],
   ...[Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER + 1, 1.5, Number.NaN, Number.POSITIVE_INFINITY, 5e-324],
@@ -26,7 +26,7 @@ const TEXTS: readonly string[] = [
   ...['/ip4/127.0.0.1/tcp/1', '0'.repeat(64), `12D3Koo${'1'.repeat(45)}`, 'a.'.repeat(64), '🦆'.repeat(50)],
 ]
 
-/** Another input, made of this one. `others`: the rest of the corpus, to take parts from. */
+/** Returns a mutation of `input`. `others` is the rest of the corpus, used for splicing. */
 export function mutate(random: Random, input: Uint8Array, others: readonly Uint8Array[], maxBytes: number): Uint8Array {
   let bytes = input
   for (let times = 1 + random.int(3); times > 0; times--) {
@@ -36,7 +36,7 @@ export function mutate(random: Random, input: Uint8Array, others: readonly Uint8
   return bytes.byteLength > maxBytes ? bytes.slice(0, maxBytes) : bytes
 }
 
-/** Mutations that know nothing of msgpack. */
+/** Byte-level mutations that ignore the msgpack structure. */
 function scramble(random: Random, bytes: Uint8Array, others: readonly Uint8Array[]): Uint8Array {
   const copy = Uint8Array.from(bytes)
   const at = bytes.byteLength === 0 ? 0 : random.int(bytes.byteLength)
@@ -66,14 +66,14 @@ function scramble(random: Random, bytes: Uint8Array, others: readonly Uint8Array
         copy.subarray(at),
       )
     default: {
-      // A length of 1, 2 or 4 bytes that nothing bears out.
+      // A 1-, 2- or 4-byte length with no matching data.
       const tag = random.pick([0xc4, 0xc5, 0xc6, 0xd9, 0xda, 0xdb, 0xdc, 0xdd, 0xde, 0xdf, 0xc7, 0xd4, 0xc1])!
       return join(copy.subarray(0, at), Uint8Array.of(tag, 0xff, 0xff, 0xff, 0xff), copy.subarray(until))
     }
   }
 }
 
-/** Changes one place of a msgpack value, chosen at random, also inside byte strings that are msgpack themselves. */
+/** Mutates a random node of a msgpack value, including msgpack nested in byte strings. */
 function reshape(random: Random, tree: Tree, others: readonly Uint8Array[], maxBytes: number): Tree {
   if (random.int(8) === 0) return change(random, tree, others, maxBytes)
   if (tree instanceof Uint8Array) {
@@ -122,7 +122,7 @@ function changeArray(random: Random, tree: Tree[], others: readonly Uint8Array[]
   }
 }
 
-/** As many copies of an item as fit, or about as many as a limit may allow. */
+/** Repeats an item to fill `maxBytes`, or to a count near a likely limit. */
 function inflate(random: Random, item: Tree, maxBytes: number): Tree[] {
   const size = Math.max(1, print(item).byteLength)
   const most = Math.floor(maxBytes / size / 2)
@@ -165,7 +165,7 @@ function changeText(random: Random, text: string, maxBytes: number): Tree {
     case 3:
       return text.toUpperCase()
     case 4:
-      // What makes a regular expression that backtracks do so: a long run of what fits, and an end that does not.
+      // Triggers regex backtracking: a long matching run followed by a mismatch.
       return (
         (text[at] ?? 'a').repeat(
           Math.min(random.pick([40, 200, 5_000, random.int(16) === 0 ? 200_000 : 1_000])!, maxBytes),

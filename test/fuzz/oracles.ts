@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import type { FleetError } from '../../protocol/index.ts'
 import { Broken, isRefusal, type Target } from './target.ts'
 
-/** Nothing that comes from outside may hold the loop for longer, milliseconds. */
+/** The longest that untrusted input may block the event loop, in milliseconds. */
 export const STALL = 50
 
 const BASES: readonly object[] = [
@@ -16,15 +16,15 @@ const BASES: readonly object[] = [
 ]
 const owned = (): number => BASES.reduce<number>((sum, base) => sum + Reflect.ownKeys(base).length, 0)
 
-/** What came of one input. */
+/** The result of running one input. */
 export interface Outcome {
-  /** How it was refused; undefined when it was taken. */
+  /** The rejection, or undefined if the input was accepted. */
   readonly refusal: string | undefined
-  /** The longest that it held the loop, milliseconds. */
+  /** The longest event loop stall, in milliseconds. */
   readonly held: number
 }
 
-/** Runs an input and throws `Broken` unless it is taken, or refused as the target may refuse. */
+/** Runs an input and throws `Broken` unless it is accepted or rejected with an allowed error code. */
 export async function check(target: Target, input: Uint8Array): Promise<Outcome> {
   const before = owned()
   const compiledBefore = compiled
@@ -53,8 +53,8 @@ export async function check(target: Target, input: Uint8Array): Promise<Outcome>
 }
 
 /**
- * Times how long the loop is held: what runs in one go, with what it leaves for the microtasks. Of the clock and the process's own time
- * the smaller counts: the clock also runs while the machine does something else, and the process's time also holds that of V8's helpers.
+ * Measures event loop stalls, including microtasks. Uses the smaller of wall time and CPU time, because wall time
+ * includes other processes and CPU time includes V8's background threads.
  */
 function startStopwatch() {
   let since = performance.now()
@@ -69,7 +69,7 @@ function startStopwatch() {
     spent = process.cpuUsage()
   }
   return {
-    /** From now on others get their turn in between. */
+    /** Times each event loop turn separately from here on. */
     follow() {
       const tick = (): void => {
         if (!running) return
@@ -87,10 +87,7 @@ function startStopwatch() {
 }
 
 let compiled = 0
-/**
- * Counts what is compiled from text from here on. zod compiles its schemas when they are first used, which is ours and no
- * stranger's text.
- */
+/** Counts dynamic code compilation. Ignores zod, which compiles our own schemas on first use. */
 export function watchCompiling(): void {
   const count = (): void => {
     if (!/[\\/]node_modules[\\/]zod[\\/]/.test(new Error().stack ?? '')) compiled += 1
@@ -110,7 +107,7 @@ export function watchCompiling(): void {
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
-/** Bytes of the heap, and outside it, that are in use after a collection. */
+/** Heap and external bytes in use after a garbage collection. */
 export function heapInUse(): number {
   collect()
   collect()

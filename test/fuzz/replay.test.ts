@@ -5,18 +5,18 @@ import { TARGETS } from './targets/index.ts'
 
 watchCompiling()
 
-describe('whatever comes from outside is taken or refused, and never more than that', () => {
-  test.each(TARGETS)('$name', async target => {
+describe('fuzz corpus replay', () => {
+  test.each(TARGETS)('the $name decoder accepts or cleanly rejects every seed and corpus input', async target => {
     await target.open?.()
     let taken = 0
     for (const input of [...target.seeds(), ...loadCorpus(target.name)])
       if ((await check(target, input)).refusal === undefined) taken += 1
     await target.close?.()
-    // Some of them are well-formed, or nothing behind the first check was ever reached.
+    // Some inputs must be valid, or the code past the first check is never exercised.
     expect(taken).toBeGreaterThan(0)
   })
 
-  test('a target has a name of its own', () => {
+  test('every fuzz target has a unique name', () => {
     expect(new Set(TARGETS.map(({ name }) => name)).size).toBe(TARGETS.length)
   })
 })

@@ -6,8 +6,8 @@ import { watchCompiling } from './oracles.ts'
 import { TARGETS } from './targets/index.ts'
 
 // npm run fuzz -- [--target NAME]... [--seconds 60] [--seed 1]
-// A run takes longer than that on a machine so busy that it got no more than half of a core.
-// Exits with 1 when something was found; the input that shows it is then in test/fuzz/corpus/NAME.
+// A run takes longer if it gets less than half a core.
+// Exits with 1 on a finding, and saves the failing input in test/fuzz/corpus/NAME.
 
 const { values } = parseArgs({
   options: {
@@ -32,7 +32,7 @@ const ours = new URL('../../', import.meta.url).href
 const coverage = watchCoverage(
   url => url.startsWith(ours) && !url.includes('/node_modules/') && !url.startsWith(`${ours}test/`),
 )
-// Nothing may go wrong behind the back of whoever called the decoder either.
+// An unhandled rejection from a decoder is also a failure.
 process.on('unhandledRejection', error => {
   console.error('a rejection that nobody handles:', error)
   process.exit(1)

@@ -2,40 +2,40 @@ import { isDeepStrictEqual } from 'node:util'
 import { type ErrorCode, FleetError } from '../../protocol/index.ts'
 
 /**
- * One decoder of bytes that come from outside. To add one: a file in targets/ that exports a Target, and a line in
- * targets/index.ts; its corpus is the folder of its name in corpus/, which may begin empty.
+ * A decoder of untrusted input. To add one, export a Target from a file in targets/ and list it in targets/index.ts.
+ * Its corpus is corpus/NAME, which may start empty.
  */
 export interface Target {
   readonly name: string
-  /** The most bytes that reach the decoder in a daemon, and a few more, so that its own limit is met too. */
+  /** Slightly above the largest input that a daemon passes to the decoder, so that the size limit is tested too. */
   readonly maxBytes: number
-  /** The codes that a refusal may have. Anything else that is thrown is a finding. */
+  /** The allowed error codes. Any other exception is a finding. */
   readonly refusals: readonly ErrorCode[]
-  /** Well-formed inputs to begin with, and the worst that anybody could think of. The same at every call. */
+  /** Valid starting inputs and known worst cases. Must be deterministic. */
   seeds(): readonly Uint8Array[]
-  /** Does to the input what the daemon does, and gives what comes of it. */
+  /** Processes the input as the daemon does and returns the result. */
   run(input: Uint8Array): unknown
-  /** Throws `Broken` when something does not hold of what came out of it, e.g. by `assertSame`. Its time does not count. */
+  /** Throws `Broken` if the result violates an invariant, e.g. through `assertSame`. Not timed. */
   verify?(value: never, input: Uint8Array): void | Promise<void>
-  /** Makes an input that was changed count again, e.g. by signing it anew, so that what lies behind the check is reached. */
+  /** Repairs a mutated input, e.g. by signing it again, so that it gets past the integrity checks. */
   mend?(input: Uint8Array): Uint8Array
-  /** What has to be there before the first input, and goes after the last. */
+  /** Setup before the first input, and teardown after the last. */
   open?(): Promise<void>
   close?(): Promise<void>
 }
 
-/** A property of a decoder that does not hold. */
+/** A violated decoder invariant. */
 export class Broken extends Error {
   override readonly name = 'Broken'
 }
 
-/** What was decoded must be the same after it has been encoded and decoded once more. */
+/** Asserts that a decoded value survives another round trip. */
 export function assertSame(what: string, before: unknown, after: unknown): void {
   if (!isDeepStrictEqual(plain(before), plain(after)))
     throw new Broken(`${what} is another value after it was encoded and decoded again`)
 }
 
-/** Byte strings are Buffers in what was decoded, and -0 is the same number as 0. */
+/** Normalises a value for comparison: a Buffer equals a Uint8Array, and -0 equals 0. */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('hex')
   if (Array.isArray(value)) return value.map(plain)
@@ -49,14 +49,14 @@ function plain(value: unknown): unknown {
 export const isRefusal = (error: unknown, target: Target): boolean =>
   error instanceof FleetError && target.refusals.includes(error.code)
 
-/** An array of `count` nils, which msgpack writes in one byte each: the most values that so many bytes can make. */
+/** An array of `count` nils. Each takes one byte, which maximises the number of values per byte. */
 export const nils = (count: number): null[] => Array.from({ length: count }, () => null)
-/** A map of `count` entries with the shortest of keys. */
+/** A map of `count` entries with minimal keys. */
 export const crowd = (count: number): Record<string, null> =>
   Object.fromEntries(Array.from({ length: count }, (_, index) => [index.toString(36), null]))
-/** Arrays in arrays. */
+/** Arrays nested `depth` levels deep. */
 export const nested = (depth: number): Uint8Array => Uint8Array.from([...new Array(depth).fill(0x91), 0xc0])
-/** What every decoder of msgpack should shrug off: lengths that nothing follows, extension types, and nesting. */
+/** Inputs that every msgpack decoder must survive: false lengths, extension types and deep nesting. */
 export const HOSTILE: readonly Uint8Array[] = [
   new Uint8Array(),
   Uint8Array.of(0xdd, 0xff, 0xff, 0xff, 0xff),

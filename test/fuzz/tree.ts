@@ -1,14 +1,14 @@
 import { Packr } from 'msgpackr'
 import { assertPlain } from '../../protocol/msgpack-guard.ts'
 
-/** A msgpack value as mutations see it: maps keep every key, whatever it is called, and numbers their size. */
+/** A msgpack value for mutation. Maps keep keys of any name or type, and large integers keep their precision. */
 export type Tree = null | boolean | number | bigint | string | Uint8Array | Tree[] | Map<Tree, Tree>
 
 const packr = new Packr({ useRecords: false, mapsAsObjects: false, int64AsType: 'bigint' } as ConstructorParameters<
   typeof Packr
 >[0])
 
-/** Undefined when the bytes are no msgpack. */
+/** Returns undefined for invalid msgpack. */
 export function parse(bytes: Uint8Array): Tree | undefined {
   try {
     assertPlain(bytes)

@@ -13,7 +13,7 @@ import { CERTIFICATE, INVITE } from '../../protocol/statements/admission.ts'
 import { NOW } from '../protocol/fleet.ts'
 import { FLEET } from '../rollout/ledger/fixtures.ts'
 
-// A fleet whose keys and statements are the same in every run: what the corpus holds is signed with them.
+// A fleet with deterministic keys and statements, because the corpus is signed with those keys.
 
 const key = (byte: number): KeyPair => keyPairFromSeed(new Uint8Array(32).fill(byte))
 

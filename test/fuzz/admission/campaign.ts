@@ -1,4 +1,4 @@
-// Fuzzes one path of a daemon of its own and prints the outcome as JSON. run.ts starts it in a new network namespace.
+// Fuzzes one path of a dedicated daemon and prints the outcome as JSON. run.ts starts it in a new network namespace.
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -31,7 +31,7 @@ export interface Campaign {
   readonly keepLog: string | undefined
 }
 
-/** The kernel refuses the daemon more memory than this. */
+/** The daemon's memory limit, enforced by the kernel. */
 const MEMORY_CAP_BYTES = 1024 * MB
 const MAX_VOLLEYS = 8
 /** Long enough for the daemon's own timeouts to end every connection. */
@@ -80,7 +80,7 @@ async function read(daemon: Daemon): Promise<Reading> {
   return JSON.parse(readFileSync(readingFile, 'utf8'))
 }
 
-/** Sends inputs for `seconds`, then waits until the daemon has nothing left to hold. */
+/** Sends inputs for `seconds`, then waits for the daemon to release its connections. */
 async function attack(daemon: Daemon, prepare: Prepare, random: Random, seconds: number) {
   const counts = { inputs: 0, missed: 0 }
   const volley = async (size: number): Promise<void> => {
@@ -107,7 +107,7 @@ async function attack(daemon: Daemon, prepare: Prepare, random: Random, seconds:
   return counts
 }
 
-/** Ends a connection by closing it, by resetting it, or not until the daemon should have. */
+/** Closes a connection, resets it, or leaves it open until the daemon should have timed it out. */
 function endLater(random: Random, socket: Socket): void {
   const how = random.int(10)
   const end = () => (how < 4 && !socket.connecting && socket.writable ? socket.resetAndDestroy() : socket.destroy())

@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net'
 
-/** The longest wait for an answer. Much malformed input rightly gets none. */
+/** Response timeout. The daemon correctly ignores much malformed input. */
 const ANSWER_TIMEOUT_MS = 10_000
 
 export const join = (...parts: readonly (Uint8Array | readonly number[])[]): Buffer =>
@@ -41,7 +41,7 @@ export interface Pipe {
   read(bytes: number): Promise<Buffer>
 }
 
-/** Turns a supply of pieces into exact reads. */
+/** Adapts a source of arbitrary buffers to reads of an exact length. */
 export function exactReads(more: () => Promise<Uint8Array>): Pipe['read'] {
   let held: Buffer = Buffer.alloc(0)
   return async bytes => {
@@ -69,7 +69,7 @@ export async function negotiate(pipe: Pipe, protocol: string): Promise<void> {
   if (!(await pipe.read(proposal.byteLength)).equals(proposal)) throw new Error(`the daemon refused ${protocol}`)
 }
 
-/** Reads only on demand, so that unread answers press back on the daemon. */
+/** Reads only on demand, so that unread responses apply backpressure to the daemon. */
 export function socketPipe(socket: Socket): Pipe {
   socket.on('error', () => {})
   socket.setNoDelay(true)

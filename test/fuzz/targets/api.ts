@@ -15,7 +15,7 @@ import { AUTHORITY, INVITE_OF_NODE, INVITED } from '../world.ts'
 import { STATEMENTS } from './statement.ts'
 
 const NAMES = Object.keys(ROUTES)
-/** A daemon that has nothing: what reaches it has passed the checks of the API. */
+/** A stub service. Any request that reaches it has passed the API's validation. */
 const service = new Proxy({} as ApiHandlers, {
   get: () => () => {
     throw new FleetError('not-found', 'there is nothing here')
@@ -39,7 +39,7 @@ interface Call {
   readonly body: Buffer | undefined
 }
 
-/** [route, parameter, body] and perhaps a search; anything else is a body that may be no JSON. */
+/** Reads [route, parameter, body, query?]. Any other input is sent as a raw body, which may be invalid JSON. */
 function callOf(input: Uint8Array): Call {
   const tree = parse(input)
   if (!Array.isArray(tree) || tree.length < 3 || tree.length > 4)
@@ -73,7 +73,7 @@ function treeOf(value: unknown): Tree {
   return new Map(Object.entries(value).map(([key, each]) => [key, treeOf(each)]))
 }
 
-/** So many calls of every route as the description of the API makes them, sound ones and others. */
+/** The number of valid and invalid requests generated from the OpenAPI description. */
 const SAMPLES = 200
 function sampled(): Uint8Array[] {
   const calls = callsOf(openapi('0') as unknown as Description, ['GET /metrics'], (_, body) => body)
@@ -153,7 +153,7 @@ export const api: Target = {
   },
   async open() {
     server = await serve()
-    // Its routes are loaded by the first who asks, and compiled then.
+    // Warm up: the first request loads and compiles the routes.
     await ask({ method: 'GET', path: '/healthz', body: undefined }, server.path)
   },
   async close() {

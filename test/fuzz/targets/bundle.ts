@@ -35,7 +35,7 @@ const frame = (letter: string, content: Uint8Array): Uint8Array => {
   head.writeUInt32BE(content.byteLength, 1)
   return Buffer.concat([head, content])
 }
-/** The frames of a bundle, as far as they go, and what is behind them. */
+/** Splits a bundle into its complete frames and the remaining bytes. */
 function framesOf(input: Uint8Array): { frames: [string, Buffer][]; rest: Buffer } {
   const frames: [string, Buffer][] = []
   const bytes = Buffer.from(input)
@@ -49,7 +49,7 @@ function framesOf(input: Uint8Array): { frames: [string, Buffer][]; rest: Buffer
   return { frames, rest: bytes.subarray(at) }
 }
 
-/** A file that somebody brings. */
+/** An imported bundle file. */
 export const bundle: Target = {
   name: 'bundle',
   maxBytes: LIMITS.manifest + 16 * 1024,
@@ -83,7 +83,7 @@ export const bundle: Target = {
     for (const { digest, bytes } of chunks)
       if (sha256(bytes) !== digest) throw new Broken(`chunk ${digest} is not what it says`)
   },
-  /** The head names the manifest that follows it, so that what is behind the first check is reached. */
+  /** Makes the header match the manifest that follows it, so that the input passes the first check. */
   mend(input) {
     const { frames, rest } = framesOf(input)
     const named = frames.find(([letter]) => letter === 'm')

@@ -7,7 +7,7 @@ import { member } from '../../daemon/host/handlers/support.ts'
 import { Broken, type Target } from '../target.ts'
 
 const random = seededRandom(1)
-/** More members with one service than an answer has room for. */
+/** More instances of one service than fit in a response. */
 const MEMBERS: readonly MemberSnapshot[] = Array.from({ length: 100 }, (_, n) =>
   member(`n${n}`, {
     addresses: [`/ip4/192.0.2.${n}/tcp/7946`, `/ip6/2001:db8::${n}/tcp/7946`] as Address[],
@@ -33,10 +33,10 @@ const edns = {
 }
 const header = (flags: number, questions: number): number[] => [0, 7, flags, 0, 0, questions, 0, 0, 0, 0, 0, 0]
 
-/** A datagram of anybody who can reach `--dns`. */
+/** A datagram sent to the `--dns` listener. */
 export const dns: Target = {
   name: 'dns',
-  // One byte more than is looked at.
+  // One byte over the limit.
   maxBytes: MAX_QUERY_BYTES + 1,
   refusals: [],
   seeds: () => [
@@ -48,7 +48,7 @@ export const dns: Target = {
     question('fleet', 'SOA'),
     question('example.org', 'ANY'),
     question(`${'a.'.repeat(120)}fleet`, 'A'),
-    // A name that points at itself, one that ends too early, and another operation.
+    // A name that points at itself, a truncated name, and a different opcode.
     Uint8Array.from([...header(1, 1), 0xc0, 12, 0, 1, 0, 1]),
     Uint8Array.from([...header(1, 1), 63, 97]),
     Uint8Array.from(header(0x28, 1)),

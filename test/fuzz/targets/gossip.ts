@@ -22,7 +22,7 @@ const key = (claims: number[]): Key => ({
   claims,
 })
 
-/** What a neighbour says on its link. */
+/** A frame on a neighbour's link. */
 export const linkFrame: Target = {
   name: 'link-frame',
   maxBytes: LIMITS.linkFrame + 64,
@@ -62,7 +62,7 @@ export const linkFrame: Target = {
   verify: (frame: Frame) => assertSame(frame.type, frame, decodeFrame(encodeFrame(frame))),
 }
 
-/** What a neighbour says on its link about events. */
+/** An event frame on a neighbour's link. */
 export const eventFrame: Target = {
   name: 'event-frame',
   maxBytes: LIMITS.linkFrame + 64,
@@ -81,7 +81,7 @@ export const eventFrame: Target = {
   verify: (frame: EventFrame) => assertSame(frame.type, frame, decodeEventFrame(encodeEventFrame(frame))),
 }
 
-/** What a neighbour passes on. */
+/** A gossip message forwarded by a neighbour. */
 export const gossip: Target = {
   name: 'gossip',
   maxBytes: LIMITS.gossip + 2_048,

@@ -48,7 +48,7 @@ const MESSAGES: readonly SwarmMessage[] = [
   { type: 'credit', bytes: null },
 ]
 
-/** What is said on a chunk channel. */
+/** A message on a chunk channel. */
 export const swarmMessage: Target = {
   name: 'swarm-message',
   maxBytes: LIMITS.channelFrame + 64,
@@ -65,7 +65,7 @@ export const swarmMessage: Target = {
   verify: (message: SwarmMessage) => assertSame(message.type, message, decodeMessage(encodeMessage(message))),
 }
 
-/** How a node learns what an image is. */
+/** The messages that describe an image to a node. */
 export const imageDescription: Target = {
   name: 'image-description',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -140,7 +140,7 @@ export const manifest: Target = {
   },
 }
 
-/** The input is an index; the manifest is made to name it. */
+/** The input is a chunk index; a matching manifest is generated for it. */
 export const chunkIndex: Target = {
   name: 'chunk-index',
   maxBytes: 1024 * 1024,
@@ -156,13 +156,13 @@ export const chunkIndex: Target = {
   verify: (refs: ChunkRef[], input) => assertSame('an index', input, encodeIndex(refs)),
 }
 
-/** What is here in the place of the chunk: the same at every call. */
+/** The deterministic local data that patches apply to. */
 const OLD = Buffer.concat(Array.from({ length: 1_500 }, (_, at) => Buffer.from(sha256(Buffer.from(String(at))), 'hex')))
 const EDITED = Buffer.concat([OLD.subarray(0, 20_000), Buffer.alloc(300, 7), OLD.subarray(20_000)])
 const SALTED = Buffer.alloc(SALT_BYTES, 3)
 const PIECES = piecesOf(OLD)
 
-/** A chunk as what differs from what is here. */
+/** A chunk encoded as a patch against local data. */
 export const chunkPatch: Target = {
   name: 'chunk-patch',
   maxBytes: 1024 * 1024,

@@ -20,7 +20,7 @@ import { statement } from './statement.ts'
 import { tar } from './tar.ts'
 import { token } from './token.ts'
 
-/** Every decoder of bytes that come from outside. A new one gets its line here. */
+/** Every decoder of untrusted input. Add new targets here. */
 export const TARGETS: readonly Target[] = [
   ...[framing, handshake, linkOpen, linkFrame, eventFrame, gossip, rpc, mdns, reach, answerBatch],
   ...[statement, document, token],

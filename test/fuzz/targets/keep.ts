@@ -31,7 +31,7 @@ const line = nextEntry({ seq: 0, hash: auditGenesis(NODE) }, NOW, {
   ...{ kind: 'plan-refused', subject: 'web', by: '', text: 'no', detail: { plan: image('p') } },
 }).line
 
-/** What nodes ask and tell each other of their audit logs, and the lines of a log that another has written. */
+/** Audit log requests and responses, and the lines of another node's log. */
 export const auditMessage: Target = {
   name: 'audit-message',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -87,7 +87,7 @@ const kept: DriftReport = {
   ],
 }
 
-/** What a node says of what it runs. */
+/** A node's report on its running layers. */
 export const keptReport: Target = {
   name: 'kept-report',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -114,7 +114,7 @@ const evidence: Evidence = {
 }
 const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value))
 
-/** A bundle of evidence that another node gives to keep. */
+/** An evidence bundle that another node sends for storage. */
 export const evidenceBundle: Target = {
   name: 'evidence-bundle',
   maxBytes: LIMITS.evidence + 64,

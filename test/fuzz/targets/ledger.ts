@@ -123,7 +123,7 @@ export const ledgerRequest: Target = {
   },
 }
 
-/** Plans inside a request, under a signature that counts. */
+/** Gives the plans inside a request valid signatures. */
 function mended(tree: Tree): Tree {
   if (!(tree instanceof Map)) return tree
   return new Map(

@@ -9,7 +9,7 @@ const TAG = serviceTag(FLEET)
 const told: { peer: NodeId; addresses: readonly Address[] }[] = []
 let answers = 0
 
-/** What libp2p's discovery does once it has a socket; the socket is ours here. */
+/** The internals of libp2p's mDNS discovery, which gets a fake socket here. */
 interface Ears {
   mdns: unknown
   _onMdnsQuery(packet: unknown): void
@@ -46,10 +46,10 @@ const pointing = Uint8Array.from([
   ...[...new Array(699)].flatMap(() => [0xc0, 12, 0, 16, 0, 1, 0, 0, 0, 1, 0, 0]),
 ])
 
-/** A packet of anybody on the LAN. What does not decode is dropped by multicast-dns; what does is told to the discovery. */
+/** A packet from the LAN. multicast-dns drops it if it does not decode, and otherwise passes it to discovery. */
 export const mdns: Target = {
   name: 'mdns',
-  // Larger ones are no mDNS messages.
+  // mDNS messages cannot be larger.
   maxBytes: 9_100,
   refusals: [],
   seeds: () => [

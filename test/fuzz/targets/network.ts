@@ -21,7 +21,7 @@ import { AUTHORITY, CERTIFICATE_OF_NODE, NODE, NOW, PEER } from '../world.ts'
 export const rpc: Target = {
   name: 'rpc',
   maxBytes: RPC_FRAME + 64,
-  // A response may carry any error of ours.
+  // A response may carry any FleetError code.
   refusals: [
     ...(['bad-input', 'unauthorized', 'refused', 'conflict', 'not-found', 'no-quorum', 'timeout'] as const),
     ...(['unavailable', 'corrupt', 'too-large', 'no-space', 'unclaimed', 'internal'] as const),
@@ -74,7 +74,7 @@ export const linkOpen: Target = {
 const proof = (parts: readonly (string | Uint8Array)[]): Uint8Array =>
   createHmac('sha256', AUTHORITY.fleet).update(encode(parts)).digest()
 
-/** A peer that says these frames, each made when it is waited for; a missing one is the end of its side. */
+/** A scripted peer that builds each frame on demand and closes its side when the script ends. */
 function saying(script: readonly ((sent: readonly Uint8Array[]) => Uint8Array)[]): Frames {
   const sent: Uint8Array[] = []
   return {
@@ -102,7 +102,7 @@ const answering = ([opening]: readonly Uint8Array[]) => {
   return encode([nonce, proof(['listener', PEER, NODE, theirs, nonce])])
 }
 
-/** The admission exchange, where everything is a stranger's: the first byte says which of its frames the input is. */
+/** The admission handshake with an untrusted peer. The first byte selects the frame that the input replaces. */
 export const handshake: Target = {
   name: 'handshake',
   maxBytes: ADMISSION_FRAME + 64,
@@ -134,7 +134,7 @@ export const handshake: Target = {
 
 const MAX_FRAME = 8 * 1024
 
-/** Bytes of a stream, in pieces whose lengths the first byte decides: what is read never depends on how it was cut. */
+/** A stream split into pieces whose size the first byte selects. The frames must not depend on the split. */
 export const framing: Target = {
   name: 'framing',
   maxBytes: 64 * 1024,
@@ -179,7 +179,7 @@ async function readAll(bytes: Uint8Array, size: number): Promise<{ frames: Uint8
     }
   } catch (error) {
     if (error instanceof FleetError) return { frames: read, error }
-    // The stream ended in the middle of a frame, which is no garbage: the caller only needs to see that it ended badly.
+    // EOF inside a frame is a connection failure rather than corrupt input.
     if ((error as Error).name === 'UnexpectedEOFError')
       return { frames: read, error: new FleetError('unavailable', 'cut') }
     throw error

@@ -4,19 +4,19 @@ import { digestOf, OCI_MANIFEST, type RegistryWorld, registryWorld } from '../..
 import { Broken, HOSTILE, type Target } from '../target.ts'
 import { parse, print, type Tree } from '../tree.ts'
 
-/** Requests of one input, and bytes of one of them. */
+/** Limits on the requests per input and the bytes per request body. */
 const MAX_STEPS = 6
 const MAX_BODY = 64 * 1024
-/** A request that is neither answered nor cut off by then is one that a registry waits for without end. Milliseconds. */
+/** A request that is neither answered nor closed after this many milliseconds counts as a hang. */
 const PATIENCE = 30_000
 
 let world: RegistryWorld | undefined
 let port = 0
 
-/** A client that has sent all it has, and hears nothing for so long, goes away. Milliseconds. */
+/** After sending everything, the client disconnects if it receives nothing for this many milliseconds. */
 const SILENCE = 2_000
 
-/** What one connection was told before it was closed. `leave`: the client goes away as soon as it has sent that. */
+/** Returns everything received on one connection. With `leave`, the client disconnects right after sending. */
 function exchange(bytes: Uint8Array, leave = false): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
@@ -27,7 +27,7 @@ function exchange(bytes: Uint8Array, leave = false): Promise<string> {
     }, PATIENCE)
     const heard: Buffer[] = []
     socket.on('data', data => heard.push(data))
-    // Cut off while it was still sending, as is the registry's right.
+    // The registry may close the connection while the client is still sending.
     socket.on('error', () => undefined)
     socket.on('end', () => socket.end())
     socket.on('close', () => {
@@ -40,7 +40,7 @@ function exchange(bytes: Uint8Array, leave = false): Promise<string> {
   })
 }
 
-/** What a step may refer to: where the upload of the step before goes on, and the digests of what was sent. */
+/** Values that a step can refer to: the previous step's upload location and the digests of sent data. */
 interface Known {
   location: string
   body: string
@@ -49,7 +49,7 @@ interface Known {
 const filled = (text: string, { location, body, upload }: Known): string =>
   text.replaceAll('{at}', location).replaceAll('{body}', body).replaceAll('{upload}', upload)
 
-/** [method, path, headers, body]: a length is added where none of the headers says how the body ends. */
+/** Builds a request from [method, path, headers, body]. Adds Content-Length unless a header delimits the body. */
 function requestOf(step: Tree, known: Known, sent: Buffer[]): Uint8Array | undefined {
   if (!Array.isArray(step) || step.length < 2) return undefined
   const [method, path, headers, content] = step
@@ -70,7 +70,7 @@ function requestOf(step: Tree, known: Known, sent: Buffer[]): Uint8Array | undef
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), filledBody])
 }
 
-/** What is sent as the content of a digest has that digest. */
+/** Asserts that content served for a digest matches that digest. */
 function assertHonest(response: string): void {
   const end = response.indexOf('\r\n\r\n')
   const [head, body] = [response.slice(0, end), response.slice(end + 4)]
@@ -138,7 +138,7 @@ const SEEDS: readonly Tree[] = [
   ],
 ]
 
-/** Requests to the registry over its connections, some behind one another: uploads, manifests, and what only begins like HTTP. */
+/** Sequences of HTTP requests to the registry: uploads, manifests and malformed HTTP. */
 export const ociHttp: Target = {
   name: 'oci-http',
   maxBytes: 64 * 1024,
@@ -179,7 +179,7 @@ export const ociHttp: Target = {
   async open() {
     world = await registryWorld(1, { limits: { staged: 100_000, blob: 2 ** 20, stall: 100 } })
     port = Number((await world.nodes[0]!.registry.listen('127.0.0.1:0')).split(':')[1])
-    // Its routes are compiled for the first who asks.
+    // Warm up: the first request compiles the routes.
     await exchange(Buffer.from('GET /v2/ HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n'))
   },
   async close() {

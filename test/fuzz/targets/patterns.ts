@@ -2,10 +2,10 @@ import { LIMITS } from '../../../protocol/index.ts'
 import { matcherOf } from '../../../protocol/patterns/index.ts'
 import { Broken, type Target } from '../target.ts'
 
-/** Values of the largest kind that a member may have, made to keep a matcher that goes back and forth busy. */
+/** Tag values of up to the maximum length, chosen to slow down a backtracking matcher. */
 const VALUES = ['a'.repeat(LIMITS.tagValue), `${'ab'.repeat(LIMITS.tagValue / 2 - 1)}c`, '', 'web-1.example']
 
-/** The patterns for tags of a query that another member asked: the input is eight of them at most, each in a line. */
+/** The tag patterns of another member's query: up to eight, one per line. */
 export const tagPatterns: Target = {
   name: 'tag-patterns',
   maxBytes: LIMITS.tagPatterns * (LIMITS.tagPattern + 2),

@@ -4,7 +4,7 @@ import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
 
 const query = sha256(Buffer.from('query'))
 
-/** Answers that a neighbour hands on towards who asked. */
+/** Query responses that a neighbour relays towards the originator. */
 export const answerBatch: Target = {
   name: 'answer-batch',
   maxBytes: LIMITS.rpcMessage + 64,

@@ -4,7 +4,7 @@ import { type Address, encode, FleetError, LIMITS } from '../../../protocol/inde
 import { assertSame, Broken, HOSTILE, nils, type Target } from '../target.ts'
 import { NODE } from '../world.ts'
 
-/** What a member asks of another and is told about being dialled, and the addresses in it, any of which may lead through a relay. */
+/** Dial-back requests and responses, and their addresses, which may be relayed. */
 export const reach: Target = {
   name: 'reach',
   maxBytes: LIMITS.addresses * 300 + 64,

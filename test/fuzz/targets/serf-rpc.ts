@@ -10,7 +10,7 @@ interface Request {
   readonly body: unknown
 }
 
-/** What a client that has greeted sends, as far as it makes sense: framed, decoded, and put into the shapes of its commands. */
+/** Frames, decodes and validates a client's requests after the handshake, for as long as they are valid. */
 function requestsIn(pieces: readonly Uint8Array[]): Request[] {
   const framer = createFramer(() => SERF_LIMITS.message)
   const requests: Request[] = []
@@ -25,7 +25,7 @@ function requestsIn(pieces: readonly Uint8Array[]): Request[] {
       }
       const header = parseMessage(headerSchema, value)
       const command = COMMANDS.get(header.Command)
-      if (command === undefined) return requests // the connection ends with it
+      if (command === undefined) return requests // an unknown command closes the connection
       if (command.body === undefined) requests.push({ header, body: undefined })
       else waiting = { header, command }
     }
@@ -59,7 +59,7 @@ const REQUESTS: readonly Uint8Array[] = [
   request('get-coordinate', { Node: 'alpha' }),
 ]
 
-/** What Serf's clients send. However a stream is cut, the same has to come out of it. */
+/** Input from Serf RPC clients. The result must not depend on how the stream is split. */
 export const serfRpc: Target = {
   name: 'serf-rpc',
   maxBytes: SERF_LIMITS.message + 1024,

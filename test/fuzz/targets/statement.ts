@@ -56,7 +56,7 @@ import {
   signed,
 } from '../world.ts'
 
-/** How the daemon opens each kind, and whose signature an input of the kind gets. */
+/** How the daemon verifies each kind of statement, and the key that signs its fuzz inputs. */
 const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes: Uint8Array) => unknown }[] = [
   { kind: POLICY, by: OPERATOR, open: bytes => withPolicy(AUTHORITY, bytes) },
   { kind: INVITE, by: OPERATOR, open: bytes => open(INVITE, AUTHORITY.fleet, bytes) },
@@ -82,7 +82,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
 
-/** Read off the beginning: what comes of the whole is timed, and is for the daemon to decode. */
+/** Reads only the prefix, so that the timed run includes no decoding but the daemon's. */
 const domainOf = (input: Uint8Array): string | undefined =>
   /fleetd\/[a-z-]+\/\d+/.exec(Buffer.from(input.subarray(0, 64)).toString('latin1'))?.[0]
 
@@ -91,7 +91,7 @@ const kindOf = (input: Uint8Array) => {
   return KINDS.find(({ kind }) => kind.domain === domain) ?? KINDS[input.byteLength % KINDS.length]!
 }
 
-/** The body under a signature that counts. */
+/** Gives the input's body a valid signature. */
 export function resign(input: Uint8Array): Uint8Array {
   const envelope = parse(input)
   const body = Array.isArray(envelope) ? envelope[0] : undefined
@@ -217,7 +217,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
   signed(HANDOVER, { previous: null, heir: NODE, except: ['web'] }, NODE_KEY),
 ]
 
-/** Bodies that no `sign` would make, under good signatures: the most of everything that fits. */
+/** A validly signed worst-case body that `sign` would never produce. */
 const heavy = (kind: StatementKind<unknown>, body: unknown): Uint8Array =>
   resign(print([encode([kind.domain, AUTHORITY.fleet, NOW, body]), []]))
 const crowded = (count: number, value: unknown) =>
