@@ -4,9 +4,9 @@ export interface Tally {
   requests: number
   /** Requests that failed on the first host that was asked. */
   firstFailures: number
-  /** Requests that failed on the hosts that were asked next as well: what a user would have seen. */
+  /** Requests whose retries also failed: the errors that a user would have seen. */
   failed: number
-  /** The most hosts that did not answer well at one look. */
+  /** The largest number of hosts that were unhealthy in a single check. */
   maxDown: number
   /** Answers by body, e.g. `v1`. */
   readonly answers: Map<string, number>
@@ -31,13 +31,13 @@ function get(port: number, timeoutMs = 2_000): Promise<string> {
   })
 }
 
-/** What each host answers; one that does not is asked once more, as a front end would. */
+/** Each host's response. Retries once, as a load balancer would. */
 export const answersOf = (ports: readonly number[]): Promise<string[]> =>
   Promise.all(ports.map(port => get(port).catch(() => get(port))))
 
 /**
- * A client as a front end would be: it asks the hosts in turn, and where one fails it tries once more, at the next `mayBeDown` together: any
- * one of them may be stopped in that very moment, and not all. Beside it runs a look at all hosts together, for the largest number down at once.
+ * Sends requests round-robin, like a load balancer. A failed request is retried on the next `mayBeDown` hosts in
+ * parallel, since any of them may be down but not all. Also polls every host to measure how many are down at once.
  */
 export function startClient(
   ports: readonly number[],
@@ -95,7 +95,7 @@ export function startClient(
   }
 }
 
-/** Which hosts do not answer well right now, by index. */
+/** The indexes of the hosts that are currently unhealthy. */
 async function look(ports: readonly number[]): Promise<number[]> {
   const answers = await Promise.allSettled(ports.map(port => get(port)))
   return answers.flatMap((answer, index) => (answer.status === 'rejected' ? [index] : []))

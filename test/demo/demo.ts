@@ -1,6 +1,6 @@
-// The whole story on one machine: `npm run demo`. Five daemons, one image passed from peer to peer, a rolling
-// replacement under load, a bad image that is taken back by itself, and a daemon killed in the middle of its own
-// replacement. Every figure in the table was measured in this run; the exit code is 0 only when all of it held.
+// `npm run demo` runs five daemons on one machine. It shows peer-to-peer image distribution, a rolling update under
+// load, the automatic rollback of a bad image, and a daemon killed during its own update. Every figure in the table is
+// measured in the run, and the exit code is 0 only if every check passes.
 
 import { randomBytes } from 'node:crypto'
 import { cp, writeFile } from 'node:fs/promises'
@@ -190,7 +190,7 @@ async function story(): Promise<void> {
 /** Follows the logs, because on a busy machine a host can finish its update before fleetctl has listed its permit. */
 async function killNextHolder(daemons: readonly Daemon[]): Promise<{ daemon: Daemon; token: number }> {
   const offsets = daemons.map(daemon => daemon.log().length)
-  // A daemon that is killed before it has stored its permit gives that one back, and asks for another.
+  // A daemon that is killed before storing its permit releases it and requests a new one.
   const holders = () =>
     daemons.flatMap((daemon, at) => {
       const begun = /"token":(\d+),"event":"disrupt-begin"/.exec(daemon.log().slice(offsets[at]))
