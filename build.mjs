@@ -68,6 +68,7 @@ if (import.meta.filename === process.argv[1]) {
 async function bundlePrograms(outdir, controlHeader, version) {
   await bundleDaemon(join(outdir, 'fleetd.js'), {}, version)
   copyLauncher(outdir)
+  cpSync('protocol/schemas', join(outdir, 'schemas'), { recursive: true })
   await bundleControl(outdir, controlHeader, version)
   await bundlePage(join(outdir, 'page'))
 }

@@ -1,5 +1,5 @@
-import { createProgram, TREE } from '../cli/program.ts'
-import type { Spec } from '../cli/spec.ts'
+import { createProgram, SECTIONS } from '../cli/program.ts'
+import type { Group, Spec } from '../cli/spec.ts'
 
 /** A fleetctl command with its full name. */
 export interface Documented extends Spec {
@@ -7,18 +7,14 @@ export interface Documented extends Spec {
   readonly whole: string
 }
 
-/**
- * Every fleetctl command, under the headings of the man page and the reference. It comes from the same data as --help.
- */
-export function commands(): { readonly heading: string; readonly commands: readonly Documented[] }[] {
-  return [
-    { heading: 'The fleet', commands: TREE.commands.map(spec => ({ ...spec, whole: spec.usage })) },
-    ...TREE.groups.map(({ name, summary, commands }) => ({
-      heading: `${name}: ${summary}`,
-      commands: commands.map(spec => ({ ...spec, whole: `${name} ${spec.usage}` })),
-    })),
-  ]
-}
+/** Every fleetctl command under its heading in --help, for the man page and the reference. */
+export const commands = (): { readonly heading: string; readonly commands: readonly Documented[] }[] =>
+  SECTIONS.map(({ heading, entries }) => ({ heading, commands: entries.flatMap(commandsIn) }))
+
+const commandsIn = (entry: Spec | Group): Documented[] =>
+  'commands' in entry
+    ? entry.commands.map(spec => ({ ...spec, whole: `${entry.name} ${spec.usage}` }))
+    : [{ ...entry, whole: entry.usage }]
 
 /** The flags that every fleetctl command takes. */
 export const globalFlags = (): { flags: string; help: string }[] =>

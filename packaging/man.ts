@@ -34,6 +34,7 @@ export function fleetd(): string {
       'FILES',
       ...listOf([
         { flags: '/etc/fleetd/fleetd.yaml', help: 'the configuration of the Debian package' },
+        { flags: '/usr/lib/fleetd/schemas', help: 'JSON Schemas of fleetd.yaml and deploy.yaml, for editors' },
         {
           flags: '/var/lib/fleetd',
           help: 'the data directory: node key, ledger votes and images. Never restore it from a copy, because the node would forget its later votes',

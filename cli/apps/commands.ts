@@ -55,6 +55,7 @@ export const APPS: readonly Spec[] = [
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
       { flags: '--export <file>', help: 'also write a bundle with the release and its plan, for offline devices' },
       { flags: '--init', help: 'write deploy files for the directory, from its Compose file or Dockerfile if any' },
+      { flags: '--schema', help: 'only write or refresh the JSON Schema with which editors check deploy.yaml' },
       FORCE,
       ...ROLLOUT,
     ],

@@ -23,6 +23,7 @@ import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
+import { refreshSchema } from './schema-file.ts'
 import { warnOfSharedServices } from './shared-services.ts'
 import { makesItsOwnCopy } from './sole-host.ts'
 import { withSource } from './source.ts'
@@ -33,14 +34,16 @@ interface Options extends Pick<PlanOptions, 'group' | 'dryRun' | 'detach' | 'for
   readonly version?: string
   readonly env?: string
   readonly init?: true
+  readonly schema?: true
   /** Also write a bundle for offline devices to this file. */
   readonly export?: string
 }
 
 export async function deploy(context: Context, place: string | undefined, options: Options): Promise<number> {
-  if (options.init === true) {
-    warnOfIgnored(context, options, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export'], 'with --init')
-    return writeDeployFile(context, place ?? '.', options.group)
+  if (options.init || options.schema) {
+    const cause = options.init ? 'with --init' : 'with --schema'
+    warnOfIgnored(context, options, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export'], cause)
+    return options.init ? writeDeployFile(context, place ?? '.', options.group) : refreshSchema(context, place ?? '.')
   }
   const file = await readDeployFile(place ?? '.', options.env)
   for (const warning of file.warnings) warn(context, warning)

@@ -5,7 +5,7 @@ import type { Finding, YamlFile } from '../input/yaml-file.ts'
 
 const { coerce, isRecord, Literal } = settings
 
-const MAX_ENVIRONMENTS = 64
+export const MAX_ENVIRONMENTS = 64
 
 type Path = readonly PropertyKey[]
 

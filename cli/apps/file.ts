@@ -27,7 +27,7 @@ const { isRecord } = settings
 const appName = z.string().overwrite(storedAppName).pipe(fields.label)
 const patterns = z.array(z.string().min(1)).max(1024).default([])
 
-const deployFileSchema = z
+export const deployFileSchema = z
   .strictObject({
     name: appName,
     layer: appName.optional(),

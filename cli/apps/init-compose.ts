@@ -1,6 +1,6 @@
 // `deploy --init` for a Compose project: writes its deploy files, and says what is left to do.
 import { lstat, rm, writeFile } from 'node:fs/promises'
-import { basename } from 'node:path'
+import { basename, dirname } from 'node:path'
 import { Document, isScalar, visit } from 'yaml'
 import { FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
@@ -9,6 +9,8 @@ import { fitted } from '../output/fit.ts'
 import { plain } from '../output/text.ts'
 import { type Conversion, type ConvertedService, convertCompose, type Note } from './compose/index.ts'
 import { joinWords } from './compose/shell.ts'
+import { type BuildPaths, describeSchema, writeSchema } from './schema-file.ts'
+import { SCHEMA_LINE } from './schema-name.ts'
 
 const COMMENT_COLUMNS = 116
 const HEADINGS = { dropped: 'Not carried over:', review: 'To check or edit:' } as const
@@ -19,11 +21,14 @@ export async function initFromCompose(context: Context, files: string[], group: 
   await writeAll(conversion)
   const { services, secrets, notes } = conversion
   const paths = services.map(({ file }) => file)
+  const builds = services.flatMap(({ content }) => (content.build as BuildPaths | undefined) ?? [])
+  const schema = await writeSchema(dirname(paths[0]!), builds)
+  const summary = `wrote ${paths.join(', ')} from ${files.join(' and ')}\n${describeSchema(schema)}`
   const commands = commandsOf(conversion, group)
   const written = services.map(({ service, file, leftOut }) => ({ service, file, leftOut }))
   const sections = sectionsOf(notes, ({ place, key, text }) => `  ${place}: ${key.replace(/^services\./, '')}: ${text}`)
-  context.show({ file: paths[0], from: files, services: written, secrets, notes, commands }, () =>
-    [`wrote ${paths.join(', ')} from ${files.join(' and ')}`, ...sections, 'Then run:'].join('\n\n'),
+  context.show({ file: paths[0], from: files, services: written, secrets, notes, commands, ...schema }, () =>
+    [summary, ...sections, 'Then run:'].join('\n\n'),
   )
   // A command must stay on one line to be copied.
   if (!context.json) for (const command of commands) context.print(`  ${command}`)
@@ -84,5 +89,5 @@ function textOf({ service, content }: ConvertedService, { from, notes }: Convers
   const sections = sectionsOf(own, ({ key, text }) => `* ${key.replace(/^services\./, '')}: ${text}`)
   const header = [`The service ${service} of ${from.map(file => basename(file)).join(' and ')}.`, ...sections]
   const comment = fitted(header.join('\n\n'), COMMENT_COLUMNS).replaceAll(/^/gm, '# ').replaceAll(/ +$/gm, '')
-  return `${comment}\n\n${document.toString({ lineWidth: 0, flowCollectionPadding: false })}`
+  return `${SCHEMA_LINE}\n${comment}\n\n${document.toString({ lineWidth: 0, flowCollectionPadding: false })}`
 }

@@ -9,6 +9,8 @@ import { DEPLOY_FILE, findDeployFile } from './file.ts'
 import { initFromCompose } from './init-compose.ts'
 import { buildSettings, dockerfileWarnings } from './init-dockerfile.ts'
 import { warn } from './preflight.ts'
+import { describeSchema, writeSchema } from './schema-file.ts'
+import { SCHEMA_LINE } from './schema-name.ts'
 
 /** `deploy --init`: writes deploy files from a Compose file, a Dockerfile or a guess at how the app is run. */
 export async function writeDeployFile(context: Context, place: string, group: string | undefined): Promise<number> {
@@ -30,7 +32,9 @@ export async function writeDeployFile(context: Context, place: string, group: st
       : [await settingsFromDockerfile(context, directory, dockerfile), 'ports']
   const file = join(directory, DEPLOY_FILE)
   await writeFile(file, template(nameOf(directory), group, settings), { flag: 'wx' })
-  context.show({ file }, () => `wrote ${file}; check its ${toCheck} and its health check, then run "fleetctl deploy"`)
+  const schema = await writeSchema(directory, dockerfile === undefined ? [] : [{ context: '.', dockerfile }])
+  const next = `check its ${toCheck} and its health check, then run "fleetctl deploy"`
+  context.show({ file, ...schema }, () => `wrote ${file}; ${next}\n${describeSchema(schema)}`)
   return 0
 }
 
@@ -79,7 +83,8 @@ run:
     - http: http://127.0.0.1:8080/
 `
 
-const template = (name: string, group: string | undefined, settings: string): string => `# Read by "fleetctl deploy".
+const template = (name: string, group: string | undefined, settings: string): string => `${SCHEMA_LINE}
+# Read by "fleetctl deploy".
 name: ${JSON.stringify(name)}
 ${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
 

@@ -19,6 +19,7 @@ import type { DeployFile } from './file.ts'
 import { imageTargetOf } from './image-target.ts'
 import { packageUse } from './legacy/unpacked-package.ts'
 import { warn } from './preflight.ts'
+import { DEPLOY_SCHEMA } from './schema-name.ts'
 
 /** An image that the fleet has already, such as one that was pushed to its registry. */
 const IN_FLEET = 'fleet://'
@@ -99,7 +100,7 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
 
 async function openTree(context: Context, file: DeployFile): Promise<Content> {
   const { root, exclude } = await locateTree(file)
-  const { select, isWanted, notices } = deploySelection(exclude, file.include)
+  const { select, isWanted, notices } = deploySelection([DEPLOY_SCHEMA, ...exclude], file.include)
   const { keepsPackages, warnings } = await packageUse(root, file.run)
   const content = await openSource(
     root,

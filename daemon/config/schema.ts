@@ -69,7 +69,7 @@ const handlerSpec = z.string().transform((text, context): HandlerSpec => {
   }
 })
 
-const LOG_LEVEL_ALIASES: ReadonlyMap<unknown, string> = new Map([
+export const LOG_LEVEL_ALIASES: ReadonlyMap<unknown, string> = new Map([
   ['warning', 'warn'],
   ['err', 'error'],
 ])

@@ -1,0 +1,118 @@
+// Describes the keys of deploy.yaml.
+import { MAX_ENVIRONMENTS } from '../../../cli/apps/environments.ts'
+import { deployFileSchema } from '../../../cli/apps/file.ts'
+import { LIMITS } from '../../../protocol/index.ts'
+import { describeKeys } from './from-zod.ts'
+import { ROLLOUT } from './rollout.ts'
+import { CONTAINER, CONTAINER_COMMAND, PROGRAM, PROGRAM_COMMAND, SERVICE, SERVICE_PORT } from './run.ts'
+import type { Key, Notes } from './types.ts'
+
+const BUILD: Notes = {
+  context: 'A directory, relative to the deploy file, or the URL of a Git repository.',
+  dockerfile: { text: 'The file to build, relative to the context.', default: '`Dockerfile` or `Containerfile`' },
+  args: 'Build arguments. Every member of the fleet can read them, so pass no credentials.',
+  target: { text: 'The stage of the Dockerfile to build.', default: 'the last stage' },
+  platform: { text: 'The platforms to build for, such as `linux/amd64` or `linux/arm/v7`.', default: "this machine's" },
+}
+
+const RUN: Notes = {
+  command: { text: `${PROGRAM_COMMAND} ${CONTAINER_COMMAND}`, default: "a container image's own; a program needs one" },
+  ...PROGRAM,
+  ...CONTAINER,
+  user: {
+    text: "`USER` or `USER:GROUP`, as names or numbers. Apps that share a user can read each other's data and secrets, so give each its own; an unused number such as 60001 will do. A daemon that is not root runs every program as itself. For a container, this is a user inside it.",
+    default: "`nobody`, or a container image's user",
+  },
+  secrets:
+    'The names of the secrets that the program gets as environment variables. Store each with `fleetctl secret set NAME`. A name cannot be in `env` too.',
+  services: {
+    text: `Up to ${LIMITS.services} services that are announced as \`NAME.service.GROUP.fleet\` while the app is healthy. A name has at most 63 lower-case letters, digits and dashes.`,
+    keys: { ...SERVICE, port: { text: SERVICE_PORT, isInterpolated: true } },
+  },
+}
+
+const TASK: Notes = {
+  command:
+    "A command line or a list, like `run.command`. It has the program's user, environment, secrets, data and limits.",
+  timeout: 'After this long the command gets SIGTERM, and SIGKILL after `run.stopTimeout` more.',
+}
+
+const JOB: Notes = {
+  ...TASK,
+  schedule:
+    'Five cron fields in quotes, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`. A sixth field in front gives the second. A time is skipped if the last run is still going, or if no host can start it within 5 minutes.',
+  timezone: 'The IANA time zone of the schedule, such as `Europe/Berlin`.',
+}
+
+const PLACEMENT: Notes = {
+  replicas: {
+    text: 'How many hosts run the app, spread over zones. A host runs at most one replica. `1` is not a lock: two copies can run during a move or a partition.',
+    default: 'every host that matches',
+  },
+  tags: { text: `RE2 patterns for up to ${LIMITS.tagPatterns} tags that a host must have.`, default: 'any host' },
+  hosts: { text: 'The names of the hosts that may run the app.', default: 'any host' },
+  failover: {
+    text: 'With `replicas`: how long a host is down before its replica starts on another. Data does not move with it.',
+    default: '`never` if the app has volumes or its settings mention `FLEET_DATA`, otherwise `1m`',
+  },
+}
+
+const FILE: Notes = {
+  name: `The name of the app and of its image: up to ${LIMITS.name} letters, digits, dots, dashes and underscores. \`acme/shop\` is stored as \`acme_shop\`.`,
+  layer: { text: "The app's name on the hosts, if it differs from the image's.", default: 'the value of `name`' },
+  group: {
+    text: 'The group of hosts to deploy to. `--group` overrides it.',
+    default: "the fleet's only group, or the only one that runs the app",
+  },
+  source:
+    'What to deploy, unless there is a `build`. For a program: a directory, a tar or zip archive, a jar or one executable, relative to the deploy file. For a container: `docker://REGISTRY/NAME:TAG`, `NAME:TAG` in the local podman or Docker, `oci-archive:FILE` or `docker-archive:FILE`; add `?platform=linux/amd64` to keep only that platform. `fleet://NAME:TAG` is an image that the fleet has already.',
+  build: {
+    text: 'Builds a container image with the local podman or Docker at every deploy. It cannot be used with `source`, `exclude` or `include`.',
+    keys: BUILD,
+  },
+  exclude:
+    "Patterns, as in `.gitignore`, for files of the source to leave out. `.gitignore` itself is not read. `.git`, `.env` files, the deploy file, its schema and a fleet's private keys are left out anyway.",
+  include:
+    "Patterns for files to deploy although they would be left out. A `.env` file must be named itself, as in `api/.env`. A fleet's private key is never deployed.",
+  interpolate: {
+    text: 'With `true`, `${NAME}`, `$NAME` and `${NAME:-default}` refer to `run.env`, and `$$` is a dollar sign. This works in `env`, a command that is a list, `http` and `tcp` checks, `ports`, `volumes` and the `port` of a service. In `env` they may also name a secret, or an inherited variable such as `PATH`. With `false`, only `${FLEET_…}` is replaced.',
+    default: '`false`, with a warning for other references',
+  },
+  preDeploy: {
+    text: 'A command, such as a migration, that runs once in the new release before any host takes it. If it fails, no host changes. Rollbacks, restarts and scaling do not run it.',
+    keys: TASK,
+  },
+  jobs: {
+    text: `Up to ${LIMITS.jobs} scheduled commands. Each run starts on one of the app's hosts, and is not repeated if it fails. A name has at most 48 letters, digits, dashes and underscores.`,
+    keys: JOB,
+  },
+  run: {
+    text: `How the app is run and checked. These settings are part of the release, so a rollback restores them. They may take up to ${LIMITS.manifest / 1024} KiB.`,
+    keys: RUN,
+  },
+  placement: {
+    text: 'Which hosts run the app. Every deploy applies it, also after `fleetctl scale`.',
+    default: 'every host of the group',
+    keys: PLACEMENT,
+  },
+  rollout: { text: 'How fast the hosts take a new release, and when it is rolled back.', keys: ROLLOUT },
+}
+
+/** The parser merges these before it applies its schema. */
+export const ENVIRONMENTS: string = `Up to ${MAX_ENVIRONMENTS} named sections, of which \`fleetctl deploy --env NAME\` merges one over the rest of the file. A section takes every key except \`environments\`. Maps are merged key by key, a list or any other value replaces the file's, and \`null\` removes a key. Every deploy checks all sections.`
+
+/** Every key but `environments`. */
+export function deployKeys(): Key[] {
+  const { environments: _, ...schemas } = deployFileSchema.shape
+  return describeKeys(schemas, FILE).map(allowEmpty)
+}
+
+/** As `withoutEmptyKeys` in cli/apps/file.ts, for the keys at the top and in `run`. */
+function allowEmpty(key: Key): Key {
+  const { name, shape, isRequired } = key
+  return {
+    ...key,
+    mayBeEmpty: name !== 'placement' && !isRequired,
+    shape: name === 'run' && shape.kind === 'section' ? { ...shape, keys: shape.keys.map(allowEmpty) } : shape,
+  }
+}
