@@ -38,6 +38,7 @@ export interface Part {
 const TOOLS = [
   '@biomejs/biome',
   '@seriousme/openapi-schema-validator',
+  'ajv',
   'axe-core',
   'bencode',
   'dependency-cruiser',
