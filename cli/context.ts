@@ -11,6 +11,7 @@ export interface GlobalOptions extends SelectOptions {
   readonly format: 'text' | 'json'
   readonly timeout?: number
   readonly color: boolean
+  readonly wide?: true
   readonly key?: string
 }
 
@@ -71,7 +72,7 @@ export function createContext(
   const print = (text: string): void => void stdout.write(text + '\n')
   // A terminal of unknown width reports 0 columns.
   const width = live ? stdout.columns || undefined : undefined
-  const say = (text: string): void => print(fitted(text, width))
+  const say = (text: string): void => print(fitted(text, options.wide === true ? undefined : width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
   const client = createClient({
     endpoint: selection.endpoint,

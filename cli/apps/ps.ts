@@ -1,6 +1,7 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
-import { type TableColumn, table } from '../output/table.ts'
+import { type TableColumn, tableFor } from '../output/table.ts'
+import { releaseName } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 import { readApps, requireApp } from './group.ts'
 
@@ -10,7 +11,7 @@ const COLUMNS: readonly TableColumn<Instance>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'HOST', cell: ({ name }) => name },
-  { head: 'RELEASE', cell: ({ version }) => version ?? '' },
+  { head: 'RELEASE', cell: ({ app, version }) => releaseName(app, version ?? '') },
   { head: 'HEALTH', cell: ({ health }) => ({ text: health, tint: health === 'passing' ? 'green' : 'red' }) },
   { head: 'NOTE', cell: ({ problem, standing }) => problem ?? standing?.reason ?? '' },
 ]
@@ -28,9 +29,7 @@ export async function ps(
     unknown.map(group => `the ledger of group ${group} cannot be read; see "fleetctl doctor"`),
   )
   context.show({ instances, unknown }, () =>
-    instances.length === 0
-      ? `no host runs ${name ?? 'an app'}`
-      : table(COLUMNS, instances, context.paint, context.width),
+    instances.length === 0 ? `no host runs ${name ?? 'an app'}` : tableFor(context, COLUMNS, instances),
   )
   return
 }

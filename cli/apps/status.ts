@@ -1,42 +1,16 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
-import { type TableColumn, table } from '../output/table.ts'
+import { tableFor } from '../output/table.ts'
 import { plain, plural } from '../output/text.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
 import { reasonsOf } from '../rollouts/reasons.ts'
-import { readApps, requireApp, settledTarget } from './group.ts'
+import { readApps, requireApp } from './group.ts'
 import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
 import { byText } from './preflight.ts'
+import { STATUS_COLUMNS } from './status-table.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
-
-/** How many hosts should run the target. */
-const selected = ({ hosts, placement }: AppView): number =>
-  Math.max(placement?.replicas ?? 0, hosts.filter(({ standing }) => standing?.state !== 'unselected').length)
-
-const isHealthy = (app: AppView): boolean => app.healthy > 0 && app.healthy === selected(app)
-
-/** A local rollout may wait for devices for months, so its release is shown as the target. */
-function settled(app: AppView): AppView {
-  const target = settledTarget(app)
-  if (target === app.target) return app
-  const hosts = app.hosts.filter(({ digest }) => digest === target?.digest)
-  return { ...app, target, onTarget: hosts.length, healthy: hosts.filter(({ health }) => health === 'passing').length }
-}
-
-const COLUMNS: readonly TableColumn<AppView>[] = [
-  { head: 'APP', cell: ({ app }) => app },
-  { head: 'GROUP', cell: ({ group }) => group },
-  { head: 'TARGET', cell: ({ target }) => (target === null ? '' : (target.version ?? target.digest.slice(0, 12))) },
-  { head: 'ON TARGET', cell: app => `${app.onTarget}/${selected(app)}`, align: 'right' },
-  {
-    head: 'HEALTHY',
-    cell: app => ({ text: `${app.healthy}/${selected(app)}`, tint: isHealthy(app) ? 'green' : 'red' }),
-    align: 'right',
-  },
-  { head: 'ROLLOUT', cell: ({ rollout }) => (rollout === null ? '' : `${rollout.image.version} ${rollout.phase}`) },
-]
 
 export async function status(
   context: Context,
@@ -59,10 +33,9 @@ export async function status(
       ...[...misplaced, ...apps.map(overcommittedHosts)].filter(text => text !== undefined),
       ...unreadable,
     ]
-    return [
-      table(COLUMNS, apps.map(settled), context.paint, context.width),
-      ...(details.length === 0 ? [] : ['', ...details.map(plain)]),
-    ].join('\n')
+    return [tableFor(context, STATUS_COLUMNS, apps), ...(details.length === 0 ? [] : ['', ...details.map(plain)])].join(
+      '\n',
+    )
   })
   return
 }

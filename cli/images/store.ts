@@ -4,15 +4,15 @@ import type { FetchProgress, ImageDiff, ImagePeers, ImageView } from '../../prot
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { bar, progressLine } from '../output/progress.ts'
-import { fields, type TableColumn, table } from '../output/table.ts'
+import { fields, type TableColumn, tableFor } from '../output/table.ts'
 import { plain, plural, short, size } from '../output/text.ts'
 
 const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
   { head: 'IMAGE', cell: image => `${image.name}:${image.version}` },
   { head: 'DIGEST', cell: image => short(image.digest) },
-  { head: 'KIND', cell: image => image.kind, spare: true },
+  { head: 'KIND', cell: image => image.kind, wide: true },
   { head: 'SIZE', cell: image => size(image.size), align: 'right' },
-  { head: 'CHUNKS', cell: image => String(image.chunks), align: 'right', spare: true },
+  { head: 'CHUNKS', cell: image => String(image.chunks), align: 'right', wide: true },
   {
     head: 'HERE',
     cell: image =>
@@ -41,7 +41,7 @@ export async function imageList(context: Context): Promise<undefined> {
   context.show(answer, () =>
     sorted.length === 0
       ? 'no images yet; make one with: fleetctl image build DIR --name NAME --version VERSION'
-      : table(IMAGE_LIST_COLUMNS, sorted, context.paint, context.width),
+      : tableFor(context, IMAGE_LIST_COLUMNS, sorted),
   )
   return
 }
@@ -226,7 +226,7 @@ export async function imagePeers(context: Context, ref: string): Promise<undefin
   const { peers, copies } = answer
   context.show(answer, () =>
     [
-      peers.length === 0 ? 'no peer has this image' : table(peerColumns(copies), peers, context.paint, context.width),
+      peers.length === 0 ? 'no peer has this image' : tableFor(context, peerColumns(copies), peers),
       ...(copies === null ? [] : [replicaSummary(copies)]),
     ].join('\n'),
   )

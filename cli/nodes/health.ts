@@ -2,7 +2,7 @@
 import type { HostPromiseView, ServiceInstance } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../output/paint.ts'
-import { type TableColumn, table } from '../output/table.ts'
+import { type TableColumn, tableFor } from '../output/table.ts'
 import { stamp } from '../output/text.ts'
 
 const SERVICES_COLUMNS: readonly TableColumn<ServiceInstance>[] = [
@@ -10,8 +10,8 @@ const SERVICES_COLUMNS: readonly TableColumn<ServiceInstance>[] = [
   { head: 'NODE', cell: instance => instance.nodeName },
   { head: 'GROUP', cell: instance => instance.group, spare: true },
   { head: 'ADDRESS', cell: ({ addresses, port }) => addresses.map(host => hostPort(host, port)).join(' ') },
-  { head: 'PROTOCOL', cell: instance => instance.protocol, spare: true },
-  { head: 'ZONE', cell: instance => instance.zone, spare: true },
+  { head: 'PROTOCOL', cell: instance => instance.protocol, wide: true },
+  { head: 'ZONE', cell: instance => instance.zone, wide: true },
   { head: 'STATUS', cell: instance => instance.status },
   {
     head: 'HEALTH',
@@ -36,7 +36,7 @@ export async function services(
   const services = all.services.filter(instance => instance.group === (group ?? instance.group))
   context.show({ services }, () =>
     services.length > 0
-      ? table(SERVICES_COLUMNS, services, context.paint, context.width)
+      ? tableFor(context, SERVICES_COLUMNS, services)
       : `no member${group === undefined ? '' : ` of group ${group}`} offers ${name === undefined ? 'a service' : name}`,
   )
   return
@@ -57,7 +57,7 @@ const PROMISES_COLUMNS: readonly TableColumn<HostPromiseView>[] = [
   // The daemon rounds down to a tenth of a percent, so 100 % means that the promise was never broken.
   { head: 'KEPT', cell: ({ kept }) => (kept === null ? '' : `${(kept * 100).toFixed(1)} %`), align: 'right' },
   { head: 'LAST BROKEN', cell: ({ brokenAt }) => (brokenAt === null ? '' : stamp(brokenAt)), spare: true },
-  { head: 'LAST REPAIR', cell: ({ repairedAt }) => (repairedAt === null ? '' : stamp(repairedAt)), spare: true },
+  { head: 'LAST REPAIR', cell: ({ repairedAt }) => (repairedAt === null ? '' : stamp(repairedAt)), wide: true },
   { head: 'WHY', cell: ({ reason }) => reason },
 ]
 
@@ -67,7 +67,7 @@ export async function promises(context: Context, node: string | undefined): Prom
   context.show({ promises }, () =>
     promises.length === 0
       ? `no promises; define them under "promises" in a host's configuration`
-      : table(PROMISES_COLUMNS, promises, context.paint, context.width),
+      : tableFor(context, PROMISES_COLUMNS, promises),
   )
   return promises.some(({ state }) => state === 'broken' || state === 'repairing') ? 1 : undefined
 }

@@ -7,12 +7,12 @@ import { FleetError, toFleetError } from '../../protocol/errors.ts'
 import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
 import type { Condition, PatternFilter } from '../../protocol/patterns/index.ts'
 import type { Context } from '../context.ts'
-import type { Tint } from '../output/paint.ts'
-import { fields, type TableCell, type TableColumn, table } from '../output/table.ts'
-import { hostPort, layer, plain, short, stamp } from '../output/text.ts'
+import { fields } from '../output/table.ts'
+import { plain, short, stamp } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
 import { voteWarnings } from '../rollouts/quorum.ts'
 import { VERSION } from '../version.ts'
+import { distance, membersTable } from './members-table.ts'
 
 interface MembersOptions {
   readonly status?: readonly string[]
@@ -34,13 +34,15 @@ export async function members(context: Context, options: MembersOptions): Promis
   }
   if (options.watch !== true) {
     const members = await read()
-    context.show(members, () => membersTable(members, context))
+    context.show(members, () => membersTable(context, members.members, options.sort))
+    if (context.options.wide !== true && members.members.some(({ health }) => health === 'failing'))
+      context.hint('See which apps are failing, and why, with: fleetctl status')
     return
   }
   let shown = ''
   while (!context.signal.aborted) {
     const members = await read()
-    const now = context.json ? JSON.stringify(members) : membersTable(members, context)
+    const now = context.json ? JSON.stringify(members) : membersTable(context, members.members, options.sort)
     if (now !== shown) {
       if (context.live) context.terminal.stdout.write('\x1b[H\x1b[2J')
       context.print(now + (context.json || context.live ? '' : '\n'))
@@ -51,8 +53,6 @@ export async function members(context: Context, options: MembersOptions): Promis
 }
 
 const byName = (a: MemberView, b: MemberView): number => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
-/** The measured round-trip time, or else the estimate. Undefined if neither is known. */
-const distance = (member: MemberView): number | undefined => member.rttMs ?? member.estimatedRttMs ?? undefined
 const ORDER = {
   name: byName,
   /** Nearest first. Members with no known round-trip time, including this node, come last. */
@@ -72,63 +72,6 @@ async function filterOf({ status, name, tag, group, zone }: MembersOptions): Pro
   const byName: Condition<MemberView>[] = name === undefined ? [] : [[name, member => member.name]]
   const filter = await compileFilter([...byName, ...tagConditions<MemberView>(tag ?? {})])
   return (members, signal) => filter(members.filter(passes), signal)
-}
-
-const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {
-  alive: 'green',
-  suspect: 'yellow',
-  failed: 'red',
-  left: 'dim',
-  away: 'dim',
-  overdue: 'red',
-}
-const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
-
-/** Draining does not change a member's status, so both are shown. */
-const status = ({ status, drained }: MemberView): TableCell =>
-  drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
-
-/** A layer whose program is down or fails its checks is not shown as running. */
-function layersOf({ layers, health }: MemberView): TableCell {
-  // An older daemon reports only the host's health, which identifies the layer if there is just one.
-  const assumed = layers.length === 1 ? health : undefined
-  const shown = layers.map(each => {
-    if ((each.health ?? assumed) !== 'failing' || each.digest === null) return { text: layer(each), isFailing: false }
-    const text = each.state === 'running' ? layer({ ...each, state: 'failing' }) : `${layer(each)} (failing)`
-    return { text, isFailing: true }
-  })
-  const text = shown.map(each => each.text).join(', ')
-  return shown.some(({ isFailing }) => isFailing) ? { text, tint: 'red' } : { text }
-}
-
-const MEMBERS_COLUMNS: readonly TableColumn<MemberView>[] = [
-  { head: 'NAME', cell: member => member.name },
-  { head: 'STATUS', cell: status },
-  { head: 'ADDR', cell: member => (member.addrs[0] === undefined ? '' : hostPort(member.addrs[0])), spare: true },
-  { head: 'CLASS', cell: member => member.class, spare: true },
-  { head: 'ZONE', cell: member => member.zone, spare: true },
-  { head: 'GROUP', cell: member => member.group, spare: true },
-  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH_TINTS[member.health] }) },
-  { head: 'LAYERS', cell: layersOf },
-  { head: 'RTT', cell: rttCell, spare: true },
-]
-
-/** A leading `~` marks an estimate. */
-function rttCell(member: MemberView): string {
-  const known = distance(member)
-  return known === undefined ? '' : `${member.rttMs === null ? '~' : ''}${known.toFixed(1)} ms`
-}
-
-const TAINT_COLUMN: TableColumn<MemberView> = {
-  head: 'TAINT',
-  cell: member => ({ text: member.taint.join(' '), tint: 'yellow' }),
-}
-
-/** The TAINT column appears only if a member is tainted. */
-function membersTable({ members }: MembersResult, { paint, width }: Context): string {
-  const tainted = members.some(member => member.taint.length > 0)
-  const columns = tainted ? MEMBERS_COLUMNS.toSpliced(MEMBERS_COLUMNS.length - 2, 0, TAINT_COLUMN) : MEMBERS_COLUMNS
-  return table(columns, members, paint, width)
 }
 
 export async function rtt(context: Context, from: string, to: string | undefined): Promise<undefined> {

@@ -1,4 +1,5 @@
-import { block, cut, fitted, rejoined, unbroken, widthOf } from './fit.ts'
+import type { Context } from '../context.ts'
+import { block, cut, DEFAULT_COLUMNS, fitted, rejoined, unbroken, widthOf } from './fit.ts'
 import type { Paint, Tint } from './paint.ts'
 import { plain } from './text.ts'
 
@@ -13,6 +14,10 @@ export interface TableColumn<T> {
   readonly align?: 'right'
   /** In a narrow terminal, this column is moved out of the row before the others. */
   readonly spare?: true
+  /** Shown only with --wide. */
+  readonly wide?: true
+  /** For a last column of short words, which can be wrapped in less room than sentences need. */
+  readonly minWidth?: number
 }
 
 const GAP = '  '
@@ -20,6 +25,17 @@ const GAP = '  '
 const MIN_WRAP_COLUMNS = 32
 const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
+
+/** A command's table. It fits the terminal, or `DEFAULT_COLUMNS` in a pipe, unless --wide was given. */
+export function tableFor<T>(
+  { options, paint, width }: Context,
+  columns: readonly TableColumn<T>[],
+  rows: readonly T[],
+): string {
+  if (options.wide === true) return table(columns, rows, paint)
+  const usual = columns.filter(({ wide }) => wide !== true)
+  return table(usual, rows, paint, width ?? DEFAULT_COLUMNS)
+}
 
 /**
  * Formats aligned columns, two spaces apart. If the table is wider than `width`, the last column is wrapped if it has
@@ -39,7 +55,7 @@ export function table<T>(columns: readonly TableColumn<T>[], rows: readonly T[],
   const before = sum(widths.slice(0, last)) + GAP.length * last
   const all = columns.map((_, at) => at)
   const fits = width === undefined || before + widths[last]! <= width
-  const breaks = !fits && width - before >= MIN_WRAP_COLUMNS
+  const breaks = !fits && width - before >= (columns[last]!.minWidth ?? MIN_WRAP_COLUMNS)
   const shown = fits || breaks ? all : fittingColumns(columns, widths, width)
   const room = breaks ? width : undefined
 

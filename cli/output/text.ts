@@ -19,6 +19,10 @@ export function size(bytes: number): string {
 
 export const short = (digest: string): string => digest.slice(0, 12)
 
+/** `v2` for the image `shop:v2` of the app `shop`. An image with another name keeps it. */
+export const releaseName = (app: string, image: string): string =>
+  image.startsWith(`${app}:`) ? image.slice(app.length + 1) : image
+
 /** Formats a time in UTC, to the second. JSON output keeps the milliseconds. */
 export const stamp = (at: number): string => `${new Date(at).toISOString().slice(0, 19)}Z`
 

@@ -3,7 +3,7 @@
 import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
-import { fields, type TableColumn, table } from '../output/table.ts'
+import { fields, type TableColumn, tableFor } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
 import { findRollout, noRolloutYet, readHistory } from './find.ts'
 import { draw, follow, oneLine, phaseTint } from './follow.ts'
@@ -56,7 +56,7 @@ export async function rolloutList(context: Context): Promise<undefined> {
   context.show(answer, () =>
     answer.rollouts.length === 0
       ? 'no rollouts yet; start one with: fleetctl rollout start --layer LAYER --image IMAGE'
-      : table(ROLLOUT_LIST_COLUMNS, all, context.paint, context.width),
+      : tableFor(context, ROLLOUT_LIST_COLUMNS, all),
   )
   return
 }
@@ -69,7 +69,7 @@ const ROLLOUT_HISTORY_COLUMNS: readonly TableColumn<RolloutHistory['generations'
   { head: 'OK', cell: past => String(past.ok), align: 'right' },
   { head: 'FAILED', cell: past => String(past.failed), align: 'right' },
   { head: 'BEGAN', cell: past => stamp(past.since) },
-  { head: 'LAST MOVED', cell: past => stamp(past.at) },
+  { head: 'LAST MOVED', cell: past => stamp(past.at), wide: true },
   { head: 'REASON', cell: past => past.reason },
 ]
 
@@ -82,7 +82,7 @@ export async function rolloutHistory(
   context.show(history, () =>
     history.generations.length === 0
       ? noRolloutYet(ref)
-      : table(ROLLOUT_HISTORY_COLUMNS, history.generations, context.paint, context.width),
+      : tableFor(context, ROLLOUT_HISTORY_COLUMNS, history.generations),
   )
   return
 }

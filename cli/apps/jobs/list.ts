@@ -2,7 +2,7 @@ import type { JobView } from '../../../protocol/api/index.ts'
 import { describeResult, hasSucceeded } from '../../../protocol/jobs.ts'
 import type { Context } from '../../context.ts'
 import type { Tint } from '../../output/paint.ts'
-import { type TableColumn, table } from '../../output/table.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, span, stamp } from '../../output/text.ts'
 import { groupOfApp } from '../group.ts'
 
@@ -33,7 +33,7 @@ export async function listJobs(
     const rows = answer.jobs.flatMap(rowsOf)
     const parts = [
       answer.jobs.flatMap(scheduleLine).join('\n'),
-      rows.length === 0 ? '' : table(COLUMNS, rows, context.paint, context.width),
+      rows.length === 0 ? '' : tableFor(context, COLUMNS, rows),
     ]
     return parts.filter(Boolean).join('\n\n') || `${app} has no jobs in group ${group}`
   })

@@ -1,7 +1,7 @@
 import type { SecretView } from '../../../protocol/index.ts'
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { type TableColumn, table } from '../../output/table.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, short, stamp } from '../../output/text.ts'
 import { findGroup, type GroupOption } from './target.ts'
 
@@ -18,7 +18,7 @@ export async function list(context: Context, options: GroupOption): Promise<unde
   const { secrets, unreachable } = await context.client.call('GET /v1/secrets/:group', { params: { group } })
   if (context.json) return void context.emit({ group, secrets, unreachable })
   if (secrets.length === 0) context.say(`group ${group} has no secrets; add one with: fleetctl secret set NAME`)
-  else context.print(table(COLUMNS, secrets, context.paint, context.width))
+  else context.print(tableFor(context, COLUMNS, secrets))
   if (unreachable.length > 0)
     context.terminal.stderr.write(`The list may be out of date: ${plain(unreachable.join(', '))} did not answer.\n`)
   return

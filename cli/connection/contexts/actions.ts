@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
 import { mayBeToken, notAFile } from '../../../protocol/key-material.ts'
 import type { Context } from '../../context.ts'
-import { type TableColumn, table } from '../../output/table.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
 import { assertEndpoint } from '../client.ts'
 import { localAddress } from './select.ts'
 import {
@@ -32,7 +32,7 @@ export async function list(context: Context): Promise<undefined> {
     ([name, each]): Row => ({ name, current: name === current, ...each }),
   )
   if (context.json) context.emit({ contexts: rows })
-  else context.print(table(COLUMNS, rows, context.paint, context.width))
+  else context.print(tableFor(context, COLUMNS, rows))
   return
 }
 

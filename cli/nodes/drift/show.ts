@@ -2,7 +2,7 @@
 import type { Divergence, DriftReportView, EvidenceList, Hotfixes, LayerDrift } from '../../../protocol/api/index.ts'
 import { runningName } from '../../../protocol/system.ts'
 import type { Context } from '../../context.ts'
-import { fields, type TableColumn, table } from '../../output/table.ts'
+import { fields, type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, plural, short, size, span, stamp } from '../../output/text.ts'
 import { shortKeys } from '../../trust/audit/log.ts'
 
@@ -86,9 +86,7 @@ export async function hotfixList(context: Context): Promise<undefined> {
   const found = await context.client.call('GET /v1/hotfixes')
   context.show(found, () =>
     [
-      found.hotfixes.length === 0
-        ? 'no node has a hotfix'
-        : table(HOTFIX_LIST_COLUMNS, found.hotfixes, context.paint, context.width),
+      found.hotfixes.length === 0 ? 'no node has a hotfix' : tableFor(context, HOTFIX_LIST_COLUMNS, found.hotfixes),
       ...found.silent.map(({ name }) => `${name} has a hotfix but is unreachable`),
     ].join('\n'),
   )
@@ -102,16 +100,14 @@ const EVIDENCE_LIST_COLUMNS: readonly TableColumn<EvidenceList['evidence'][numbe
   { head: 'IMAGE', cell: ({ version }) => version ?? '' },
   { head: 'TIME', cell: ({ at }) => stamp(at) },
   { head: 'CAUSE', cell: ({ cause }) => cause },
-  { head: 'KEPT BY', cell: ({ holders }) => holders.join(' ') },
+  { head: 'KEPT BY', cell: ({ holders }) => holders.join(' '), spare: true },
   { head: 'REASON', cell: ({ reason }) => reason },
 ]
 
 export async function evidenceList(context: Context, node: string | undefined): Promise<undefined> {
   const list = await context.client.call('GET /v1/evidence', { query: { node } })
   context.show(list, () =>
-    list.evidence.length === 0
-      ? 'no evidence has been saved'
-      : table(EVIDENCE_LIST_COLUMNS, list.evidence, context.paint, context.width),
+    list.evidence.length === 0 ? 'no evidence has been saved' : tableFor(context, EVIDENCE_LIST_COLUMNS, list.evidence),
   )
   return
 }

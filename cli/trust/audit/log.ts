@@ -1,7 +1,7 @@
 // Commands that read and verify audit logs.
 import type { AuditEntryView, AuditPage, AuditVerified } from '../../../protocol/api/index.ts'
 import type { Context } from '../../context.ts'
-import { type TableColumn, table } from '../../output/table.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, plural, short, stamp } from '../../output/text.ts'
 import { printWarnings } from '../../output/warnings.ts'
 
@@ -35,7 +35,7 @@ export async function auditList(
   context.show(list, () =>
     list.entries.length === 0
       ? `no matching entries in the audit log of ${list.name}`
-      : table(AUDIT_LIST_COLUMNS, list.entries, context.paint, context.width),
+      : tableFor(context, AUDIT_LIST_COLUMNS, list.entries),
   )
   return
 }

@@ -2,7 +2,7 @@ import type { InvitedHost, InviteView, MemberView } from '../../../protocol/api/
 import { FleetError, toFleetError } from '../../../protocol/errors.ts'
 import type { Context } from '../../context.ts'
 import { names } from '../../doctor/types.ts'
-import { type TableColumn, table } from '../../output/table.ts'
+import { type TableColumn, tableFor } from '../../output/table.ts'
 import { short, stamp } from '../../output/text.ts'
 
 /** Names the members that enforce neither one-use limits nor revocations of invites. Undefined if there are none. */
@@ -32,15 +32,15 @@ const limitsOf = (invite: InviteView): string =>
 const COLUMNS: readonly TableColumn<InviteView>[] = [
   { head: 'ID', cell: ({ id }) => short(id) },
   { head: 'STATE', cell: ({ state }) => (state === 'open' ? { text: state, tint: 'green' } : state) },
-  { head: 'CREATED', cell: ({ createdAt }) => stamp(createdAt), spare: true },
+  { head: 'CREATED', cell: ({ createdAt }) => stamp(createdAt), wide: true },
   { head: 'EXPIRES', cell: ({ expires }) => stamp(expires) },
   { head: 'LIMITS', cell: limitsOf },
-  { head: 'HOSTS', cell: ({ hosts }) => names(hosts.map(hostLabel), 10) },
+  { head: 'HOSTS', cell: ({ hosts }) => names(hosts.map(hostLabel), 10), minWidth: 20 },
 ]
 
 export async function list(context: Context): Promise<undefined> {
   const invites = await readInvites(context)
   if (context.json) context.emit({ invites })
-  else context.print(table(COLUMNS, invites, context.paint, context.width))
+  else context.print(tableFor(context, COLUMNS, invites))
   return
 }

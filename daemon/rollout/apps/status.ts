@@ -181,6 +181,14 @@ function absenceOf(
 const isAsInstalled = ({ digest, wholeHost, state }: LayerStatus, { target, phase }: AppState): boolean =>
   wholeHost === true && digest === null && state === 'empty' && target === null && isOver(phase)
 
+/** The host already runs the image that a rollout is making the target. */
+const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: AppState): boolean =>
+  !isOver(phase) &&
+  phase !== 'reversing' &&
+  state === 'running' &&
+  digest === history.at(-1)?.image &&
+  digest !== target?.image
+
 /** Why a host is not healthy on the target. */
 function problemOf(
   { member, layer, report, standing }: Observed,
@@ -206,6 +214,7 @@ function problemOf(
       : 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
+  if (isUpdated(layer, value)) return null
   if (standing !== undefined && standing.state !== 'unselected') {
     const remedy = standing.state === 'held' && standing.remedy !== undefined ? ` (${standing.remedy})` : ''
     return `it runs ${runningName(layer)}: ${standing.reason}${remedy}`

@@ -1,0 +1,48 @@
+import type { AppHost, AppView } from '../../protocol/api/index.ts'
+import type { Tint } from '../output/paint.ts'
+import type { TableCell, TableColumn } from '../output/table.ts'
+import { releaseName, short } from '../output/text.ts'
+
+type Image = NonNullable<AppView['target']>
+
+const FORWARD_PHASES: readonly string[] = ['canary', 'rolling', 'soaking', 'paused']
+
+/** The release that a rollout is bringing. The API calls it the target only once that rollout is done. */
+const incoming = ({ rollout }: AppView): Image | undefined =>
+  rollout !== null && FORWARD_PHASES.includes(rollout.phase) ? rollout.image : undefined
+
+const selected = ({ hosts }: AppView): AppHost[] => hosts.filter(({ standing }) => standing?.state !== 'unselected')
+
+function onTarget(app: AppView): number {
+  const image = incoming(app)
+  return image === undefined ? app.onTarget : selected(app).filter(({ digest }) => digest === image.digest).length
+}
+
+/** A host counts on any release, since the old and the new one both serve during a rollout. */
+const healthy = (app: AppView): number => selected(app).filter(({ health }) => health === 'passing').length
+
+/** `count` out of the hosts that should run the app. */
+function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
+  const wanted = Math.max(app.placement?.replicas ?? 0, selected(app).length)
+  return { text: `${count}/${wanted}`, tint: count > 0 && count === wanted ? 'green' : tintIfShort }
+}
+
+const imageText = ({ app }: AppView, image: Image | null): string =>
+  image === null ? '' : releaseName(app, image.version ?? short(image.digest))
+
+function rolloutText(app: AppView): string {
+  const { rollout, target } = app
+  if (rollout === null) return ''
+  if (incoming(app) === undefined) return `${imageText(app, rollout.image)} ${rollout.phase}`
+  const replaces = target !== null && target.digest !== rollout.image.digest
+  return replaces ? `${rollout.phase}, from ${imageText(app, target)}` : rollout.phase
+}
+
+export const STATUS_COLUMNS: readonly TableColumn<AppView>[] = [
+  { head: 'APP', cell: ({ app }) => app },
+  { head: 'GROUP', cell: ({ group }) => group },
+  { head: 'TARGET', cell: app => imageText(app, incoming(app) ?? app.target) },
+  { head: 'ON TARGET', cell: app => share(app, onTarget(app), 'yellow'), align: 'right' },
+  { head: 'HEALTHY', cell: app => share(app, healthy(app), 'red'), align: 'right' },
+  { head: 'ROLLOUT', cell: rolloutText },
+]

@@ -1,0 +1,101 @@
+import type { MemberView } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import type { Tint } from '../output/paint.ts'
+import { type TableCell, type TableColumn, tableFor } from '../output/table.ts'
+import { hostPort, layer } from '../output/text.ts'
+
+type Layer = MemberView['layers'][number]
+
+const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {
+  alive: 'green',
+  suspect: 'yellow',
+  failed: 'red',
+  left: 'dim',
+  away: 'dim',
+  overdue: 'red',
+}
+const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
+
+/** Draining does not change a member's status, so both are shown. */
+const status = ({ status, drained }: MemberView): TableCell =>
+  drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
+
+/** An older daemon reports only the host's health, which identifies the layer if there is just one. */
+const isFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
+  each.digest !== null && (each.health ?? (layers.length === 1 ? health : undefined)) === 'failing'
+
+/** A layer whose program is down or fails its checks is not shown as running. */
+function layerText(member: MemberView, each: Layer): string {
+  if (!isFailing(member, each)) return layer(each)
+  return each.state === 'running' ? layer({ ...each, state: 'failing' }) : `${layer(each)} (failing)`
+}
+
+const SUMMARIES = ['running', 'updating', 'failing', 'failed', 'empty'] as const
+
+/** The current release keeps serving while the next is prepared. */
+const PREPARING: readonly Layer['state'][] = ['fetching', 'staged', 'waiting']
+
+function summaryOf(member: MemberView, each: Layer): (typeof SUMMARIES)[number] {
+  if (isFailing(member, each)) return 'failing'
+  if (each.digest !== null && PREPARING.includes(each.state)) return 'running'
+  if (each.state === 'empty') return each.wholeHost === true ? 'running' : 'empty'
+  return each.state === 'running' || each.state === 'failed' ? each.state : 'updating'
+}
+
+/** `4 running, 1 failing`. Nothing is counted for a member that is down, whose last report is stale. */
+function appCounts(member: MemberView): string[] {
+  if (member.status !== 'alive' && member.status !== 'suspect') return []
+  return SUMMARIES.flatMap(summary => {
+    const count = member.layers.filter(each => summaryOf(member, each) === summary).length
+    return count === 0 ? [] : [`${count} ${summary}`]
+  })
+}
+
+function layersCell(member: MemberView, parts: readonly string[]): TableCell {
+  const text = parts.join(', ')
+  return member.layers.some(each => isFailing(member, each)) ? { text, tint: 'red' } : { text }
+}
+
+/** The measured round-trip time, or else the estimate. Undefined if neither is known. */
+export const distance = (member: MemberView): number | undefined => member.rttMs ?? member.estimatedRttMs ?? undefined
+
+/** A leading `~` marks an estimate. */
+function rttCell(member: MemberView): string {
+  const known = distance(member)
+  return known === undefined ? '' : `${member.rttMs === null ? '~' : ''}${known.toFixed(1)} ms`
+}
+
+const COLUMNS: readonly TableColumn<MemberView>[] = [
+  { head: 'NAME', cell: member => member.name },
+  { head: 'STATUS', cell: status },
+  { head: 'ADDR', cell: member => (member.addrs[0] === undefined ? '' : hostPort(member.addrs[0])), spare: true },
+  { head: 'CLASS', cell: member => member.class, wide: true },
+  { head: 'ZONE', cell: member => member.zone, spare: true },
+  { head: 'GROUP', cell: member => member.group, spare: true },
+  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH_TINTS[member.health] }) },
+]
+const TAINT: TableColumn<MemberView> = {
+  head: 'TAINT',
+  cell: ({ taint }) => ({ text: taint.join(' '), tint: 'yellow' }),
+}
+const APPS: TableColumn<MemberView> = {
+  head: 'APPS',
+  cell: member => layersCell(member, appCounts(member)),
+  minWidth: 11,
+}
+const LAYERS: TableColumn<MemberView> = {
+  head: 'LAYERS',
+  cell: member =>
+    layersCell(
+      member,
+      member.layers.map(each => layerText(member, each)),
+    ),
+}
+const RTT: TableColumn<MemberView> = { head: 'RTT', cell: rttCell }
+
+/** TAINT appears only if a member is tainted, and RTT with --wide or if the members are sorted by it. */
+export function membersTable(context: Context, members: readonly MemberView[], sort?: 'name' | 'rtt'): string {
+  const taint = members.some(member => member.taint.length > 0) ? [TAINT] : []
+  const last = context.options.wide === true ? [LAYERS, RTT] : sort === 'rtt' ? [APPS, RTT] : [APPS]
+  return tableFor(context, [...COLUMNS, ...taint, ...last], members)
+}
