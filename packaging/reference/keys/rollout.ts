@@ -22,7 +22,7 @@ export const ROLLOUT: Notes = {
   coordination: {
     text: "With `group`, each host asks the group's voters for its turn. With `local`, it updates as soon as it has the plan, with no budget, canaries or waves. `local` is only for intermittent hosts or a host that is alone in its group, and cannot be used with `placement`, `preDeploy` or `jobs`.",
     choices: coordination.choices,
-    default: '`group`; `deploy --export` chooses `local` for devices',
+    default: '`group`; with `--export`, `local` for intermittent hosts that share no budget',
   },
   expires: {
     text: 'After this long, an unfinished rollout goes no further. It can still be rolled back.',

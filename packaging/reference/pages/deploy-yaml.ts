@@ -18,7 +18,7 @@ const VARIABLES: Readonly<Record<(typeof settings.HOST_VARIABLES)[number] | 'FLE
   FLEET_LAYER: "The app's name.",
   FLEET_IMAGE: "The release's digest. In a hook, it is that of the new release.",
   FLEET_IMAGE_CURRENT: 'The digest of the release in the current slot.',
-  FLEET_SLOT: "The release's slot.",
+  FLEET_SLOT: 'The name of the current slot, not its path.',
 }
 
 const VARIABLES_INTRO = `\

@@ -14,7 +14,7 @@ import {
 /** A `partial` section may leave required keys to an environment. An `override` may also remove any key with null. */
 export type Mode = 'complete' | 'partial' | 'override'
 
-export const orNull = (schema: JsonSchema): JsonSchema => ({ anyOf: [schema, { type: 'null', doNotSuggest: true }] })
+export const orNull = (schema: JsonSchema): JsonSchema => ({ anyOf: [schema, { type: 'null' }] })
 
 export function requiredOf(keys: readonly Key[]): string[] | undefined {
   const names = keys.filter(({ isRequired }) => isRequired).map(({ name }) => name)

@@ -46,6 +46,7 @@ function requirementsOf(shape: Shape): JsonSchema | undefined {
   }
   if (shape.kind !== 'section') return undefined
   const required = requiredOf(shape.keys)
-  const below = shape.keys.map(key => [key.name, requirementsOf(key.shape)]).filter(([, schema]) => schema)
-  return below.length > 0 ? { required, properties: Object.fromEntries(below) } : required && { required }
+  // Editors would suggest the keys of `properties` a second time.
+  const below = shape.keys.map(key => [`^${key.name}$`, requirementsOf(key.shape)]).filter(([, schema]) => schema)
+  return below.length > 0 ? { required, patternProperties: Object.fromEntries(below) } : required && { required }
 }

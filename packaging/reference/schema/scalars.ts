@@ -16,12 +16,10 @@ export const matching = (pattern: string, expected: string): JsonSchema => ({
 
 const otherSpelling = (words: readonly string[], expected: string): JsonSchema => matching(anyCase(words), expected)
 
-/** `8080` and `true` are text where text is expected. `doNotSuggest` keeps editors from offering them. */
+/** `8080` and `true` are text where text is expected. With a list of types, editors would suggest `true`. */
 export const textSchema = ({ pattern, max }: ShapeOf<'text'>): JsonSchema => ({
-  anyOf: [
-    { type: 'string', pattern, maxLength: max },
-    { type: ['number', 'boolean'], doNotSuggest: true },
-  ],
+  if: { type: ['number', 'boolean'] },
+  else: { type: 'string', pattern, maxLength: max },
 })
 
 export function numberSchema({ isInteger, isInterpolated, min, max }: ShapeOf<'number'>): JsonSchema {
