@@ -1,11 +1,11 @@
+import { toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { listed, warn } from './preflight.ts'
 
 /** Warns of each of these services that another group offers too, because its name without a group gives both. */
 export async function warnOfSharedServices(context: Context, group: string, names: readonly string[]): Promise<void> {
   for (const service of names) {
-    const { services } = await context.client.call('GET /v1/services', { query: { service } })
-    const others = [...new Set(services.map(instance => instance.group))].filter(other => other !== group)
+    const others = (await groupsOffering(context, service)).filter(other => other !== group)
     if (others.length === 0) continue
     const where = `${others.length === 1 ? 'group' : 'groups'} ${listed(others)}`
     warn(
@@ -13,5 +13,16 @@ export async function warnOfSharedServices(context: Context, group: string, name
       `service ${service} is also in ${where}, so ${service}.service.fleet mixes their hosts; ` +
         `use ${service}.service.${group}.fleet, or ${service}.service.\${FLEET_GROUP}.fleet in a deploy file`,
     )
+  }
+}
+
+/** Empty for a deployer key, which may not list services. */
+async function groupsOffering({ client }: Context, service: string): Promise<string[]> {
+  try {
+    const { services } = await client.call('GET /v1/services', { query: { service } })
+    return [...new Set(services.map(instance => instance.group))]
+  } catch (error) {
+    if (toFleetError(error).code === 'unauthorized') return []
+    throw error
   }
 }
