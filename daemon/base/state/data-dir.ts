@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { mkdir, stat } from 'node:fs/promises'
-import { join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import type { Logger } from 'pino'
 import { FleetError, type KeyPair } from '../../../protocol/index.ts'
 import { createDamageLog, type DamageLog } from './damage.ts'
@@ -68,6 +68,8 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   try {
     await readFormat(path)
     await assertOwn(path)
+    // Programs that run as another user must be able to pass through the parents.
+    await mkdir(dirname(path), { recursive: true, mode: 0o711 })
     await mkdir(path, { recursive: true, mode: 0o700 })
     const { mode } = await stat(path)
     // Search permission alone is fine: programs that run as another user need it (./sharing.ts).

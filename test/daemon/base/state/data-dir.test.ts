@@ -432,3 +432,9 @@ function freeBytes(at: string): number {
   const output = execFileSync('df', ['--output=avail', '-B1', at], { encoding: 'utf8' })
   return Number(output.trim().split('\n')[1])
 }
+
+it("creates missing parents of the data directory so that an app's user can pass through them", async () => {
+  await open(join(base, 'srv/fleet/data'))
+  const modes = ['srv', 'srv/fleet', 'srv/fleet/data'].map(each => statSync(join(base, each)).mode & 0o777)
+  expect(modes).toEqual([0o711, 0o711, 0o700])
+})
