@@ -32,7 +32,7 @@ const EMBEDDED = [
   new RegExp(`(?<=(^|\\s)--?(?<name>[\\w.-]{1,128})\\s["']?)(?!-)${VALUE}`, 'g'),
   new RegExp(`(?<=(redis|valkey)-cli\\s(.{0,256}\\s)?-a\\s["']?)${VALUE}`, 'gs'),
   new RegExp(`(?<=(mysql|mariadb)[a-z-]{0,8}\\s(.{0,256}\\s)?-p["']?)${VALUE}`, 'gs'),
-  /(?<=\bBearer |\s(-u|--user)\s["']?[\w.@-]{1,64}:)(?!\d+\b)(?<value>[^\s"']+)/g,
+  /(?<=\bBearer |\s(-u|--user)\s["']?[\w.@-]{1,64}:)(?!\d+\b|\/\/)(?<value>[^\s"']+)/g,
 ]
 
 const wordsOf = (name: string): string[] =>

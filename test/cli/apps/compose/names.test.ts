@@ -83,3 +83,14 @@ test('converts service names that are invalid in DNS to unique labels', async ()
   expect(apps.web!.run.env).toEqual({ A: 'http://my-api-2.service.${FLEET_GROUP}.fleet' })
   expect(apps.My_Api).toMatchObject({ name: 'my-api-2', run: { services: { 'my-api-2': { port: 80 } } } })
 })
+
+test.each(['redis://db:6379', 'redis://default:c0rrect-h0rse@db:6379'])(
+  'reads "-u %s" as a URL, not as a user and a password',
+  async url => {
+    const { apps } = await withDb([`command: redis-cli -u ${url} ping`])
+    const command = JSON.stringify(apps.web!.run.command)
+    expect(command).toContain('redis://')
+    expect(command).toContain('db.service.')
+    expect(command).not.toContain('c0rrect-h0rse')
+  },
+)
