@@ -137,7 +137,7 @@ const SECTIONS: readonly Section[] = [
     title: 'Bytes for a system update',
     command: 'delta system',
     method:
-      '`examples/machine/build` makes Debian 12 twice, as an ext4 root image and a kernel, with one package upgraded. fleetd and casync are counted on the wire in both directions, and fleetd aims at 2 MB or less. zstd is the file size of `zstd -12 --patch-from` on the plain tars. The [estimate](images.md#the-size-of-an-upgrade) leaves out the index and headers. The build needs root, and the programs that `examples/machine/build` asks for.',
+      '`examples/machine/build` makes Debian 12 twice, as an ext4 root image and a kernel, with one package upgraded. fleetd and casync are counted on the wire in both directions, and fleetd aims at 2 MB or less. zstd is the file size of `zstd -12 --patch-from` on the plain tars. The [estimate](internals/image-transfer.md#the-size-of-an-upgrade) leaves out the index and headers. The build needs root, and the programs that `examples/machine/build` asks for.',
     files: { 'delta-system': '' },
     split: /^(?<row>.*): (?<column>[\w ]+)$/,
   },

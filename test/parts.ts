@@ -33,10 +33,8 @@ const LONG_IN_CI = [
   'process/convergence/undo',
   'docs/from-serf',
   'packaging/self-contained',
-  'docs/readme',
   'process/recovery',
   'process/deploy/ingress',
-  'process/deploy/compose',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)

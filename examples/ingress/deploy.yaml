@@ -1,4 +1,4 @@
-# HTTPS in front of one service; see docs/https.md. Run ./fetch first: it adds Caddy, so the hosts need no package.
+# HTTPS in front of one service; see docs/guides/https.md. Run ./fetch first: it adds Caddy, so the hosts need no package.
 name: ingress
 source: .
 exclude: [fetch]

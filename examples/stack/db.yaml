@@ -1,4 +1,4 @@
-# PostgreSQL, pinned to the host that has its data. See docs/stack.md.
+# PostgreSQL, pinned to the host that has its data. See docs/guides/stack.md.
 name: db
 source: db
 interpolate: true

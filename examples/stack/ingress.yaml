@@ -1,4 +1,4 @@
-# HTTPS in front of the web app, with the Caddy of ../ingress. See docs/stack.md and docs/https.md.
+# HTTPS in front of the web app, with the Caddy of ../ingress. See docs/guides/stack.md and docs/guides/https.md.
 name: ingress
 source: ../ingress
 exclude: [fetch, deploy.yaml]

@@ -1,4 +1,4 @@
-# The web app, with its migrations and its scheduled job. See docs/stack.md.
+# The web app, with its migrations and its scheduled job. See docs/guides/stack.md.
 name: web
 source: shop
 preDeploy: ./manage.py migrate

@@ -1,4 +1,4 @@
-# Ships the orders that the web app takes. See docs/stack.md.
+# Ships the orders that the web app takes. See docs/guides/stack.md.
 name: worker
 source: shop
 run:

@@ -1,10 +1,13 @@
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { readDeployFile } from '../../cli/apps/file.ts'
 import { loadConfig } from '../../daemon/config/index.ts'
+import { CI_FILES } from '../parts.ts'
 import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from './read.ts'
+import { setupOf } from './setup.ts'
 
 // Checks that the files, headings, commands, flags and settings that the documents name exist. guides.long.ts runs the
 // commands.
@@ -12,7 +15,14 @@ import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from '.
 const ROOT = resolve(import.meta.dirname, '../..')
 const within = (folder: string): string[] =>
   readdirSync(join(ROOT, folder), { recursive: true }).map(path => join(folder, String(path)))
-const documents = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', ...within('docs')]
+const documents = [
+  'README.md',
+  'CONTRIBUTING.md',
+  'SECURITY.md',
+  'CHANGELOG.md',
+  ...within('docs'),
+  ...within('examples'),
+]
   .filter(file => file.endsWith('.md'))
   .map(file => ({ file, text: readFileSync(join(ROOT, file), 'utf8') }))
 const all = <T>(find: (text: string) => readonly T[]): (readonly [string, T])[] =>
@@ -79,10 +89,26 @@ test('the contents link to every page of the manual', () => {
   expect(pages.filter(page => !listed.includes(page))).toEqual([])
 })
 
+test('every page that the source or an example names exists', () => {
+  const folders = ['cli', 'daemon', 'membership', 'protocol', 'rollout', 'packaging', 'bench', 'examples', 'test']
+  const named = execFileSync('grep', ['-rIhoE', 'docs/[a-z/-]+[.]md', ...folders], { cwd: ROOT, encoding: 'utf8' })
+  expect(named.split('\n').filter(page => !existsSync(join(ROOT, page)))).toEqual([])
+})
+
+test('CI follows the tutorial and every guide that needs no VM', () => {
+  const guides = documents.filter(({ file }) => /^docs\/(guides\/|start\/tutorial)/.test(file))
+  const notFollowed = guides.filter(({ file, text }) => {
+    const setup = setupOf(text)
+    if (setup?.by === undefined) return setup === undefined
+    return !CI_FILES.includes(setup.by) || !readFileSync(join(ROOT, setup.by), 'utf8').includes(file)
+  })
+  expect(notFollowed.map(({ file }) => file)).toEqual(['docs/guides/machines.md'])
+})
+
 const yamlExamples = all(text => fencesOf(text).filter(({ language }) => language === 'yaml'))
 const isDeployFile = (yaml: string): boolean => /^(source|run):/m.test(yaml)
-/** Examples of other files: the policy, and Prometheus's configuration. */
-const isOtherFile = (yaml: string): boolean => /^(deployers|groups|scrape_configs):/m.test(yaml)
+/** Examples of other files: the policy, a Compose file, and Prometheus's configuration. */
+const isOtherFile = (yaml: string): boolean => /^(deployers|groups|volumes|scrape_configs):/m.test(yaml)
 
 test('every example of fleetd.yaml is valid', async () => {
   const examples = yamlExamples.filter(([, { body }]) => !isDeployFile(body) && !isOtherFile(body))

@@ -26,8 +26,8 @@ test('commands, hosts and files are read from fences, and other text is ignored'
     { file: 'fleetd.yaml', content: 'group: web\n' },
     { line: 'echo one \\\n  two', on: ['beta'], prints: [], code: 0 },
   ])
-  const shown =
-    '```sh\n$ fleetctl members\nNAME  RTT\nbeta  0.6 ms\n$ rm -rf /   # not followed: it is too much\n$ fleetctl rtt a b   # exit 4\n```\n'
+  const shown = '```sh\n$ fleetctl members\nNAME  RTT\nbeta  0.6 ms\n$ fleetctl rtt a b   # exit 4\n```\n'
+  expect(stepsOf(`<!-- test: skip, since it is slow -->\n${shown}`)).toEqual([])
   expect(stepsOf(shown)).toEqual([
     { line: 'fleetctl members', on: undefined, prints: ['NAME  RTT', 'beta  0.6 ms'], code: 0 },
     { line: 'fleetctl rtt a b   # exit 4', on: undefined, prints: [], code: 4 },
@@ -60,8 +60,16 @@ test('a failing command or wrong output is reported, and TOKEN is the last invit
     'fleetctl join fleet1.abcdefghijklmnopqrstuvwx',
     'say',
   ])
-  await follow(block('$ say more', 'say ... took 7 ms', 'say more ...', '... ms'), computers, { patience: 0 })
+  await follow(block('$ say more', 'say ... took 7 ms', 'say more ...', '... 9 ms'), computers, { patience: 0 })
   await expect(follow(block('$ say more', 'say ... ms x'), computers, { patience: 0 })).rejects.toThrow(/and not/)
+  for (const [printed, shown] of [
+    ['v1', 'v2'],
+    ['0 of 3', '3 of 3'],
+    ['1 host', '2 host'],
+  ])
+    await expect(follow(block(`$ ${printed}`, `${shown} ...`), computers, { patience: 0 })).rejects.toThrow(/and not/)
+  await follow(block('cd app', 'say'), computers)
+  expect(typed.at(-1)).toBe('cd app\nsay')
   typed.length = 0
   await follow('<!-- alpha: cable down -->\n<!-- alpha: power off -->\n', computers)
   expect(typed).toEqual(['cable down', 'off'])

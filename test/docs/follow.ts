@@ -8,8 +8,10 @@ import { eventually } from '../support/wait.ts'
  *
  * - Commands are in `sh` fences. A first line `# on beta` or `# on every host` picks the hosts; without one, they stay.
  * - A fence whose first line is a comment with a file name is written to every host.
- * - The lines below a `$ ` command are its expected output. Digits and spacing may differ, and `...` matches anything.
- * - A command that ends with `# not followed: WHY` is skipped.
+ * - The lines below a `$ ` command are its expected output. Times, sizes, ids and spacing may differ, and `...` matches
+ *   anything.
+ * - `cd`, `export` and `unset` hold for the host's later commands, but not for daemons, which have their own terminals.
+ * - A fence below `<!-- test: skip, since WHY -->` is not run.
  */
 
 export interface Step {
@@ -26,19 +28,21 @@ export interface FileStep {
   readonly content: string
 }
 /** A fault: `<!-- beta: cable down -->`, `cable up`, or `power off`, which kills the daemon. */
-export interface Mishap {
+export interface Fault {
   readonly computer: string
   readonly what: string
 }
 
 /** The steps of a document in their order. */
-export function stepsOf(markdown: string): (Step | FileStep | Mishap)[] {
-  const parts = markdown.matchAll(/^```(\w+)\n([\s\S]*?)^```$|^<!-- (\w+): (cable down|cable up|power off) -->$/gm)
-  return [...parts].flatMap(([, language, body, computer, what]): (Step | FileStep | Mishap)[] => {
+export function stepsOf(markdown: string): (Step | FileStep | Fault)[] {
+  const parts = markdown
+    .replaceAll(/^<!-- test: skip, since .+ -->\n```[\s\S]*?^```$/gm, '')
+    .matchAll(/^```(\w+)\n([\s\S]*?)^```$|^<!-- (\w+): (cable down|cable up|power off) -->$/gm)
+  return [...parts].flatMap(([, language, body, computer, what]): (Step | FileStep | Fault)[] => {
     if (computer !== undefined) return [{ computer, what: what! }]
     const lines = body!.trimEnd().split('\n')
     if (language === 'sh') return commands(lines)
-    const named = /^(?:#|\/\/) (~\/)?([\w./-]+\.\w+)$/.exec(lines[0] ?? '')
+    const named = /^(?:#|\/\/) (~\/)?([\w./-]+[./]\w+)$/.exec(lines[0] ?? '')
     return named === null ? [] : [{ file: named[2]!, content: lines.slice(1).join('\n') + '\n' }]
   })
 }
@@ -63,8 +67,7 @@ function commands(lines: readonly string[]): Step[] {
     if (line.startsWith('$ ')) prompted = true
     open += open === '' ? line.replace(/^\$ /, '') : `\n${line}`
     if (line.endsWith('\\')) continue
-    if (!/ # not followed: \S/.test(open))
-      steps.push({ line: open, on, prints: [], code: Number(/ # exit (\d+)/.exec(open)?.[1] ?? 0) })
+    steps.push({ line: open, on, prints: [], code: Number(/ # exit (\d+)/.exec(open)?.[1] ?? 0) })
     on = undefined
     open = ''
   }
@@ -81,6 +84,7 @@ export async function follow(
   let here: readonly Computer[] = [[...computers.values()][0]!]
   let token = ''
   let typed = 0
+  const preludes = new Map<Computer, string>()
   for (const step of stepsOf(markdown)) {
     if ('computer' in step) {
       const computer = known(computers, step.computer)
@@ -89,10 +93,7 @@ export async function follow(
       continue
     }
     if ('file' in step) {
-      for (const { home } of computers.values()) {
-        mkdirSync(dirname(join(home, step.file)), { recursive: true })
-        writeFileSync(join(home, step.file), step.content)
-      }
+      for (const computer of computers.values()) writeFileOn(computer, step)
       continue
     }
     if (step.on === 'every') here = [...computers.values()]
@@ -103,12 +104,19 @@ export async function follow(
       typed++
       if (/^fleetd (?!.*--(check-config|help|version))/.test(line)) await computer.daemon(line)
       else {
-        const output = await type(computer, { ...step, line }, patience)
+        const prelude = preludes.get(computer) ?? ''
+        const output = await type(computer, { ...step, line: prelude + line }, patience)
+        if (/^(cd|export|unset)\b/.test(line)) preludes.set(computer, `${prelude}${line}\n`)
         token = /fleet1\.[\w-]{20,}/.exec(output)?.[0] ?? token
       }
     }
   }
   return typed
+}
+
+export function writeFileOn({ home }: Computer, { file, content }: FileStep): void {
+  mkdirSync(dirname(join(home, file)), { recursive: true })
+  writeFileSync(join(home, file), content)
 }
 
 function known(computers: ReadonlyMap<string, Computer>, name: string): Computer {
@@ -142,10 +150,15 @@ function isLike(shown: string): (printed: string) => boolean {
   return printed => pattern.test(printed)
 }
 
-/** A line of output without what differs from run to run: digits, digests and widths. */
+/** Versions and counts of hosts, which are what a guide demonstrates. */
+const EXACT = /\bv\d+\b|\b\d+ of \d+\b|\b\d+\/\d+\b|\b\d+ (?:hosts?|failed|pending)\b/
+const NUMBER = new RegExp(`(${EXACT.source})|\\d+(?:[.:]\\d+)*`, 'g')
+
+/** A line of output without what differs from run to run: ids, other numbers, their units, and widths. */
 const likeness = (line: string): string =>
   line
-    .replaceAll(/\b(?=\w*\d)[0-9a-f]{6,}\b/g, '#')
-    .replaceAll(/\d+([.:]\d+)*/g, '0')
+    .replaceAll(/\b[0-9a-f]{6,}\b/g, '#')
+    .replaceAll(NUMBER, (_, exact) => exact ?? '0')
+    .replaceAll(/\b(0 ?(ms|s|m|h|B|[KM]iB)(?![a-z]))+/g, '0')
     .replaceAll(/\s+/g, ' ')
     .trim()

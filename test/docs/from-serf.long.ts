@@ -7,9 +7,9 @@ import { NAMESPACES } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { follow } from './follow.ts'
 
-// Runs docs/from-serf.md on three hosts with real Serf agents, and fires a user event after each of its commands.
+// Runs docs/guides/from-serf.md on three hosts with real Serf agents, and fires a user event after each of its commands.
 
-const GUIDE = readFileSync(resolve(import.meta.dirname, '../../docs/from-serf.md'), 'utf8')
+const GUIDE = readFileSync(resolve(import.meta.dirname, '../../docs/guides/from-serf.md'), 'utf8')
 const NAMES = ['alpha', 'beta', 'gamma']
 const ENCRYPT_KEY = Buffer.alloc(32, 7).toString('base64')
 const RPC_AUTH = 'token-for-serf-clients'
@@ -49,7 +49,7 @@ function withTraffic(host: Computer, fired: string[], printed: string[]): Comput
   return {
     ...host,
     async type(line) {
-      if (line.startsWith('export ')) exports += `${line}\n`
+      if (/^export .*$/.test(line)) exports += `${line}\n`
       const isDaemon = /^env \S+ fleetd /.test(line)
       if (isDaemon) await host.daemon(`${line} 2> >(tee fleetd.log >&2)`)
       const result = isDaemon ? { code: 0, output: '' } : await host.type(exports + line)

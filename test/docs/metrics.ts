@@ -9,9 +9,9 @@ export interface DocumentedMetric {
   readonly help: string
 }
 
-/** The table of docs/metrics.md. */
+/** The table of docs/reference/metrics.md. */
 export function documentedMetrics(): Map<string, DocumentedMetric> {
-  const text = readFileSync(resolve(DOCS, 'metrics.md'), 'utf8')
+  const text = readFileSync(resolve(DOCS, 'reference/metrics.md'), 'utf8')
   const rows = text.matchAll(/^\| `([a-z_]+)` \| (gauge|counter) \| ?([^|]*?) ?\| (.+) \|$/gm)
   return new Map(
     [...rows].map(([, name, type, labels, help]) => [

@@ -5,55 +5,35 @@ import { type Computer, type Office, office } from '../support/hosts.ts'
 import { ability, lacks } from '../support/needs.ts'
 import { NAMESPACES } from '../support/netns.ts'
 import { openPty } from '../support/pty.ts'
-import { eventually } from '../support/wait.ts'
 import { follow } from './follow.ts'
+import { mustType, setUp } from './setup.ts'
 
-// Follows docs/stack.md from prod1. The hosts are namespaces with this machine's packages, set up as "host add" would.
+// Follows docs/guides/stack.md from prod1. The hosts are namespaces with this machine's packages, set up as "host add" would.
 
 const ROOT = resolve(import.meta.dirname, '../..')
-const GROUPS = { prod1: 'prod', prod2: 'prod', staging1: 'staging' }
+const NAMES = ['prod1', 'prod2', 'staging1']
 const NEEDS = [
   ...[...NAMESPACES, 'caddy', 'gunicorn', 'hey', 'curl', 'openssl', 'perl', '/usr/lib/postgresql/15/bin/postgres'],
   ability('Django and psycopg2', '/usr/bin/python3 -c "import django, psycopg2"'),
 ]
 
-/** The resolver rewrites resolv.conf, so each host gets an /etc of its own. */
-const START_RESOLVER = `mount -t tmpfs tmpfs /run; mkdir /run/upper /run/work
-  mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
-  perl ${ROOT}/packaging/debian/share/resolver-interface add
-  ${process.execPath} ${ROOT}/dist/fleetd-resolver.js > resolver.log 2>&1 &`
-
 describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   let hosts: Office
   let operator: Computer
 
-  async function type(line: string, on = operator): Promise<string> {
-    const { code, output } = await on.type(line)
-    expect(code, `${line}: ${output}`).toBe(0)
-    return output.trim()
-  }
+  const type = (line: string, on = operator) => mustType(on, line)
   const sql = (group: string, query: string) => type(`fleetctl run db --group ${group} -- psql -Atc "${query}"`)
 
   beforeAll(async () => {
-    hosts = await office(Object.keys(GROUPS))
+    hosts = await office(NAMES)
     operator = hosts.computers.get('prod1')!
-    for (const example of ['stack', 'ingress'])
-      cpSync(join(ROOT, 'examples', example), join(operator.home, 'examples', example), { recursive: true })
-    cpSync('/usr/bin/caddy', join(operator.home, 'examples/ingress/caddy'))
-    for (const [name, group] of Object.entries(GROUPS)) {
-      const host = hosts.computers.get(name)!
-      await type(START_RESOLVER, host)
-      const invite = host === operator ? undefined : await type(`fleetctl --format json invite --group ${group}`)
-      await host.daemon(
-        `fleetd --group ${group} ${invite === undefined ? '--init' : `--join ${JSON.parse(invite).token}`}`,
-      )
-    }
-    await eventually('three members', async () => (await type('fleetctl members | grep -c " alive "')) === '3')
+    cpSync(join(ROOT, 'examples/stack'), join(operator.home, 'examples/stack'), { recursive: true })
+    await setUp(hosts, { fleet: NAMES, with: ['resolver', 'ingress'] })
   }, 180_000)
   afterAll(() => hosts?.close())
 
-  test('the guide works as written', { timeout: 900_000 }, async () => {
-    await follow(readFileSync(join(ROOT, 'docs/stack.md'), 'utf8'), hosts.computers, { patience: 90 })
+  test('every command of the guide succeeds with the output shown', { timeout: 900_000 }, async () => {
+    await follow(readFileSync(join(ROOT, 'docs/guides/stack.md'), 'utf8'), hosts.computers, { patience: 90 })
   })
 
   test('no request failed, and each made one order', async () => {
@@ -74,7 +54,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
     expect((await read('staging1')).match(/Running migrations/g)).toHaveLength(2)
   })
 
-  test('nothing crossed between staging and production', async () => {
+  test('staging and production use only their own database', async () => {
     const hostsIn = (group: string) =>
       sql(
         group,

@@ -5,16 +5,19 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { MANIFEST, ROOT } from '../../packaging/project.ts'
+import { fencesOf } from '../docs/read.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 
-// Follows the README to deploy nginx on three Debian 12 hosts with only systemd and sshd, from a fourth machine.
+// Follows the manual to deploy nginx on three Debian 12 hosts with only systemd and sshd, from a fourth machine.
 
-const README = readFileSync(join(ROOT, 'README.md'), 'utf8')
-const COMMANDS = /^## From nothing to a fleet[\s\S]*?```sh\n([\s\S]*?)\n```/m
-  .exec(README)![1]!
-  .split('\n')
-  .map(line => line.replace(/\s+#.*/, ''))
+const firstCommandsOf = (page: string) =>
+  fencesOf(readFileSync(join(ROOT, page), 'utf8'))[0]!
+    .body.trimEnd()
+    .split('\n')
+    .map(line => line.replace(/\s+#.*/, ''))
+const COMMANDS = firstCommandsOf('docs/start/hosts.md')
+const UPGRADE = firstCommandsOf('docs/guides/upgrading.md')[0]!
 const NAMES = ['web1', 'web2', 'web3']
 const addressOf = (index: number) => `192.0.2.${11 + index}`
 const NEXT_VERSION = '99.0.0'
@@ -72,7 +75,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () =
   }, 900_000)
   afterAll(() => Promise.all(machines.map(machine => machine.close())), 600_000)
 
-  test("the README's five commands put nginx on port 80 of three hosts", async () => {
+  test("the manual's five commands put nginx on port 80 of three hosts", async () => {
     expect(COMMANDS.length).toBeLessThanOrEqual(5)
     for (const host of hosts) expect(host.attempt('sh', '-c', 'command -v node nginx fleetd').output).toBe('')
     for (const command of COMMANDS) {
@@ -99,7 +102,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () =
     ])
     const totals = once(client.stdout, 'data')
     const began = performance.now()
-    const output = await laptop.shell(`fleetctl upgrade next/${file}`).finally(() => client.stdin.end())
+    const output = await laptop.shell(UPGRADE.replace(/\S+\.deb/, `next/${file}`)).finally(() => client.stdin.end())
     const { answered, failed } = JSON.parse(String(await totals))
     console.log(`upgrade: ${((performance.now() - began) / 1000).toFixed(1)} s, ${answered} answers\n${output}`)
     expect(failed).toBe(0)

@@ -8,7 +8,7 @@ import { freePort } from '../support/ports.ts'
 import { type SerfResult, serf } from '../support/serf.ts'
 import { eventually } from '../support/wait.ts'
 
-// Two Serf agents and two daemons get the same handlers and commands. What differs here is listed in docs/serf.md.
+// Two Serf agents and two daemons get the same handlers and commands. What differs here is listed in docs/reference/serf.md.
 
 interface Run {
   readonly env: Record<string, string>

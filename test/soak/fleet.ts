@@ -149,7 +149,7 @@ export async function untilAllEvents(fleet: Fleet, seconds: number): Promise<voi
   )
 }
 
-/** The target number of neighbours in a fleet of more than eleven members (docs/membership.md). */
+/** The target number of neighbours in a fleet of more than eleven members (docs/internals/membership.md). */
 const NEIGHBOURS = 10
 
 /** Waits until surplus overlay connections are closed, so that samples from different pauses are comparable. */

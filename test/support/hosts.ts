@@ -5,26 +5,23 @@ import { join, resolve } from 'node:path'
 import { createWorld } from './netns.ts'
 import { eventually } from './wait.ts'
 
-/*
- * Hosts that a person could sit at: each a network namespace on one LAN, with a host name, processes, a home and a /var/lib of its own, and with
- * fleetd and fleetctl on the PATH. What a document says one should type can be typed there as it stands.
- */
+// Hosts on which the commands of a document run unchanged. Each is a set of namespaces on one LAN, with its own name,
+// processes, home, /etc, /run, /var/lib and /var/tmp, and with fleetd and fleetctl on the PATH.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
 export interface Computer {
   readonly name: string
-  /** Where its user is: the home. */
   readonly home: string
   /** Runs a line of shell and gives all that it printed, and its exit code. */
   type(line: string): Promise<{ readonly code: number; readonly output: string }>
   /** A command for this machine's shell that runs the line there, with the caller's TERM. */
   commandLine(line: string): string
-  /** Starts a daemon there, which goes on; resolves once it is ready. */
+  /** Starts a daemon in the background, and resolves once it is ready. */
   daemon(line: string): Promise<void>
-  /** Its end of the cable: down is as if it were pulled. */
+  /** Plugs in or unplugs its network cable. */
   cable(state: 'up' | 'down'): void
-  /** Kills its daemons, as when its power is cut; what is on its disk stays. */
+  /** Kills all its processes, and keeps its files. */
   powerOff(): Promise<void>
 }
 
@@ -33,15 +30,35 @@ export interface Office {
   close(): void
 }
 
-/** Computers with these names, at `network`.10 and on. With them comes a stick, /media/stick, which is at all of them. */
+/** Sets up a host from inside its namespaces. It has no name server, and finds the other hosts in /etc/hosts. */
+const bootScript = (dir: string, name: string, hostsFile: string): string => `
+  hostname ${name}
+  for path in /run /media /var/tmp; do mount -t tmpfs none $path; done
+  mkdir /run/upper /run/work /media/usb
+  mount --bind ${dir}/${name}/var-lib /var/lib
+  mount --bind ${dir}/usb /media/usb
+  mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
+  rm -f /etc/hosts /etc/resolv.conf
+  printf '127.0.0.1 localhost\\n${hostsFile}\\n' > /etc/hosts
+  echo nameserver 127.0.0.1 > /etc/resolv.conf
+  # A new sysfs shows the host's own interfaces, but would hide the cgroups that podman needs.
+  mkdir /run/cgroup
+  mount --rbind /sys/fs/cgroup /run/cgroup
+  mount -t sysfs sysfs /sys
+  mount --move /run/cgroup /sys/fs/cgroup
+  echo up
+  # The waiting shell reaps orphans, as an init does.
+  while :; do sleep infinity || :; done 2>&-`
+
+/** Creates hosts with these names, from `network`.10 on. They share one USB drive, /media/usb. */
 export async function office(names: readonly string[], network = '192.0.2'): Promise<Office> {
   const dir = mkdtempSync(join(tmpdir(), 'fleetd-office-'))
-  const stick = join(dir, 'stick')
   const bin = join(dir, 'bin')
-  for (const path of [stick, bin]) mkdirSync(path)
+  for (const path of [join(dir, 'usb'), bin]) mkdirSync(path)
   for (const program of ['fleetd', 'fleetctl']) symlinkSync(join(ROOT, `dist/${program}.js`), join(bin, program))
   const world = createWorld()
   const lan = world.lan()
+  const hostsFile = names.map((name, index) => `${network}.${10 + index} ${name}`).join('\n')
   const computers = new Map<string, Computer>()
   const inits: { kill(signal: 'SIGKILL'): boolean }[] = []
 
@@ -53,10 +70,9 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
     const [home, state] = [join(dir, name, 'home'), join(dir, name, 'var-lib')]
     for (const path of [home, state]) mkdirSync(path, { recursive: true })
     chmodSync(home, 0o700)
-    const mounts = `hostname ${name}; mount --bind ${state} /var/lib; mount -t tmpfs none /media; mkdir /media/stick; mount --bind ${stick} /media/stick`
     const within = ['unshare', '--mount', '--pid', '--uts', '--fork', '--kill-child', '--mount-proc']
-    const [program = '', ...args] = [...host.within, ...within, 'sh', '-ec', `${mounts}; echo up; exec sleep infinity`]
-    const init = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    const args = [`--net=/run/netns/${host.space}`, ...within, 'sh', '-ec', bootScript(dir, name, hostsFile)]
+    const init = spawn('nsenter', args, { stdio: ['ignore', 'pipe', 'inherit'] })
     inits.push(init)
     await new Promise<void>((done, fail) => {
       init.stdout.once('data', () => done())
@@ -69,7 +85,7 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
     const type: Computer['type'] = line =>
       new Promise(done => {
         const settings = { timeout: 290_000, maxBuffer: 64 * 1024 * 1024 }
-        execFile('nsenter', [...shell, ...env, line], settings, (error, stdout, stderr) => {
+        execFile('nsenter', [...shell, ...env, `exec 2>&1\n${line}`], settings, (error, stdout, stderr) => {
           const code = error === null ? 0 : typeof error.code === 'number' ? error.code : -1
           done({ code, output: stdout + stderr })
         })

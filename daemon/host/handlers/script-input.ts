@@ -16,7 +16,7 @@ export interface HandlerNode {
 
 /**
  * The environment variables added for a script: Serf's under their own names, and the rest under FLEET_. All are listed
- * in docs/handlers.md. Times are Unix milliseconds. NUL characters, which no variable can hold, are removed.
+ * in docs/reference/handlers.md. Times are Unix milliseconds. NUL characters, which no variable can hold, are removed.
  */
 export function variablesOf(
   occurrence: BusEvent,

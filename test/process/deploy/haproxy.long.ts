@@ -66,9 +66,10 @@ test.skipIf(lacks('root', 'haproxy'))(
     }
     expectExit(await release('v1'), 0)
 
-    const guide = readFileSync(new URL('../../../docs/load-balancer.md', import.meta.url), 'utf8')
+    const guide = readFileSync(new URL('../../../docs/guides/load-balancer.md', import.meta.url), 'utf8')
     const recipe = fencesOf(guide).find(({ language }) => language === 'haproxy')!.body
     const config = recipe
+      .replace('_web._tcp', '_shop._tcp')
       .replace(':8600', `:${dns}`)
       .replace('bind :80', `bind 127.0.0.1:${front}`)
       .replace('retries 2', 'retries 0')

@@ -57,7 +57,7 @@ interface Host {
 }
 
 /**
- * One schedule, within the limits of docs/security.md: one member lies, a key is misused only once every host has heard
+ * One schedule, within the limits of docs/internals/threat-model.md: one member lies, a key is misused only once every host has heard
  * of its revocation, and one honest member is up to date. Returns the first violation.
  */
 function run(seed: number, accepts: typeof mayExtend): string | undefined {

@@ -137,7 +137,7 @@ function witness(world: World, host: Host): LedgerValue {
 
 /**
  * A restored voter cannot notice its loss unless a voter that answers has its last vote, or a neighbour has a newer value
- * than all of them. docs/security.md states that limit, so the simulator does not let its patience run out then.
+ * than all of them. docs/internals/threat-model.md states that limit, so the simulator does not let its patience run out then.
  */
 function isWithinLimits({ recall }: Host, state: VoterState, answers: Answers, witnessed: LedgerValue): boolean {
   const { forgotten } = recall

@@ -23,7 +23,7 @@ export function discover(world: World, host: Host): void {
     .filter(other => other !== host && isAlive(other.node) && random.int(3) > 0)
     .map(({ node, heard, first }): Claim => ({ from: node, value: heard ?? first }))
     .filter(({ value }) => host.heard === undefined || isNewer(value, host.heard))
-  // docs/security.md states that a new host can be misled while it cannot reach the voters.
+  // docs/internals/threat-model.md states that a new host can be misled while it cannot reach the voters.
   const isBeyondLimits = isNew && !world.all.every(({ node }) => isAlive(node))
   const lie = forge(world)
   if (!isBeyondLimits || lie.epoch === world.watch.newest().epoch) {

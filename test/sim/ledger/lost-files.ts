@@ -1,7 +1,7 @@
 import { kill } from './hosts.ts'
 import type { Host, World } from './types.ts'
 
-// Voters lose their ledger file, or are restored from a snapshot, within the limits that docs/security.md states.
+// Voters lose their ledger file, or are restored from a snapshot, within the limits that docs/internals/threat-model.md states.
 
 /** A voter that lost state stays down until the proposals that it took part in are over. */
 const MIN_DOWN_MS = 2_000

@@ -14,7 +14,7 @@ import { lacks } from '../../../support/needs.ts'
 import { addressOf, webHosts } from './support.ts'
 
 const SOON = { timeout: 30_000, interval: 100 }
-const GUIDE = readFileSync(new URL('../../../../docs/load-balancer.md', import.meta.url), 'utf8')
+const GUIDE = readFileSync(new URL('../../../../docs/guides/load-balancer.md', import.meta.url), 'utf8')
 const RECIPE = fencesOf(GUIDE).find(({ language }) => language === 'haproxy')!.body
 
 /** Starts HAProxy with the guide's configuration, resolving against a DNS server for these members. */

@@ -15,7 +15,7 @@ import {
   testImage,
 } from './support.ts'
 
-// Single-node tests for the parts of the OCI distribution spec that docs/oci.md lists.
+// Single-node tests for the parts of the OCI distribution spec that docs/guides/oci.md lists.
 
 let world: RegistryWorld
 let node: RegistryNode

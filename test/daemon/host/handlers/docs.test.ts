@@ -9,8 +9,8 @@ import { stdinOf, variablesOf } from '../../../../daemon/host/handlers/script-in
 import type { NodeId } from '../../../../protocol/index.ts'
 import { member, query, userEvent } from './support.ts'
 
-const page = readFileSync(resolve(import.meta.dirname, '../../../../docs/handlers.md'), 'utf8')
-/** The blocks of a language in docs/handlers.md. */
+const page = readFileSync(resolve(import.meta.dirname, '../../../../docs/reference/handlers.md'), 'utf8')
+/** The blocks of a language in docs/reference/handlers.md. */
 const blocks = (language: string): string[] =>
   [...page.matchAll(new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, 'gs'))].map(([, text]) => text!)
 

@@ -1,0 +1,100 @@
+import { cpSync, readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { parse } from 'yaml'
+import { PODMAN_NEEDS } from '../support/containers.ts'
+import type { Computer, Office } from '../support/hosts.ts'
+import { NAMESPACES } from '../support/netns.ts'
+import { eventually } from '../support/wait.ts'
+import { stepsOf, writeFileOn } from './follow.ts'
+
+// Prepares what a guide assumes. Its first line says what that is, as in <!-- test: { fleet: [web1], with: [site] } -->.
+
+const ROOT = resolve(import.meta.dirname, '../..')
+
+export interface Setup {
+  /** Hosts that are members already. A host's group is its name without the digits, and the first has the operator key. */
+  readonly fleet?: readonly string[]
+  /** Hosts on which no daemon runs yet. */
+  readonly hosts?: readonly string[]
+  readonly network?: string
+  /** `site` is the app of the deploy guide, running as v1. */
+  readonly with?: readonly (keyof typeof NEEDS)[]
+  /** Other programs that the guide uses. */
+  readonly needs?: readonly string[]
+  /** The test that follows the guide, if it has one of its own. */
+  readonly by?: string
+}
+
+const NEEDS = {
+  site: [],
+  'site files': [],
+  resolver: ['perl'],
+  ingress: ['/usr/bin/caddy'],
+  podman: [...PODMAN_NEEDS, '/usr/bin/redis-server'],
+}
+
+export function setupOf(markdown: string): Setup | undefined {
+  const mark = /^<!-- test: (\{.+\}) -->\n/.exec(markdown)
+  return mark === null ? undefined : parse(mark[1]!)
+}
+
+export const needsOf = (setup: Setup) => [
+  ...NAMESPACES,
+  ...['curl', '/usr/bin/python3'],
+  ...(setup.with ?? []).flatMap(extra => NEEDS[extra]),
+  ...(setup.needs ?? []),
+]
+
+const START_RESOLVER = `perl ${ROOT}/packaging/debian/share/resolver-interface add
+  ${process.execPath} ${ROOT}/dist/fleetd-resolver.js > resolver.log 2>&1 &`
+
+/** The hosts have no internet, so images of this machine's BusyBox and Redis stand in for those of Docker Hub. */
+const SET_UP_PODMAN = `cd /var/tmp
+  mount -t tmpfs tmpfs /dev/shm
+  printf '%s\\n' [containers] 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]' \\
+    [engine] 'runtime = "runc"' 'cgroup_manager = "cgroupfs"' 'events_logger = "none"' > /etc/containers/containers.conf
+  printf '%s\\n' [storage] 'driver = "vfs"' 'graphroot = "/var/tmp/graph"' 'runroot = "/run/containers"' \\
+    > /etc/containers/storage.conf
+  mkdir -p root/bin
+  cp /usr/bin/busybox root/bin
+  ln -s busybox root/bin/sh
+  import() { tar -C root -c . | podman import --change 'ENV PATH=/usr/bin:/bin' - $1; }
+  import docker.io/library/busybox
+  programs='/usr/bin/redis-server /usr/bin/redis-cli'
+  cp --parents $programs $(ldd $programs | grep -o '/[^ ]*\\.so[^ ]*' | sort -u) root
+  import localhost/redis:7`
+
+/** Runs a command that must succeed, and returns its output. */
+export async function mustType(host: Computer, line: string): Promise<string> {
+  const { code, output } = await host.type(line)
+  if (code !== 0) throw new Error(`on ${host.name}: ${line}\nexited with ${code}: ${output}`)
+  return output.trim()
+}
+
+export async function setUp({ computers }: Office, { fleet = [], with: extras = [] }: Setup): Promise<void> {
+  const operator = [...computers.values()][0]!
+  for (const host of computers.values()) {
+    if (extras.includes('resolver')) await mustType(host, START_RESOLVER)
+    if (extras.includes('podman')) await mustType(host, SET_UP_PODMAN)
+  }
+  if (fleet.length > 0) await startFleet(fleet.map(name => computers.get(name)!))
+  if (extras.includes('ingress')) {
+    cpSync(join(ROOT, 'examples/ingress'), join(operator.home, 'examples/ingress'), { recursive: true })
+    cpSync('/usr/bin/caddy', join(operator.home, 'examples/ingress/caddy'))
+  }
+  if (extras.includes('site') || extras.includes('site files'))
+    for (const step of stepsOf(readFileSync(join(ROOT, 'docs/guides/deploy.md'), 'utf8')))
+      if ('file' in step) writeFileOn(operator, step)
+  if (extras.includes('site')) await mustType(operator, 'echo v1 > site/index.html; fleetctl deploy site --version v1')
+}
+
+async function startFleet([first, ...others]: readonly Computer[]): Promise<void> {
+  const groupOf = ({ name }: Computer): string => name.replace(/\d+$/, '')
+  await first!.daemon(`fleetd --init --group ${groupOf(first!)}`)
+  for (const host of others) {
+    const token = await mustType(first!, `fleetctl invite --group ${groupOf(host)} 2>/dev/null`)
+    await host.daemon(`fleetd --join ${token}`)
+  }
+  const countAlive = async () => Number(await mustType(first!, 'fleetctl members | grep -c " alive "'))
+  await eventually('all hosts to join', async () => others.length === 0 || (await countAlive()) === others.length + 1)
+}
