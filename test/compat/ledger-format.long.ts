@@ -3,10 +3,11 @@ import type { LedgerView } from '../../protocol/index.ts'
 import { deployOf, gate, POLL, running, startsOf } from '../process/apps/support.ts'
 import { expectExit } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { getJson } from '../support/http.ts'
 import { votersBecome } from '../support/voters.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
-import { getJson, isAlive, membersThat, type Operator, operator } from './support.ts'
+import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
 // Three hosts of 0.2 with two apps, a paused rollout and a held permit are upgraded. The tests run in order.
 

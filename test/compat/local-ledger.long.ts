@@ -3,8 +3,8 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Imported, RolloutHistory } from '../../protocol/index.ts'
 import { untilAlive, writeFiles } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETD, sandbox } from '../support/daemons.ts'
+import { getJson } from '../support/http.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
-import { getJson } from './support.ts'
 
 beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
 

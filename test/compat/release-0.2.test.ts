@@ -6,9 +6,10 @@ import { parse, stringify } from 'yaml'
 import type { ImageList, LedgerView, MemberView, PolicyView } from '../../protocol/index.ts'
 import { writeFiles } from '../process/deploy/fleet.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { getJson } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
-import { buildApp, getJson, isAlive, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
+import { buildApp, isAlive, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
 
 // Two hosts run 0.2, and n0 is upgraded, which leaves a mixed fleet. The tests run in order.
 

@@ -110,12 +110,6 @@ export function writeRelease(box: Sandbox, name: string, rollout: Record<string,
   return writeApp(box, name, { 'deploy.yaml': stringify(file) })
 }
 
-export async function getJson<T = object>({ socket }: Daemon, path: string): Promise<T> {
-  const { status, body } = await fetchFrom(socket, path)
-  if (status !== 200) throw new Error(`GET ${path} answered ${status}: ${body}`)
-  return JSON.parse(body) as T
-}
-
 /** Each metric with its type, and with the names of its labels. */
 export async function metricNames(host: Daemon): Promise<string[]> {
   const { body } = await fetchFrom(host.socket, '/metrics')

@@ -5,13 +5,13 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { EvidenceList, ImageList, Info, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { getJson } from '../support/http.ts'
 import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildOldRelease, OLD_FLEETCTL, OLD_FLEETD } from './old-build.ts'
 import {
   appLayer,
   buildApp,
-  getJson,
   isAlive,
   isRunning,
   membersThat,

@@ -1,7 +1,7 @@
 // Rollouts of the layer `os` to one machine that runs the test app.
 import { expect } from 'vitest'
 import type { RolloutStatusView } from '../../protocol/index.ts'
-import { getJson } from '../compat/support.ts'
+import { getJson } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, openLab } from './lab.ts'
 import { installedSystem } from './systems.ts'

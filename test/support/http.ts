@@ -24,7 +24,14 @@ export function fetchFrom(socketPath: string, path: string, method: 'GET' | 'POS
   })
 }
 
+/** Throws unless the daemon answers with status 200. */
+export async function getJson<T = object>({ socket }: { socket: string }, path: string): Promise<T> {
+  const { status, body } = await fetchFrom(socket, path)
+  if (status !== 200) throw new Error(`GET ${path} answered ${status}: ${body}`)
+  return JSON.parse(body) as T
+}
+
 /** For polling: starting fleetctl costs far more than the answer. */
-export async function membersAt({ socket }: { socket: string }): Promise<MemberView[]> {
-  return JSON.parse((await fetchFrom(socket, '/v1/members')).body).members
+export async function membersAt(daemon: { socket: string }): Promise<MemberView[]> {
+  return (await getJson<{ members: MemberView[] }>(daemon, '/v1/members')).members
 }

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { Imported, RolloutHistory } from '../../../protocol/index.ts'
-import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 

@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Terminal } from '../../../cli/context.ts'
 import { run } from '../../../cli/run.ts'
 import type { LedgerView } from '../../../protocol/index.ts'
-import { getJson } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
 import { deployOf, running, startsOf } from './support.ts'
 
 let box: Sandbox

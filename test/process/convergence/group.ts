@@ -1,9 +1,8 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AppView, MemberView, RolloutStatusView } from '../../../protocol/index.ts'
-import { getJson } from '../../compat/support.ts'
 import type { CtlResult, Daemon, Sandbox } from '../../support/daemons.ts'
-import { membersAt } from '../../support/http.ts'
+import { getJson, membersAt } from '../../support/http.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit, writeFiles } from '../deploy/fleet.ts'
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { RolloutStatusView } from '../../../protocol/index.ts'
-import { getJson } from '../../compat/support.ts'
 import { type Sandbox, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { startGroup } from './group.ts'
 
