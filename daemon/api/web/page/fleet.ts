@@ -49,7 +49,7 @@ export const CONDITION_WORDS: Readonly<Record<Condition, string>> = {
   failing: 'failing checks',
   suspect: 'suspect',
   changing: 'changing',
-  unknown: 'no checks',
+  unknown: 'health unknown',
   well: 'healthy',
   away: 'away',
   left: 'left',

@@ -14,14 +14,14 @@ export interface Part {
   readonly word: string
 }
 
-/** Green is only for a program that runs and passes its checks. */
+/** Green is for a program that runs and passes all its checks. One without checks only has to run. */
 export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
   healthy: { kind: 'ok', word: 'healthy' },
   other: { kind: 'busy', word: 'on another image' },
   changing: { kind: 'busy', word: 'being replaced' },
   failing: { kind: 'bad', word: 'failing' },
   down: { kind: 'bad', word: 'unreachable' },
-  unknown: { kind: 'unsure', word: 'not checked' },
+  unknown: { kind: 'unsure', word: 'health unknown' },
   empty: { kind: 'unsure', word: 'not installed' },
 }
 

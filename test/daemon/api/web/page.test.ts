@@ -13,7 +13,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { HOSTILE_LINE_SHOWN } from './simulated-apps.ts'
-import { DESK, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
+import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
 describeInBrowser('the page in a browser', () => {
   let browser: Browser
@@ -54,6 +54,28 @@ describeInBrowser('the page in a browser', () => {
       expect(await page.locator('.attention').textContent()).toContain('connection refused')
       expect(await page.locator('.layer').textContent()).toContain('shop:v2')
     }))
+
+  test('the bars under "What runs" line up across apps, on a desktop and on a phone', async () => {
+    const { members } = served.fake
+    onTestFinished(async () => {
+      served.fake.members = members
+      await page.setViewportSize(DESK)
+    })
+    const layers = ['db:16', 'search-indexer:2.14.0-9f3c1'].map(version => ({
+      ...members[0]!.layers[0]!,
+      layer: version.split(':')[0]!,
+      version,
+    }))
+    served.fake.members = members.with(0, { ...members[0]!, layers })
+    await visit('', async page => {
+      await page.getByText('db:16').waitFor()
+      for (const size of [DESK, PHONE.viewport]) {
+        await page.setViewportSize(size)
+        const boxes = await Promise.all((await page.locator('.layer .bar').all()).map(bar => bar.boundingBox()))
+        expect([...new Set(boxes.map(box => `${box!.x}+${box!.width}`))]).toHaveLength(1)
+      }
+    })
+  })
 
   test('explains why logs and events are restricted and shows the CLI command for them', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))

@@ -90,7 +90,7 @@ function Layers({ fleet }: { fleet: Fleet }) {
           <h3>
             {layer} <span class="quiet">{images.length === 1 ? 'the same everywhere' : `${images.length} images`}</span>
           </h3>
-          <table class="plain">
+          <table class="plain shares">
             <tbody>
               {images.slice(0, IMAGES_SHOWN).map(({ digest, version, count }) => (
                 <tr key={digest}>
@@ -113,6 +113,7 @@ function Layers({ fleet }: { fleet: Fleet }) {
           {images.length > IMAGES_SHOWN && <p class="quiet">and {images.length - IMAGES_SHOWN} more images</p>}
         </div>
       ))}
+      <p class="quiet">Green means running and passing every check. An app without checks is green while it runs.</p>
     </Section>
   )
 }
