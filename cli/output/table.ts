@@ -26,15 +26,21 @@ const MIN_WRAP_COLUMNS = 32
 const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
 
-/** A command's table. It fits the terminal, or `DEFAULT_COLUMNS` in a pipe, unless --wide was given. */
-export function tableFor<T>(
-  { options, paint, width }: Context,
-  columns: readonly TableColumn<T>[],
-  rows: readonly T[],
-): string {
-  if (options.wide === true) return table(columns, rows, paint)
-  const usual = columns.filter(({ wide }) => wide !== true)
-  return table(usual, rows, paint, width ?? DEFAULT_COLUMNS)
+/** The width that tables and lists must fit, also in a pipe. There is none with --wide. */
+export const listWidth = ({ options, width }: Context): number | undefined =>
+  options.wide === true ? undefined : (width ?? DEFAULT_COLUMNS)
+
+/** A command's table, with the columns and the width that the user asked for. */
+export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[], rows: readonly T[]): string {
+  const shown = columns.filter(({ wide }) => wide !== true || context.options.wide === true)
+  return table(shown, rows, context.paint, listWidth(context))
+}
+
+/** One line with semicolons if that fits, and otherwise one line for each part. */
+export function clauses(parts: readonly string[], width: number | undefined): string[] {
+  const line = parts.join('; ')
+  if (width === undefined || widthOf(line) <= width) return [line]
+  return parts.map((part, at) => (at === 0 ? part : `  ${part}`))
 }
 
 /**

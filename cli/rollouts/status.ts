@@ -3,10 +3,10 @@
 import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
-import { fields, type TableColumn, tableFor } from '../output/table.ts'
+import { clauses, fields, listWidth, type TableColumn, tableFor } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
 import { findRollout, noRolloutYet, readHistory } from './find.ts'
-import { draw, follow, oneLine, phaseTint } from './follow.ts'
+import { draw, follow, phaseTint, statusClauses } from './follow.ts'
 import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
 import { reasonsOf } from './reasons.ts'
 
@@ -28,7 +28,7 @@ export async function rolloutStatus(context: Context, options: RolloutStatusOpti
   }
   context.show(status, () => {
     if (status.phase === 'idle') return noRolloutYet(ref)
-    return context.live ? draw(status, context).join('\n') : oneLine(status)
+    return (context.live ? draw(status, context) : clauses(statusClauses(status), listWidth(context))).join('\n')
   })
   if (status.phase === 'idle') await hintAtGroups(context, group)
   if (options.app === undefined && status.otherActive !== undefined)

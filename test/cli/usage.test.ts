@@ -63,7 +63,7 @@ test('a command group without a subcommand lists its commands', async () => {
   for (const args of [[], ['image']]) {
     const { code, stderr } = await ctl.run(args)
     expect(code).toBe(2)
-    expect(stderr).toContain('Commands:')
+    expect(stderr).toContain(args.length === 0 ? 'Everyday commands:\n  deploy ' : 'Commands:\n  build ')
   }
 })
 
@@ -145,6 +145,7 @@ test('loads signing and validation modules lazily', async () => {
     'cli/nodes/drift/show.ts',
     'cli/nodes/find.ts',
     'cli/nodes/health.ts',
+    'cli/nodes/members-table.ts',
     'cli/nodes/members.ts',
     'cli/rollouts/find.ts',
     'cli/rollouts/follow.ts',

@@ -99,7 +99,10 @@ test("fleetctl report sets a TTL promise's state, which survives a daemon kill",
   await reaches(host, 'backup', 'kept')
   expect((await host.ctl('report', 'backup', '--problem', 'the disk is full')).code).toBe(0)
   await reaches(host, 'backup', 'broken')
-  expect(await host.ctl('promises')).toMatchObject({ code: 1, stdout: expect.stringContaining('the disk is full') })
+  expect(await host.ctl('promises', '--wide')).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining('the disk is full'),
+  })
   host.kill('SIGKILL')
   await host.exited()
   host = await host.restart()

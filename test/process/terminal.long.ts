@@ -167,8 +167,15 @@ const squeezed = (text: string): string => text.replaceAll(/\s/g, '').toLowerCas
 const lost = (piped: string, lines: readonly string[]): string[] =>
   piped
     .split('\n')
-    .flatMap(line => line.trim().split(/ {2,}/))
+    .flatMap(line =>
+      line
+        .trim()
+        .split(/ {2,}/)
+        .map(part => (/^ {6}[a-z]/.test(line) ? part.replace(COLUMN_NAME, '') : part)),
+    )
     .filter(part => part !== '-' && !PASSING.test(part) && !squeezed(lines.join('')).includes(squeezed(part)))
+/** Starts a value that is printed below its row. A wider terminal has the name in the table's head instead. */
+const COLUMN_NAME = /^(kept by|last broken|extra hosts|[a-z]+) /
 
 function at(value: unknown, path: string): unknown {
   return path

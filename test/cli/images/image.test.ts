@@ -99,7 +99,7 @@ test('build fails over TCP if the daemon does not support uploads', async () => 
 test('list and inspect show an image as text and as JSON', async () => {
   expect((await ctl.run(['image', 'list'])).stdout).toContain('no images yet')
   await ctl.json(...build())
-  const rows = (await ctl.run(['image', 'list'])).stdout.trimEnd().split('\n')
+  const rows = (await ctl.run(['image', 'list', '--wide'])).stdout.trimEnd().split('\n')
   expect(rows[1]!.split(/ {2,}/)).toEqual([
     'shop:v1',
     expect.any(String),

@@ -74,8 +74,8 @@ test('a key that is not an operator of the fleet is refused before anything is s
   await rm(other)
 })
 
-test('members prints aligned columns without colour when piped', async () => {
-  const { code, stdout } = await ctl.run(['members'])
+test('members --wide prints aligned columns without colour when piped', async () => {
+  const { code, stdout } = await ctl.run(['members', '--wide'])
   expect(code).toBe(0)
   const [head, ...rows] = stdout.trimEnd().split('\n')
   expect(head!.split(/ {2,}/)).toEqual('NAME STATUS ADDR CLASS ZONE GROUP HEALTH LAYERS RTT'.split(' '))
@@ -102,13 +102,34 @@ test('members shows which layer is failing when the daemon reports it', async ()
     member('old-one', { health: 'failing', layers: [app] }),
     member('old-two', { health: 'failing', layers: [app, db] }),
   ]
-  const rows = (await ctl.run(['members'])).stdout.trimEnd().split('\n').slice(1)
+  const rows = (await ctl.run(['members', '--wide'])).stdout.trimEnd().split('\n').slice(1)
   expect(rows.map(row => row.split(/ {2,}/).at(-2))).toEqual([
     'app=v1 running, db=v1 failing',
     'app=v1 waiting (failing)',
     'app=v1 failing',
     'app=v1 running, db=v1 running',
   ])
+})
+
+test('members counts the apps of each live host by their state', async () => {
+  const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
+  fake.members = [
+    member('a', { layers: [app, { ...app, state: 'waiting' }, { ...app, health: 'failing' }] }),
+    member('b', {
+      layers: [
+        { ...app, state: 'verifying' },
+        { ...app, state: 'empty', digest: null },
+      ],
+    }),
+    member('c', { layers: [{ ...app, state: 'empty', digest: null, wholeHost: true }] }),
+    member('d', { status: 'failed', layers: [app] }),
+  ]
+  const [head, ...rows] = (await ctl.run(['members'])).stdout
+    .trimEnd()
+    .split('\n')
+    .map(row => row.split(/ {2,}/))
+  expect(head).toEqual('NAME STATUS ADDR ZONE GROUP HEALTH APPS'.split(' '))
+  expect(rows.map(row => row.at(-1))).toEqual(['2 running, 1 failing', '1 updating, 1 empty', '1 running', '-'])
 })
 
 test('members filters by status, name, tag, group and zone', async () => {
@@ -191,7 +212,7 @@ test('promises exits with 1 if a host promise is broken, and report submits a re
   const fake = await ctl.claimed()
   expect(await ctl.run(['promises'])).toMatchObject({ code: 0, stdout: expect.stringMatching(/^no promises/) })
   fake.promises = [keptPromise('backup')]
-  expect(await ctl.run(['promises'])).toMatchObject({
+  expect(await ctl.run(['promises', '--wide'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(
       /^PROMISE {2}NODE {2}STATE +KEPT {2}LAST BROKEN .*\nbackup {3}beta {2}kept {3}99\.9 % {2}2023-11-14T22:13:20Z {2}- /,

@@ -46,7 +46,7 @@ test("a bundle installs a device's first release, and a repeat export starts no 
     'has reached 1 of 2 hosts, and goes on by itself as these offline devices return: n1',
   )
   expect(await accepted('status')).toMatch(
-    /nav +web +nav:v1 +1\/2 +1\/2 .*\n\nnav on n1: .* with nothing, 1 release behind\n$/s,
+    /nav +web +v1 +1\/2 +1\/2 .*\n\nnav on n1: .* with nothing, 1 release behind\n$/s,
   )
   await accepted('doctor')
   await accepted(...args)
