@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { MembershipEffect, VerifiedStatement } from '../../membership/index.ts'
-import type { Frame } from '../../membership/state/frames.ts'
+import { decodeGossip, type Frame } from '../../membership/state/frames.ts'
+import { decode, LIMITS, RECORD } from '../../protocol/index.ts'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
 const [self, peer] = [nodeNumber(0), nodeNumber(1)]
@@ -30,4 +31,17 @@ test.each(['suspicion', 'dismissal'] as const)(
 
 test('sends no direct reply to a suspicion of the current incarnation', () => {
   expect(answers('suspicion', { epoch: 2, seq: 1 })).toEqual([])
+})
+
+test('gossips a newer record to refute a synced suspicion of the current incarnation', () => {
+  const statement = suspicion(self, { epoch: 2, seq: 1 })
+  const at = bench({ epoch: 2, open: () => ({ kind: 'suspicion', statement, observer: peer }) })
+  at.hear({ kind: 'record', statement: record(peer) })
+  at.give({ type: 'linkUp', peer })
+  const frame: Frame = { type: 'items', items: [['suspicion', statement.bytes]], last: false }
+  const gossiped = [...at.give({ type: 'frame', peer, frame }), ...at.pass(500)]
+    .flatMap(effect => (effect.type === 'publish' ? [decodeGossip(effect.message)] : []))
+    .filter(([kind]) => kind === 'record')
+    .map(([, bytes]) => decode(bytes, LIMITS.gossip))
+  expect(gossiped).toMatchObject([[RECORD.domain, expect.any(Number), { node: self, epoch: 2, seq: 2 }]])
 })

@@ -308,10 +308,16 @@ test('sends an observer a heartbeat in a round without other traffic to it', () 
   world.observers = [nodeNumber(5)]
   pass(profile.probeInterval)
   expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
+})
+
+test('skips one heartbeat to an observer that was just sent other traffic', () => {
+  Object.assign(world, { subjects: [], observers: [nodeNumber(5)] })
+  pass(detector.nextAt() - world.now - 1)
   world.saidAt = world.now
-  world.said.length = 0
-  pass(Math.floor(profile.probeInterval / 2))
-  expect(of('beat').length).toBeLessThanOrEqual(1)
+  pass(1)
+  expect(of('beat')).toEqual([])
+  pass(profile.probeInterval)
+  expect(of('beat')).toEqual([['beat', nodeNumber(5)]])
 })
 
 test('an intermittent node probes its peers once a minute and never suspects them', () => {
@@ -441,21 +447,24 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'does not suspect on a failed TCP probe if the baseline result was %s',
+    'does not count a failed TCP probe as evidence if the baseline result was %s',
     usual => {
       usually(usual)
       silent()
       detector.tcpProbed(millis(world.now), SUBJECT, 'none')
-      expect(of('unheard')).toEqual([])
+      pass(2 * profile.probeTimeout)
+      expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
     },
   )
 
   test("discards the TCP probe baseline when the subject's addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
-    silent()
+    // The next TCP probe starts early, to learn a new baseline. It only fails once the subject has missed a probe.
+    while (of('relay').length === 0) pass(100)
     detector.tcpProbed(millis(world.now), SUBJECT, 'none')
-    expect(of('unheard')).toEqual([])
+    pass(profile.probeTimeout)
+    expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
   })
 })
 

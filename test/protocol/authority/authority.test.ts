@@ -53,6 +53,12 @@ describe('a policy chain', () => {
     expect(thrown(() => authorityFrom([orphan.bytes]))).toEqual(unauthorized(/begins with policy 1/))
   })
 
+  it('rejects a policy 1 that names a fleet', () => {
+    const { id, operator } = fleet()
+    const named = sign(POLICY, id, NOW, policy([operator]), [operator])
+    expect(thrown(() => authorityFrom([named.bytes]))).toEqual(unauthorized(/another fleet/))
+  })
+
   it('requires policy 1 to meet its own signature threshold', () => {
     const [a, b, c, stranger] = keys(4) as [KeyPair, KeyPair, KeyPair, KeyPair]
     const first = (signers: KeyPair[]): Uint8Array =>

@@ -1,4 +1,4 @@
-import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Digest } from '../../../protocol/index.ts'
@@ -43,12 +43,18 @@ describe('drift detection', () => {
     expect(await drift()).toMatchObject({ files: 8, bytes: 300_010, differences: [], total: 0 })
   })
 
-  it('detects a changed byte in a file with the same size and mode', async () => {
+  it('detects a changed byte in a file with the same size, mode and mtime', async () => {
+    const file = join(slot, 'lib/deep/data')
+    // Whole seconds, which utimes can restore exactly.
+    const mtimeSeconds = Math.floor(statSync(file).mtimeMs / 1000)
+    utimesSync(file, mtimeSeconds, mtimeSeconds)
+    expect(await found()).toEqual([])
     open('lib/deep/data')
-    const content = readFileSync(join(slot, 'lib/deep/data'))
+    const content = readFileSync(file)
     content[200_000]! ^= 1
-    writeFileSync(join(slot, 'lib/deep/data'), content)
-    chmodSync(join(slot, 'lib/deep/data'), 0o444)
+    writeFileSync(file, content)
+    chmodSync(file, 0o444)
+    utimesSync(file, mtimeSeconds, mtimeSeconds)
     expect(await found()).toEqual(['content lib/deep/data'])
   })
 

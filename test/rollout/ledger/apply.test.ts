@@ -139,6 +139,17 @@ describe('drain permits', () => {
     const failed = applied(one, grant(c), release(c, 4, 'rolledback'))
     expect([view(failed).phase, refused(failed, grant(c))]).toEqual(['done', 'phase'])
   })
+
+  test.each([
+    [1, 'phase'],
+    [2, 'allowed'],
+  ])('a late host may catch up only below the failure limit (one failure, maxFailed %i)', (maxFailed, outcome) => {
+    const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
+    const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
+    const done = applied(begun, drain(b), drain(c), grant(a), release(a, 3), release(b, 1), release(c, 2))
+    const failed = applied(done, grant(b), release(b, 4, 'rolledback'))
+    expect([view(failed).phase, refused(failed, grant(c))]).toEqual(['done', outcome])
+  })
 })
 
 describe('start', () => {
@@ -372,6 +383,15 @@ describe('operator commands', () => {
     const back = applied(value, grant(a))
     expect(back.permits.at(-1)).toMatchObject({ node: a, kind: 'revert' })
     expect(view(applied(back, release(b, 2, 'skipped'), release(a, 3))).phase).toBe('rolled-back')
+  })
+
+  test("undo stays within the plan's budget", () => {
+    const updated = applied(rolling, grant(a), release(a, 1), grant(b), release(b, 2), grant(c), release(c, 3))
+    const full = applied(updated, order('undo'), grant(a), grant(b))
+    expect(refused(full, grant(c))).toBe('budget')
+    const freed = applied(full, release(a, 4))
+    expect(refused(freed, grant(c))).toBe('allowed')
+    expect(refused(freed, grant(c, [a]))).toBe('budget')
   })
 
   test('a completed rollout can be undone', () => {

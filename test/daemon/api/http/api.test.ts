@@ -171,6 +171,25 @@ test('a streaming route returns an HTTP error on early failure, and server-sent 
   expect(events).toEqual(['1 update', '2 result'])
 })
 
+test('ends a stream with a problem event if the handler fails after an update was sent', async () => {
+  let fail!: (error: Error) => void
+  fake.handlers['POST /v1/images/:ref/fetch'] = (_request, update) => {
+    void update({ done: 1, total: 2, reused: 0, rate: 1, etaSeconds: 1, peers: 1 })
+    return new Promise((_, reject) => (fail = reject))
+  }
+  const socketPath = (await api.listen(socket())).slice(5)
+  const headers = { 'content-type': 'application/json' }
+  const asked = request({ socketPath, method: 'POST', path: '/v1/images/a:1/fetch', headers, agent: false }).end('{}')
+  const [response] = (await once(asked, 'response')) as [IncomingMessage]
+  expect(response.statusCode).toBe(200)
+  fail(new FleetError('no-space', 'the disk is full'))
+  const events = [...(await text(response)).matchAll(/event: (\w+)\ndata: (.*)/g)]
+  expect(events.map(([, event, data]) => [event, JSON.parse(data!)])).toMatchObject([
+    ['update', { done: 1 }],
+    ['problem', { code: 'no-space', detail: 'the disk is full' }],
+  ])
+})
+
 test('aborts the handler when the client disconnects mid-stream', async () => {
   const address = await api.listen(socket())
   const asked = request({ socketPath: address.slice(5), path: '/v1/rollouts/web/watch', agent: false })

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { type Digest, millis, REVOCATION, sha256, sign, withRevocation } from '../../../../protocol/index.ts'
 import { addOciImage, storeContent } from '../../../../rollout/index.ts'
 import { eventually } from '../../../support/wait.ts'
@@ -210,4 +210,22 @@ test('limits the number and size of uploads', async () => {
   expect((await ask(node, 'DELETE', two)).status).toBe(204)
   for (let at = 0; at < 3; at++) await pushBlob(node, 'a', randomBytes(100))
   expect((await begin()).code()).toBe('TOOMANYREQUESTS')
+})
+
+test('expires an idle upload and frees its session, but keeps one that was written to', async () => {
+  const MINUTE = 60_000
+  vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'] })
+  onTestFinished(() => void vi.useRealTimers())
+  world = await registryWorld(1, { limits: { sessions: 2, idle: 5 * MINUTE } })
+  const node = world.nodes[0]!
+  const begin = () => ask(node, 'POST', '/v2/a/blobs/uploads/')
+  const idle = (await begin()).headers.location!
+  const active = (await begin()).headers.location!
+  vi.advanceTimersByTime(4 * MINUTE)
+  expect((await begin()).status).toBe(429)
+  expect((await ask(node, 'PATCH', active, { body: 'more' })).status).toBe(202)
+  vi.advanceTimersByTime(2 * MINUTE)
+  expect((await ask(node, 'GET', idle)).status).toBe(404)
+  expect((await ask(node, 'GET', active)).status).toBe(204)
+  expect((await begin()).status).toBe(202)
 })

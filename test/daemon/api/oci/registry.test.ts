@@ -274,11 +274,15 @@ describe('push', () => {
     expect(unknown.headers.location).toMatch(/^\/v2\/other\/app\/blobs\/uploads\//)
   })
 
-  test('rejects a manifest that references missing blobs', async () => {
-    const { manifest, config } = testImage([10])
+  test('rejects a manifest that references missing blobs, and lists their digests', async () => {
+    const { manifest, config, layers } = testImage([10, 20])
     await pushBlob(node, 'team/up', config)
     const refused = await putManifest(node, 'team/up', 'v1', manifest)
     expect([refused.status, refused.code()]).toEqual([404, 'MANIFEST_BLOB_UNKNOWN'])
+    const missing = layers.map(digestOf)
+    expect(refused.json().errors).toMatchObject([
+      { message: expect.stringContaining(missing.join(', ')), detail: missing.map(digest => ({ digest })) },
+    ])
     expect((await get('/v2/team/up/manifests/v1')).status).toBe(404)
   })
 

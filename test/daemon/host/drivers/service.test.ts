@@ -42,6 +42,7 @@ describe('service driver with a fake systemctl', () => {
       at('bin/systemctl'),
       `#!/bin/sh
 cd ${place.directory}
+[ "$2" = show ] && [ -e mute-once ] && rm mute-once && exit 1
 [ "$2" = show ] && { test ! -e mute && cat shown; exit; }
 [ "$2" = reset-failed ] && exit
 [ -e denied ] && { echo "Access denied" >&2; exit 1; }
@@ -119,6 +120,19 @@ InvocationID=$(wc -l < called)" > shown
     driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
     await driver.start()
     expect(await called()).toHaveLength(1)
+  })
+
+  it('ignores a single unanswered poll, each time that it happens', async () => {
+    await goTo('v1')
+    // A restart polls the unit at once, which saves waiting for the poll interval.
+    const poll = (name: string) => driver.flip(image('v1'), never, { restartFor: image(name) })
+    for (let round = 0; round < 3; round++) {
+      writeFileSync(at('mute-once'), '')
+      await poll('unanswered')
+      expect(existsSync(at('mute-once'))).toBe(false)
+      expect([driver.state().state, driver.health().health]).toEqual(['running', 'passing'])
+      await poll('answered')
+    }
   })
 
   it('resumes health checks once systemd responds again', async () => {

@@ -51,6 +51,22 @@ test('draining a host sets all service weights to 0 and waits for the drain dela
   expect(states()!.map(({ weight }) => weight)).toEqual([10, 10])
 })
 
+test('draining a host waits for the longest drain delay of its services', async () => {
+  const { quiesce } = createServices({
+    config: { web: { ...WEB, layer: 'app' }, db: { ...WEB, port: 5432, drain: 60_000 }, ntp: { ...WEB, port: 123 } },
+    layer: () => undefined,
+    drained: () => true,
+    setting: { cwd: '/', env: {} },
+    onChange: () => undefined,
+  })
+  const stop = new AbortController()
+  const host = quiesce(null, stop.signal)
+  // Timers of equal length fire in order, so a host that waited for a short delay would finish before the layer.
+  await quiesce('app', stop.signal)
+  stop.abort()
+  await expect(host).rejects.toMatchObject({ name: 'AbortError' })
+})
+
 test('stopping a layer waits only for its own services to drain', async () => {
   const { quiesce } = services(() => undefined)
   await quiesce('base', AbortSignal.timeout(0))

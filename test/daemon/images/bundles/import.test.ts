@@ -1,11 +1,12 @@
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { importBundle } from '../../../../daemon/images/bundles/import.ts'
 import { ENDORSEMENT, FleetError, generateKeyPair, keyPairFromSeed, PLAN, sign } from '../../../../protocol/index.ts'
 import { fleet, nextPolicy } from '../../../protocol/fleet.ts'
 import { memorySource } from '../../../rollout/images/bundle-support.ts'
 import { imageOf, isWhole, noise, type Scratch, scratch } from '../../../rollout/images/support.ts'
 import { NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+import { registryWorld } from '../../api/oci/support.ts'
 import { bundleBytes, endorse, type Host, host } from './support.ts'
 
 const KIB = 1024
@@ -96,6 +97,21 @@ test('rejects a bundle from another fleet or an untrusted signer, and stores not
   })
   expect(site.store.images()).toEqual([])
   expect(site.store.bytes()).toBe(0)
+})
+
+test('rejects an unsigned image, and stores nothing', async () => {
+  // This node has the daemon's own trust check, where `site` has a stub.
+  const world = await registryWorld(1)
+  onTestFinished(() => world.close())
+  const { store, images } = world.nodes[0]!
+  const image = await imageWith(noise(10 * KIB, 12))
+  const unsigned = await bundleBytes(origin, { ...image, endorsement: new Uint8Array() })
+  await expect(take(unsigned, { ...site, store, images })).rejects.toMatchObject({
+    code: 'unauthorized',
+    message: 'image shop:v1 is not signed by a publisher of this fleet',
+  })
+  expect(store.images()).toEqual([])
+  expect(store.bytes()).toBe(0)
 })
 
 test('stops at a corrupt chunk and keeps the chunks already imported', async () => {
