@@ -12,7 +12,7 @@ const MAX_NESTING = 32
 
 /** The values that no shell reads. A command that is a string gets the variables from its environment instead. */
 const INTERPOLATED =
-  /^run\.(env|ports|volumes)\.|\.command\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
+  /^run\.(env|ports|volumes)\.|(^preDeploy|\.command)\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
 const SHELL = /(^|\/)(a|ba|da|k|z)?sh$/
 
 export interface Interpolated {

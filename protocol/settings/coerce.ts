@@ -28,6 +28,8 @@ export function coerce(schema: unknown, given: unknown): unknown {
     return [given].flat().map(item => coerce(expected.element, item))
   if (expected instanceof z.ZodRecord) return coerceRecord(expected, given)
   if (isRecord(given)) return coerceObject(expected instanceof z.ZodObject ? expected.shape : {}, given)
+  // A section such as preDeploy may be written as its command alone.
+  if (Array.isArray(given) && expected instanceof z.ZodObject) return coerce(expected.shape.command, given)
   return Array.isArray(given) ? given.map(item => coerce(undefined, item)) : coerceScalar(expected, given)
 }
 

@@ -189,3 +189,9 @@ test.each([
 ])('refuses the placement %j', async (text, message) => {
   expect(await problemsIn(`${CLEAN}placement: ${text}\n`)).toEqual([expect.stringContaining(message)])
 })
+
+test('a preDeploy list takes numbers and variables, like any other command', async () => {
+  const yaml = 'name: a\nsource: .\ninterpolate: true\npreDeploy: [migrate, 007, $DB]\nrun: { env: { DB: shop } }'
+  const { preDeploy } = await read(yaml)
+  expect(preDeploy?.command).toEqual(['migrate', '007', 'shop'])
+})
