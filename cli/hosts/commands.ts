@@ -46,7 +46,7 @@ export const UPGRADE: Spec = {
     { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
     { flags: '--sign <file>', help: "save one group's signed plan for other operators to approve" },
   ],
-  example: `fleetctl upgrade fleetd_0.2.1_amd64.deb
+  example: `fleetctl upgrade fleetd_0.3.0_amd64.deb
     takes a Debian package, a tarball or a directory (default: this fleetctl's own); exits with 3 after a rollback`,
   load: async () => (await import('./upgrade/index.ts')).upgrade,
 }

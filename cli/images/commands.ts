@@ -91,7 +91,7 @@ export const IMAGE: Group = {
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
         {
           flags: '--bundle-format <1|2>',
-          help: '2 is compressed; fleetd 0.1 imports only 1 (default: 2, or 1 in a fleet that has run 0.1)',
+          help: '1 is uncompressed, 2 is compressed (default: 2, or 1 if the fleet has had a host that reads only 1)',
           parse: oneOf('1', '2'),
         },
       ],
