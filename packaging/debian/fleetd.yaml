@@ -1,4 +1,3 @@
-# yaml-language-server: $schema=/usr/lib/fleetd/schemas/fleetd.schema.json
 # The configuration of fleetd on this host: man fleetd lists every setting; "fleetd --help" too.
 # Check it:  fleetd --config /etc/fleetd/fleetd.yaml --check-config
 # Apply it:  systemctl reload fleetd    (event handlers, tags, quota and log level; all else: systemctl restart fleetd)

@@ -22,7 +22,7 @@ repeat the flag, or separate them with commas in the variable (event handlers wi
 ]
 
 const EDITORS: readonly string[] = [
-  "The Debian package's file starts with this line, so an editor that uses yaml-language-server completes and checks it:",
+  'Under the Debian package, start the file with this line. An editor that uses yaml-language-server then completes and checks it:',
   fence('text', '# yaml-language-server: $schema=/usr/lib/fleetd/schemas/fleetd.schema.json'),
   'The tarball has this JSON Schema in `schemas/`, and the npm package in `dist/schemas/`.',
 ]
