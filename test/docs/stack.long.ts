@@ -68,6 +68,12 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
     expect(crossing).toMatchObject({ code: 2, output: expect.stringContaining('password authentication failed') })
   })
 
+  test('a deploy gives the database a new password', async () => {
+    await type(`echo "it's new" | fleetctl secret set PGPASSWORD --group staging`)
+    await type('fleetctl deploy examples/stack/db.yaml --env staging --version v1')
+    expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')
+  })
+
   test('fleetctl run gives a psql prompt in a terminal', async () => {
     const pty = openPty(operator.commandLine('fleetctl run db --group staging -- psql'))
     await pty.until(/postgres=# $/)
