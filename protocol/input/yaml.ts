@@ -69,15 +69,24 @@ const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =
   errors
     .filter(({ code }, at) => at === 0 || (code === errors[0]!.code && code === 'TAB_AS_INDENT'))
     .slice(0, MAX_PROBLEMS + 1)
-    .map(error => [error.pos[0], `not valid YAML: ${causeOf(error, text)}`])
+    .map(error => {
+      const at = originOf(error, text)
+      return [at, `not valid YAML: ${causeOf(error, text, at)}`]
+    })
 
-function causeOf({ code, message, pos }: YAMLError, text: string): string {
+/** A key with a no-break space after it is read as text, so the parser may fail only at a later line. */
+function originOf({ code, pos }: YAMLError, text: string): number {
+  const key = code === 'TAB_AS_INDENT' ? -1 : text.slice(0, pos[0]).search(/^ *[\w-]+:\u00a0/m)
+  return key === -1 ? pos[0] : key
+}
+
+function causeOf({ code, message }: YAMLError, text: string, at: number): string {
   if (code === 'TAB_AS_INDENT') return 'indent with spaces, not tabs'
   if (code === 'MULTIPLE_DOCS') return 'the file holds several documents; remove the "---" between them'
-  const line = text.slice(text.lastIndexOf('\n', pos[0]) + 1).split('\n', 1)[0]!
+  const line = text.slice(text.lastIndexOf('\n', at) + 1).split('\n', 1)[0]!
   if (line.startsWith('```')) return 'remove the Markdown code fence (```)'
   if (line.includes('\u00a0')) return 'replace the no-break space (U+00A0) with an ordinary space'
-  if (text.startsWith('${', pos[0] - 1)) return 'inside { } or [ ], put a value with ${...} in quotes'
+  if (text.startsWith('${', at - 1)) return 'inside { } or [ ], put a value with ${...} in quotes'
   if (/: +(@|\*[/ ])/.test(line)) return 'put a value that starts with * or @ in quotes'
   return message.split('\n')[0]!
 }

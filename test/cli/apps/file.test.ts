@@ -144,6 +144,7 @@ test.each([
   ['name: shop\nrun:\n\tcommand: x\n', 'deploy.yaml:3: not valid YAML: indent with spaces, not tabs'],
   [`\`\`\`yaml\n${CLEAN}\`\`\`\n`, 'deploy.yaml:1: not valid YAML: remove the Markdown code fence'],
   ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
+  ['name:\u00a0shop\n# note\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
   [CLEAN.replace('shop', 'café'), 'é (U+00E9) is not an ASCII character'],
   [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
 ])('rejects the deploy file %j with a specific error', async (content, message) => {
