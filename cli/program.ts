@@ -14,7 +14,6 @@ import type { FlagUse } from './input/flag-warnings.ts'
 import { duration, oneOf } from './input/values.ts'
 import { MEMBERS, NODE } from './nodes/commands.ts'
 import { DRIFT, EVIDENCE, HOTFIX } from './nodes/drift/commands.ts'
-import { DEFAULT_COLUMNS } from './output/fit.ts'
 import { LEDGER, ROLLOUT } from './rollouts/commands.ts'
 import { type Group, nameOf, type Section, type Spec } from './spec.ts'
 import { AUDIT, INVITES, KEY, POLICY, TRUST } from './trust/commands.ts'
@@ -142,9 +141,11 @@ function add(parent: Command, spec: Spec, perform: Perform): void {
   })
 }
 
+const HELP_COLUMNS = 100
+
 function setHelp(command: Command, text: (width: number) => string): void {
   command
-    .configureOutput({ getOutHelpWidth: () => Math.min(process.stdout.columns || DEFAULT_COLUMNS, DEFAULT_COLUMNS) })
+    .configureOutput({ getOutHelpWidth: () => Math.min(process.stdout.columns || HELP_COLUMNS, HELP_COLUMNS) })
     .configureHelp({ formatHelp: (_, { helpWidth }) => text(helpWidth!) })
 }
 

@@ -23,6 +23,7 @@ import { preflight, rosterOf, takingPart, warn } from './preflight.ts'
 import { digestOf, labelOf, publish } from './release.ts'
 import { announce, appReport } from './report.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
+import { throwWithRolloutKeys } from './rollout-keys.ts'
 import { refreshSchema } from './schema-file.ts'
 import { warnOfSharedServices } from './shared-services.ts'
 import { makesItsOwnCopy } from './sole-host.ts'
@@ -93,7 +94,7 @@ export async function deploy(context: Context, place: string | undefined, option
     return { signer, candidate, hosts, pace, isDeployed: done === 0 }
   })
   if (typeof prepared === 'number') return prepared
-  const code = prepared.isDeployed ? 0 : await start(context, prepared)
+  const code = prepared.isDeployed ? 0 : await start(context, prepared).catch(throwWithRolloutKeys)
   return code === 0 && output !== undefined ? exportRelease(context, prepared, output) : code
 }
 

@@ -91,6 +91,8 @@ ${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
 ${settings}  # services:                 # announced over DNS and the API
   #   web: { port: 8080 }
 
+# preDeploy: ./migrate  # runs once, before any host takes a new release
+
 # placement:            # the default is every host of the group
 #   replicas: 2
 #   tags: { disk: ssd }

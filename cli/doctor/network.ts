@@ -148,7 +148,7 @@ const MEMBERS: Check = {
       found.push({
         severity: 'problem',
         what: `${names(some.map(nameOf))} ${some.length === 1 ? 'has' : 'have'} failed${how}`,
-        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `If it will not come back, run: ${command}`}`,
+        mend: `Start fleetd on that host. ${command === undefined ? `Otherwise ${remedy}.` : `To go on without it, run: ${command}`}`,
         on: first!.name,
         run: START,
       })

@@ -72,9 +72,11 @@ const command =
 function progressReporter(context: Context, { id, name, group }: MemberView): (kept: DriftReportView) => Promise<void> {
   let last = ''
   return async kept => {
-    const { reason } = await context.client
+    const reason = await context.client
       .call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } })
-      .catch(() => ({ reason: last }))
+      // Only the first part is about a drain's progress. The rest advises an undrain.
+      .then(({ reason, parts }) => (kept.drain && parts?.[0]?.text) || reason)
+      .catch(() => last)
     if (reason === last) return
     last = reason
     if (context.json) context.emit(kept)

@@ -20,6 +20,14 @@ const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'g
 const status = ({ status, drained }: MemberView): TableCell =>
   drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
 
+/** The last report of such a member is stale. */
+const isDown = ({ status }: MemberView): boolean => status !== 'alive' && status !== 'suspect'
+
+function healthCell(member: MemberView): TableCell {
+  const health = isDown(member) ? 'unknown' : member.health
+  return { text: health, tint: HEALTH_TINTS[health] }
+}
+
 /** An older daemon reports only the host's health, which identifies the layer if there is just one. */
 const isFailing = ({ layers, health }: MemberView, each: Layer): boolean =>
   each.digest !== null && (each.health ?? (layers.length === 1 ? health : undefined)) === 'failing'
@@ -42,9 +50,9 @@ function summaryOf(member: MemberView, each: Layer): (typeof SUMMARIES)[number] 
   return each.state === 'running' || each.state === 'failed' ? each.state : 'updating'
 }
 
-/** `4 running, 1 failing`. Nothing is counted for a member that is down, whose last report is stale. */
+/** `4 running, 1 failing`. */
 function appCounts(member: MemberView): string[] {
-  if (member.status !== 'alive' && member.status !== 'suspect') return []
+  if (isDown(member)) return []
   return SUMMARIES.flatMap(summary => {
     const count = member.layers.filter(each => summaryOf(member, each) === summary).length
     return count === 0 ? [] : [`${count} ${summary}`]
@@ -72,7 +80,7 @@ const COLUMNS: readonly TableColumn<MemberView>[] = [
   { head: 'CLASS', cell: member => member.class, wide: true },
   { head: 'ZONE', cell: member => member.zone, spare: true },
   { head: 'GROUP', cell: member => member.group, spare: true },
-  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH_TINTS[member.health] }) },
+  { head: 'HEALTH', cell: healthCell },
 ]
 const TAINT: TableColumn<MemberView> = {
   head: 'TAINT',

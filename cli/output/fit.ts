@@ -4,9 +4,6 @@ import { wrapAnsi } from 'fast-wrap-ansi'
 /** A text's width in terminal columns: some characters take two, and escape sequences take none. */
 export const widthOf = stringWidth
 
-/** The width of help and tables where no terminal sets one. */
-export const DEFAULT_COLUMNS = 100
-
 /** Extra indentation of a wrapped line's continuation. */
 const HANGING_INDENT = 2
 /** A no-break space, which stands in for a space while text is wrapped. */

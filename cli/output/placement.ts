@@ -7,6 +7,6 @@ export function describePlacement(placement: Placement | null): string {
   const { replicas, tags, hosts, failover } = placement
   const among = hosts.length === 0 ? '' : ` among ${hosts.join(', ')}`
   const tagged = tags.length === 0 ? '' : ` with ${tags.map(pair => pair.join('=')).join(' ')}`
-  if (replicas === null) return `every host${among}${tagged}`
+  if (replicas === null) return `${hosts.length === 0 ? 'every host' : `pinned to ${hosts.join(', ')}`}${tagged}`
   return `${plural(replicas, 'replica')}${among}${tagged}, failover ${failover === null ? 'never' : `after ${span(failover)}`}`
 }

@@ -1,5 +1,5 @@
 import type { Context } from '../context.ts'
-import { block, cut, DEFAULT_COLUMNS, fitted, rejoined, unbroken, widthOf } from './fit.ts'
+import { block, cut, fitted, rejoined, unbroken, widthOf } from './fit.ts'
 import type { Paint, Tint } from './paint.ts'
 import { plain } from './text.ts'
 
@@ -26,9 +26,9 @@ const MIN_WRAP_COLUMNS = 32
 const DETAIL_INDENT = ' '.repeat(6)
 const EMPTY_CELL = '-'
 
-/** The width that tables and lists must fit, also in a pipe. There is none with --wide. */
+/** The width that tables and lists must fit. There is none with --wide or in a pipe, where a row stays on one line. */
 export const listWidth = ({ options, width }: Context): number | undefined =>
-  options.wide === true ? undefined : (width ?? DEFAULT_COLUMNS)
+  options.wide === true ? undefined : width
 
 /** A command's table, with the columns and the width that the user asked for. */
 export function tableFor<T>(context: Context, columns: readonly TableColumn<T>[], rows: readonly T[]): string {

@@ -194,15 +194,15 @@ const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
 export const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
   `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
 
-export const oneLine = (status: RolloutStatusView): string => statusClauses(status).join('; ')
-
-/** A rollout's progress, then the hosts that are down and the reason, if there are any. */
-export function statusClauses(status: RolloutStatusView): string[] {
+export function oneLine(status: RolloutStatusView): string {
   const { group, generation, phase, image, total, ok, failed, pending, permits, strategy } = status
-  const counts = `${ok} of ${total}, ${failed} failed, ${pending} pending${skippedText(status)}`
-  const progress = `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${counts}`
-  const down = permits.length === 0 ? '' : `${permitLabel(strategy)}: ${permits.map(({ name }) => name).join(', ')}`
-  return [progress, down, reasonsOf(status)].filter(text => text !== '').map(plain)
+  const reason = reasonsOf(status)
+  const down =
+    permits.length === 0 ? '' : `; ${permitLabel(strategy)}: ${permits.map(permit => permit.name).join(', ')}`
+  const why = reason === '' ? '' : `; ${reason}`
+  return plain(
+    `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${ok} of ${total}, ${failed} failed, ${pending} pending${skippedText(status)}${down}${why}`,
+  )
 }
 
 /** A rollout's status as lines that fit the terminal. The live view counts them to move the cursor back up. */

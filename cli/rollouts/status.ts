@@ -3,10 +3,10 @@
 import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
-import { clauses, fields, listWidth, type TableColumn, tableFor } from '../output/table.ts'
+import { fields, type TableColumn, tableFor } from '../output/table.ts'
 import { plain, short, stamp } from '../output/text.ts'
 import { findRollout, noRolloutYet, readHistory } from './find.ts'
-import { draw, follow, phaseTint, statusClauses } from './follow.ts'
+import { draw, follow, oneLine, phaseTint } from './follow.ts'
 import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
 import { reasonsOf } from './reasons.ts'
 
@@ -28,7 +28,7 @@ export async function rolloutStatus(context: Context, options: RolloutStatusOpti
   }
   context.show(status, () => {
     if (status.phase === 'idle') return noRolloutYet(ref)
-    return (context.live ? draw(status, context) : clauses(statusClauses(status), listWidth(context))).join('\n')
+    return context.live ? draw(status, context).join('\n') : oneLine(status)
   })
   if (status.phase === 'idle') await hintAtGroups(context, group)
   if (options.app === undefined && status.otherActive !== undefined)
@@ -105,6 +105,7 @@ export async function ledgerShow(context: Context, group: string | undefined): P
   const params = { group: await groupOr(context, group) }
   const ledger = await context.client.call('GET /v1/ledger/:group', { params })
   const { permits, voters } = ledger
+  const lastWrite = ledger.progressAt === 0 ? '' : `, the last at ${stamp(ledger.progressAt)}`
   if (ledger.version === 0) await hintAtGroups(context, ledger.group)
   context.show(ledger, () =>
     fields(
@@ -125,7 +126,7 @@ export async function ledgerShow(context: Context, group: string | undefined): P
         ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
         ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
         ['written off', listed(ledger.fenced, ledger.unlisted?.fenced)],
-        ['writes', ledger.version === 0 ? 'none yet' : `${ledger.version}, the last at ${stamp(ledger.progressAt)}`],
+        ['writes', `${ledger.version || 'none yet'}${lastWrite}`],
       ],
       context.paint,
       context.width,

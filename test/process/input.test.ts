@@ -145,3 +145,10 @@ describe('ignored or adjusted input', () => {
     expect((await daemon.json<{ phase: string }>('rollout', 'status')).phase).toBe('rolling')
   })
 })
+
+test('deploy names the keys of its file, not flags, when rollout settings conflict', async () => {
+  const app = { name: 'paced', run: { command: 'true' }, rollout: { strategy: 'at-once', maxUnavailable: 1 } }
+  const result = await deploy(daemon, file('paced'), app)
+  expectExit(result, 2)
+  expect(result.stderr).toMatch(/rollout\.strategy at-once .* rollout\.maxUnavailable/)
+})

@@ -268,7 +268,7 @@ describe('drift, taints and hotfixes', () => {
     expect((await daemons[0]!.ctl('drift', 'n3', '--scan')).stdout).toMatch(
       /tainted \(hotfix\).*ticket 812; to be replaced at/,
     )
-    expect((await fix('list', '--wide')).stdout).toMatch(/n3 +app .*ticket 812/)
+    expect((await fix('list')).stdout).toMatch(/n3 +app .*ticket 812/)
     expect((await daemons[0]!.ctl('members')).stdout).toMatch(/TAINT/)
     expect((await fix('extend', 'n3', '--layer', 'app', '--ttl', '4s')).code).toBe(0)
     expect(slotOf(n3)).toBe(slot)

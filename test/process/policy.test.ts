@@ -62,7 +62,7 @@ test('one operator cannot change a two-operator policy alone, and policy changes
     code: 5,
     stderr: expect.stringContaining('1 more signature of the operators of policy 3'),
   })
-  const { stdout } = await first.ctl('audit', 'list', '--wide')
+  const { stdout } = await first.ctl('audit', 'list')
   for (const version of [2, 3]) expect(stdout).toContain(`policy ${version} is in force`)
   expect(await versions()).toEqual([3, 3, 3])
 }, 60_000)

@@ -43,14 +43,19 @@ export async function ledgerRecover(
     readAuthority(context),
   ])
   const nameOf = (node: NodeId): string => members.find(member => member.id === node)?.name ?? node
+  const layers = members.flatMap(member => member.layers)
+  const imageOf = (digest: string): string => {
+    const version = layers.find(layer => layer.digest === digest)?.version
+    return version ? `${short(digest)} (${version})` : short(digest)
+  }
   const { recovery, silent } = draft
   assertAsAsked(draft, params.group)
   if (dryRun === true) {
-    context.show(draft, () => describe(draft, nameOf))
+    context.show(draft, () => describe(draft, nameOf, imageOf))
     return
   }
   assertNamed(silent, lost, nameOf, params.group)
-  if (!context.json) context.say(describe(draft, nameOf))
+  if (!context.json) context.say(describe(draft, nameOf, imageOf))
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
   const body = checked(recoverySchema, { ...recovery, reason })
@@ -60,11 +65,12 @@ export async function ledgerRecover(
   const voters = ledger.voters.map(({ name }) => name).join(', ')
   context.show(
     { ...ledger, rebuilt: draft.rebuilt },
-    () =>
-      `recovered the ledger of group ${params.group} with voters ${voters} (epoch ${ledger.epoch}); ${ledger.permits.length} of ${recovery.members.length} permits are held until their hosts confirm that they are in service`,
+    () => `recovered the ledger of group ${params.group} with voters ${voters} (epoch ${ledger.epoch})`,
   )
   if (ledger.permits.length > 0)
-    context.hint(`Write off hosts that are gone. List the permits with: fleetctl ledger show ${params.group}`)
+    context.hint(
+      `Each host returns its permit by itself. Write off those that are gone; they stay listed in: fleetctl ledger show ${params.group}`,
+    )
   return
 }
 
@@ -80,7 +86,11 @@ function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void
 }
 
 /** Everything that the signature vouches for. */
-function describe({ recovery, rebuilt }: RecoveryDraft, nameOf: (node: NodeId) => string): string {
+function describe(
+  { recovery, rebuilt }: RecoveryDraft,
+  nameOf: (node: NodeId) => string,
+  imageOf: (digest: string) => string,
+): string {
   const { group, voters, members, fenced, targets, denied } = recovery
   const listOf = (items: readonly string[]): string => (items.length === 0 ? 'none' : items.toSorted().join(', '))
   const lines = [
@@ -88,7 +98,7 @@ function describe({ recovery, rebuilt }: RecoveryDraft, nameOf: (node: NodeId) =
     `  new voters:     ${listOf(voters.map(nameOf))}`,
     `  written off:    ${listOf(fenced.filter(node => node !== NO_NODE).map(nameOf))}`,
     `  hold a permit:  ${listOf(members.map(({ node }) => nameOf(node)))} (${plural(members.length, 'host')})`,
-    `  targets:        ${listOf(Object.entries(targets).map(([layer, image]) => `${layer} ${short(image)}`))}`,
+    `  targets:        ${listOf(Object.entries(targets).map(([layer, image]) => `${layer} ${imageOf(image)}`))}`,
     `  denied images:  ${listOf(denied.map(short))}`,
   ]
   if (rebuilt === true)

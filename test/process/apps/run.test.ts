@@ -66,7 +66,7 @@ test.concurrent('runs a command in the release and returns its output and exit c
   expect(await host.ctl('run', 'shop', '--', 'no-such-program')).toMatchObject({ code: 127 })
 
   await host.ctl('run', 'shop', '--', 'echo', SECRET)
-  const { stdout: audit } = await host.ctl('audit', 'list', '--wide')
+  const { stdout: audit } = await host.ctl('audit', 'list')
   expect(audit).toContain('["echo","[redacted]"]')
   expect(audit).toContain('failed with exit code 42')
 })
@@ -109,7 +109,7 @@ test.concurrent('killing fleetctl stops a command that has unread input', async 
 
 test.concurrent('the audit log holds the end of a long command line', async ({ expect }) => {
   expectExit(await host.ctl('run', 'shop', '--', 'true', ' '.repeat(3_000), 'hidden'), 0)
-  expect((await host.ctl('audit', 'list', '--wide')).stdout).toContain('"hidden"]')
+  expect((await host.ctl('audit', 'list')).stdout).toContain('"hidden"]')
 })
 
 test.concurrent('allocates a PTY, and forwards the terminal size and Ctrl-C', async ({ expect }) => {

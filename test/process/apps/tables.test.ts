@@ -1,12 +1,13 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { stringify } from 'yaml'
-import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { getJson, membersAt } from '../../support/http.ts'
+import { openPty } from '../../support/pty.ts'
 import { deploy, expectExit, PATIENT, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { POLL } from './support.ts'
 
-// What fleetctl prints into a pipe for three hosts and five apps, while one app has a healthy canary.
+// What fleetctl prints for three hosts and five apps, while one app has a healthy canary.
 
 const GROUP = 'production'
 const APPS = ['storefront', 'checkout-api', 'search-indexer', 'email-worker', 'image-resizer']
@@ -15,6 +16,7 @@ const FIRST = 'ip-10-0-12-130'
 
 let box: Sandbox
 let host: Daemon
+let last: Daemon
 
 async function ctl(...args: string[]): Promise<string> {
   const result = await host.ctl(...args)
@@ -32,21 +34,20 @@ async function release(name: string, version: string, more: object): Promise<voi
 const untilRollout = (app: string, status: object): Promise<void> =>
   vi.waitFor(async () => expect(await getJson(host, `/v1/rollouts/${GROUP}?app=${app}`)).toMatchObject(status), POLL)
 
-async function startFleet(): Promise<Daemon> {
+async function startFleet() {
   writeFiles(box.dir, { 'promises.yaml': stringify({ promises: { 'nightly-backup': { ttl: '25h' } } }) })
-  const [first] = await webFleet(box, 3, at => ({
+  return webFleet(box, 3, at => ({
     name: `ip-10-0-12-13${at}`,
     group: GROUP,
     zone: `eu-central-1${'abc'[at]}`,
     services: { 'node-exporter': { port: 9100 } },
     flags: ['--config', join(box.dir, 'promises.yaml')],
   }))
-  return first
 }
 
 beforeAll(async () => {
   box = await sandbox()
-  host = await startFleet()
+  ;[host, , last] = await startFleet()
   await ctl('secret', 'set', 'STRIPE_WEBHOOK_SECRET', '--group', GROUP, '--from-file', join(box.dir, 'promises.yaml'))
   const rollout = { ...PATIENT, strategy: 'at-once' }
   for (const app of APPS) await release(app, OLD, { rollout, ...(app === 'checkout-api' && { preDeploy: 'true' }) })
@@ -88,8 +89,22 @@ test.each([
   'invites list',
   'audit list',
   `image peers storefront:${OLD}`,
-])('%s fits 100 columns', async command => {
-  expect(tooWide(await ctl(...command.split(' ')))).toEqual([])
+])('%s fits a terminal of 100 columns', async command => {
+  const pty = openPty(`${FLEETCTL} --api unix:${host.socket} ${command}`, { columns: 100 })
+  expect(await pty.ended()).toBe(0)
+  expect(tooWide(pty.text().replaceAll('\r', ''))).toEqual([])
+})
+
+test('a row with a long reason stays on one line in a pipe', async () => {
+  const text = await ctl('audit', 'list')
+  expect(tooWide(text)).not.toEqual([])
+  expect(
+    text
+      .trimEnd()
+      .split('\n')
+      .slice(1)
+      .filter(line => !/^ *\d+ /.test(line)),
+  ).toEqual([])
 })
 
 test("members --wide names each app and its version on the host's line", async () => {
@@ -101,4 +116,9 @@ test('status counts an updated host as on target and healthy during a rollout, a
   const text = await ctl('status', 'storefront')
   expect(text).toMatch(new RegExp(`^storefront +${GROUP} +${NEW} +1/3 +3/3 `, 'm'))
   expect(text).not.toContain('storefront on ')
+})
+
+test('members does not show the stale health of a failed host', async () => {
+  last.kill('SIGKILL')
+  await vi.waitFor(async () => expect(await ctl('members')).toMatch(/ failed .* unknown +-$/m), POLL)
 })

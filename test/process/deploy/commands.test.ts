@@ -119,7 +119,7 @@ test('scale and placement changes keep the remaining replica running and report 
   expectExit(moved, 0)
   expect(moved.stdout).toContain('placement: 1 replica among n0, failover after 1m\nscaled stops on n1 ')
   await eventually('ps to list only n0', async () =>
-    /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled', '--wide')).stdout),
+    /^APP.*\nscaled +web +n0 .*\n$/.test((await hosts[0].ctl('ps', 'scaled')).stdout),
   )
   expect((await app.deploy('up', file)).stdout).toContain('nothing to do')
   expect(await bodyAt(0, app.port, '/pid')).toBe(pid)

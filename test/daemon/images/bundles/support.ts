@@ -59,7 +59,7 @@ export async function host(directory: string, authority: Authority): Promise<Hos
     },
     pushes: {
       naming: () => [],
-      async bring() {
+      async importPush() {
         throw new FleetError('unauthorized', 'nobody here may push')
       },
     },
