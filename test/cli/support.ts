@@ -15,7 +15,9 @@ export interface Run {
   readonly stderr: string
 }
 
-/** The built fleetctl and a real API server backed by a fake service. Each command runs in its own process. */
+/**
+ * A test harness that runs the bundled fleetctl, one process per command, against a real API server with fake handlers.
+ */
 export interface Bench {
   readonly dir: string
   readonly fake: Fake
@@ -27,7 +29,7 @@ export interface Bench {
   ): Promise<Run>
   /** Runs with --format json and returns the parsed output. Throws on a non-zero exit code. */
   json<T>(...args: string[]): Promise<T>
-  /** A fresh fake that belongs to a fleet. */
+  /** Replaces the fake daemon with a new one that already belongs to a fleet, and returns it. */
   claimed(): Promise<Fake>
   close(): Promise<void>
 }
@@ -50,7 +52,7 @@ export async function bundle(dir: string): Promise<{ file: string; inputs: reado
       js: "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);",
     },
   })
-  // The modules loaded at startup: the entry point and its static imports.
+  // Collect the modules that load at startup: the entry point and its static imports.
   const outputs = Object.entries(metafile.outputs)
   const loaded = new Set<string>()
   const load = (name: string): void => {
@@ -70,7 +72,7 @@ export async function bench(): Promise<Bench> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetctl-test-'))
   const { file } = await bundle(join(dir, 'bin'))
   const keyFile = join(dir, 'operator.key')
-  // The API server's service is fixed, so tests swap the fake behind it.
+  // The API server's handlers cannot be replaced after creation, so a proxy forwards each call to the current fake.
   let fake = fakeService()
   const service = new Proxy(fake.handlers, { get: (_, name) => fake.handlers[name as keyof typeof fake.handlers] })
   const api = createApi({ handlers: service, log: pino({ level: 'silent' }) })

@@ -21,7 +21,7 @@ async function mixedFleet() {
   return { current, old: operator(OLD_FLEETCTL, box, second!), ...crossed }
 }
 
-/** Builds two versions that differ throughout, and returns their digests. */
+/** Builds two versions of an image, with edits spread throughout the second, and returns their digests. */
 async function buildTwo(ctl: Operator, seed: number): Promise<[string, string]> {
   const content = text(600 * 1024, seed)
   const build = async (version: string, bytes: Buffer) =>
@@ -35,7 +35,7 @@ async function exported(ctl: Operator, ...args: string[]): Promise<{ file: strin
   return { file, magic: readFileSync(file).toString('latin1', 0, 15) }
 }
 
-test("0.1 and this version import each other's bundles, with either fleetctl", async () => {
+test("fleetd 0.1 and the current fleetd import each other's bundles, with either fleetctl", async () => {
   const { current, old, oldCtl, oldDaemon } = await mixedFleet()
   const routes = [
     [old, current],
@@ -57,7 +57,7 @@ test("0.1 and this version import each other's bundles, with either fleetctl", a
   await expect(exported(oldDaemon, 'shop:1.1', '--bundle-format', '2')).rejects.toThrow(/daemon runs fleetd 0.1/)
 }, 120_000)
 
-test('0.1 and this version fetch successive image versions from each other', async () => {
+test('fleetd 0.1 and the current fleetd fetch successive image versions from each other', async () => {
   const { current, old } = await mixedFleet()
   for (const [at, [from, to]] of (
     [

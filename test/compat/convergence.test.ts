@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-test('an upgraded host keeps its image and follows later plans with permits from 0.1 voters', async () => {
+test('an upgraded host keeps its image and takes part in later rollouts while the other voters run 0.1', async () => {
   const hosts = await box.fleet(3, at => ({
     ...{ program: OLD_FLEETD, group: 'web', flags: ['--tag', `place=${at}`] },
     layers: appLayer(box, `n${at}`),
@@ -43,7 +43,7 @@ test('an upgraded host keeps its image and follows later plans with permits from
   await explains(/generation 3 was aborted/)
   expect(startsOn(box, 'n2')).toMatchObject([{ version: 'v1' }])
 
-  // n3 joins after the plan has started, so no roster names it. Two of the three voters are still 0.1.
+  // n3 joins after the rollout has started, so no plan lists it. Two of the three voters still run fleetd 0.1.
   await operator(FLEETCTL, box, upgraded).json(...rolloutOf('v1', '--analysis', '1h', '--detach'))
   const { token } = await old.json<{ token: string }>('invite')
   hosts.push(await box.start({ name: 'n3', group: 'web', join: [token], layers: appLayer(box, 'n3') }))

@@ -9,7 +9,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  'daemons of %s form a new group after the founder has left, and refuse its data directory',
+  "fleetd %s forms a new group after the fleet's first node leaves, and rejects that node's data directory",
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

@@ -71,7 +71,7 @@ function schemasOf({ parameters = [], requestBody, responses }: Operation): Reco
   }
 }
 
-/** The routes that a running daemon describes. */
+/** Starts a daemon and returns the request and response schemas of every route in its OpenAPI document. */
 async function routesOf(name: string, program: string): Promise<Map<string, Record<Direction, Schema>>> {
   const { socket } = await box.start({ name, program })
   const { paths } = JSON.parse((await fetchFrom(socket, '/v1/openapi.json')).body)

@@ -9,7 +9,8 @@ import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
 import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
-// Three hosts of 0.2 with two apps, a paused rollout and a held permit are upgraded. The tests run in order.
+// Upgrades three fleetd 0.2 hosts that have two apps, a paused rollout and an outstanding permit. The tests run in
+// order.
 
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
 
@@ -52,7 +53,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-/** Upgrades the hosts in the order of their names. */
+/** Upgrades host `at` and checks that the group's state is unchanged. Hosts must be upgraded in index order. */
 async function upgrade(at: number): Promise<void> {
   hosts[at] = await hosts[at]!.restart({ program: FLEETD })
   await membersThat(ctl, at + 1, member => isAlive(member) && member.features?.includes('app-ledger') === true)
@@ -103,7 +104,7 @@ test('the first deploy after the upgrade migrates the ledger while another rollo
   expect(programs()).toEqual(untouched)
 })
 
-test('the rollout that 0.2 paused resumes and completes', async () => {
+test('resumes and completes a rollout that was paused under fleetd 0.2', async () => {
   gate(box, 'worker').open()
   await ctl.json('rollout', 'resume', '--app', 'worker')
   await expect.poll(() => getJson(hosts[0]!, '/v1/rollouts/web?app=worker'), POLL).toMatchObject({ phase: 'done' })
@@ -114,12 +115,12 @@ test('the rollout that 0.2 paused resumes and completes', async () => {
 test('rolls back to a release from before the upgrade', async () => {
   expectExit(await ctl.run('rollback', 'shop'), 0)
   expect(running(hosts, 'shop')).toEqual(['v1', 'v1', 'v1'])
-  // v0 is in neither slot, so it can only come from the migrated history.
+  // v0 is no longer unpacked on any host, so this rollback must find it in the migrated ledger's history.
   expectExit(await ctl.run('rollback', 'shop', '--to', 'v0'), 0)
   expect(running(hosts, 'shop')).toEqual(['v0', 'v0', 'v0'])
 })
 
-test('fleetctl 0.2 still deploys and rolls back, and 0.1 starts and undoes a rollout', async () => {
+test('fleetctl 0.2 can still deploy and roll back, and fleetctl 0.1 can start and undo a rollout', async () => {
   await ctl02.json(...deployOf(box, 'shop', 'v3', AT_ONCE))
   await ctl02.json('rollback', 'worker')
   expect(running(hosts, 'worker')).toEqual(['v1', 'v1', 'v1'])

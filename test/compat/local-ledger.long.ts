@@ -19,7 +19,7 @@ test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
 ])(
-  'an offline device keeps its local ledger from %s across an upgrade and a downgrade',
+  'an offline device keeps a local ledger written by fleetd %s across an upgrade and a downgrade',
   async (_, { fleetd: program }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

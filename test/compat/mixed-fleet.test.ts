@@ -20,7 +20,7 @@ import {
   writeRelease,
 } from './support.ts'
 
-// Two old daemons and a new one in one group, all of them voters. The tests run in order.
+// Tests a group of two fleetd 0.1 daemons and one current daemon, all of them voters. The tests run in order.
 
 const HOSTS = ['old-1', 'new-1', 'old-2']
 
@@ -50,7 +50,10 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => box?.close())
 
-/** Files of several chunks, an executable, links, an empty directory, and names that need tar's extensions. */
+/**
+ * Writes a source tree with a multi-chunk file, an executable, links, an empty directory and paths that need tar
+ * extensions.
+ */
 function writeOrdinaryTree(): string {
   const tree = writeApp(box, 'tree', { 'run.sh': '#!/bin/sh\n', empty: '', 'grüße.txt': 'hallo', '.hidden': 'x' })
   const deep = join(tree, 'a'.repeat(90), 'b'.repeat(90))
@@ -78,7 +81,7 @@ test('old and new versions of fleetctl and fleetd build identical image digests'
   }
 })
 
-test('old and new daemons vote on one ledger', async () => {
+test('old and new daemons act as voters of the same ledger', async () => {
   const ctl = ctlOf('new', 'new')
   await buildApp(ctl, writeApp(box, 'v1'), 'v1')
   await ctl.json(...rolloutOf('v1', '--strategy', 'at-once'))
@@ -136,7 +139,7 @@ test.each([
   90_000,
 )
 
-test('deploy lists the hosts that are too old and changes nothing', async () => {
+test('deploy fails without changing anything, and lists the hosts whose fleetd is too old', async () => {
   const ctl = ctlOf('new', 'new')
   const snapshot = async () => ({
     images: (await ctl.json<ImageList>('image', 'list')).images.map(({ digest }) => digest),
@@ -163,7 +166,7 @@ test('deploys and restarts a release on the new host only, with old daemons as v
   expect(await ctl.run('deploy', writeRelease(box, 'worker', { select: { fleetd: 'new' } }))).toMatchObject({ code: 0 })
   expect(await ctl.run('restart', 'worker', '--min-healthy', '100ms')).toMatchObject({ code: 0 })
 
-  // The old daemon has seen the release, and must not have stored anything that prevents it from starting.
+  // Restart the old daemon to check that it stored nothing about the release that would prevent it from starting.
   oldDaemon = await oldDaemon.restart()
   const old = ctlOf('old', 'old')
   await membersThat(old, 3, serves('v3'))

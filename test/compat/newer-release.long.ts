@@ -24,7 +24,7 @@ import { appLayer, buildApp, membersThat, type Operator, operator, rolloutOf, wr
 
 const POLL = { timeout: 30_000, interval: 500 }
 
-/** Submits a statement that today's fleetctl would refuse, and resolves with the HTTP status. */
+/** Posts a statement directly to the API, bypassing fleetctl's validation, and returns the HTTP status. */
 const post = ({ socket }: Daemon, path: string, statement: string): Promise<number | undefined> =>
   new Promise((done, fail) => {
     const options = { socketPath: socket, path, method: 'POST', headers: { 'content-type': 'application/json' } }
@@ -53,7 +53,9 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
   const allRun = (version: string) =>
     membersThat(ctl, 3, ({ layers, health }) => layers[0]?.version === `shop:${version}` && health === 'passing')
 
-  /** Runs a command with --sign, and signs its statement again as a newer fleetctl would have written it. */
+  /**
+   * `asNewer` simulates a newer fleetctl: it runs a command with --sign, then edits and re-signs the saved statement.
+   */
   let saved = 0
   async function asNewer<T>(kind: StatementKind<T>, args: string[], change: (body: T) => object) {
     const file = join(box.dir, `${saved++}.signed`)
@@ -68,7 +70,7 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
   }
   const grant = (app: string) => ['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', app, '--groups', 'web']
 
-  // Records and health reports with new fields and enum values.
+  // Current daemons must accept node records and health reports that contain unknown fields and enum values.
   await membersThat(ctl, 3, ({ status, layers }) => status === 'alive' && layers.length === 1)
   await Promise.all(['v1', 'v2'].map(version => buildApp(ctl, writeApp(box, version), version)))
   await ctl.json(...rolloutOf('v1', '--strategy', 'at-once'))
@@ -85,14 +87,14 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
     async () => (await ctl.json<LedgerView>('ledger', 'show', 'web')).voters.length === 3,
   )
 
-  // A plan with a new field. A current daemon starts it, and therefore writes the ledger.
+  // Start a plan with an unknown field through a current daemon. Its ledger write must keep the newer `quota` field.
   const plan = await asNewer(PLAN, rolloutOf('v2'), body => ({ ...body, pace: 3 }))
   await ctl.json('rollout', 'approve', plan.file)
   await allRun('v2')
   await expect.poll(() => hosts[0]!.log(), POLL).toContain('generation 2 has quota {"hosts":[7]}')
   expect(hosts[0]!.log()).not.toMatch(/generation [1-9] has quota undefined/)
 
-  // Today's fleetctl edits a policy with new fields.
+  // The current fleetctl must preserve unknown fields when it edits a policy.
   const extended = await asNewer(POLICY, grant('shop'), body => ({
     ...{ ...body, retention: { days: 30 } },
     groups: { '*': { ...body.groups['*'], spread: 'racks' } },
@@ -112,7 +114,7 @@ test("preserves a newer release's unknown fields and rejects its unknown critica
     })
   await membersThat(ctl, 3, ({ needsUpgrade }) => needsUpgrade === undefined)
 
-  // A plan and a policy with an unknown critical field.
+  // Current daemons must reject a plan or a policy that has an unknown field marked as critical.
   const frozen = (body: object) => markCritical({ ...body, freeze: 'weekends' }, 'freeze')
   const criticalPlan = await asNewer(PLAN, rolloutOf('v1'), frozen)
   expect(await ctl.run('rollout', 'approve', criticalPlan.file)).toMatchObject({

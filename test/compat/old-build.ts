@@ -12,7 +12,7 @@ import { isInstalled } from '../../build.mjs'
 
 export const ROOT = resolve(import.meta.dirname, '../..')
 
-/** A published version and the location of its build. Its whole interface must keep working. */
+/** An earlier fleetd release that the current version must stay compatible with, and the paths of its build. */
 export interface OldRelease {
   readonly version: string
   readonly commit: string
@@ -36,14 +36,16 @@ export const OLD_FLEETD: string = V0_1.fleetd
 export const OLD_FLEETCTL: string = V0_1.fleetctl
 export const buildOldRelease = (): Promise<void> => buildRelease(V0_1)
 
-/** Allows for `npm ci`, which the first build needs if the checkout's dependencies have changed. */
+/**
+ * The time limit for building an old release. It includes `npm ci`, which is needed if the dependencies have changed.
+ */
 export const BUILD_TIMEOUT_MS = 300_000
 
 const LOCK_POLL_MS = 100
 
 const run = promisify(execFile)
 
-/** Builds a release from git history, unless the cache has a build whose dependencies still match its lock file. */
+/** Builds a release from git history. Reuses a cached build if its installed dependencies still match its lock file. */
 export async function buildRelease(release: OldRelease): Promise<void> {
   const lock = await lockOf(release.root)
   try {
@@ -53,7 +55,10 @@ export async function buildRelease(release: OldRelease): Promise<void> {
   }
 }
 
-/** Test files run concurrently. The lock is an abstract socket, which the kernel frees if its holder is killed. */
+/**
+ * Acquires the build lock for `root`, because test files run concurrently. The lock is an abstract Unix socket, so the
+ * kernel releases it if the holder is killed.
+ */
 async function lockOf(root: string): Promise<Server> {
   for (;;) {
     const server = createServer().listen(`\0fleetd-compat-${hash('sha1', root)}`)
@@ -68,7 +73,7 @@ async function lockOf(root: string): Promise<Server> {
 }
 
 async function build({ commit, root }: OldRelease): Promise<void> {
-  // Not in the cache itself: esbuild ignores a tsconfig.json below node_modules.
+  // Build in a temporary directory, because the cache is under node_modules, where esbuild ignores tsconfig.json.
   const scratch = await mkdtemp(join(tmpdir(), 'fleetd-compat-'))
   try {
     const tree = join(scratch, 'tree')
@@ -94,17 +99,21 @@ export async function extractCommit(repository: string, commit: string, tree: st
   await run('tar', ['-xf', `${tree}.tar`, '-C', tree])
 }
 
-/** Borrows the checkout's packages if they are the versions that the old lock file names. */
+/**
+ * Links this checkout's node_modules into `tree` if the versions match the old lock file, and otherwise runs `npm ci`.
+ */
 async function provideDependencies(tree: string): Promise<void> {
   const modules = join(tree, 'node_modules')
   await symlink(join(ROOT, 'node_modules'), modules)
   if (isInstalled(tree)) return
-  // npm would empty the checkout's node_modules through the link.
+  // Remove the symlink first, or `npm ci` would follow it and empty this checkout's node_modules.
   await rm(modules)
   await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund', '--prefer-offline'], { cwd: tree })
 }
 
-/** The last step is a rename, so an interrupted run leaves nothing that looks like a build. */
+/**
+ * Copies a build into the cache and renames it into place, so an interrupted copy is never mistaken for a full build.
+ */
 async function moveToCache(tree: string, root: string): Promise<void> {
   await mkdir(dirname(root), { recursive: true })
   const partial = await mkdtemp(`${root}.partial-`)

@@ -8,7 +8,7 @@ import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../support/daemons
 import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
-// 0.2 does not know preDeploy, so a plan that it drafts would leave out the migration.
+// Version 0.2 does not support preDeploy. These tests check that it cannot start a rollout that would skip the command.
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -25,7 +25,7 @@ beforeAll(async () => {
   const run = { command: 'touch "$FLEET_DATA/started"; exec sleep 3600' }
   const file = { name: 'shop', group: 'web', source: '.', preDeploy: 'true', run }
   const directory = writeFiles(join(box.dir, 'shop'), { 'deploy.yaml': stringify(file) })
-  // This stores the release without starting it.
+  // With --sign, `deploy` stores the release but does not start a rollout.
   expectExit(await ctl.run('deploy', directory, '--sign', 'unused.plan'), 0)
   const { digest } = (await ctl.json<ImageList>('image', 'list')).images[0]!
   start = ['rollout', 'start', '--group', 'web', '--layer', 'shop', '--image', digest, '--min-healthy', '100ms']

@@ -1,7 +1,8 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 
-// Prints the commands and settings of the source tree in the working directory, as JSON. It is run in every release.
+// Prints the commands and settings of the source tree in the working directory as JSON. The tests also run this script
+// in the source trees of old releases.
 
 const load = (path: string) => import(join(process.cwd(), path))
 const z = createRequire(join(process.cwd(), 'package.json'))('zod')
@@ -18,7 +19,7 @@ interface Command {
   readonly flags?: readonly Flag[]
 }
 
-/** Ignores the name of a flag's value, which is only help text. */
+/** Lists a flag's short and long forms. The value's name is only help text, so it is normalized to `VALUE`. */
 const spellings = ({ flags }: Flag): string[] =>
   (flags.match(/(?<=^| )--?[\w-]+/g) ?? []).map(name => (/[<[]/.test(flags) ? `${name} VALUE` : name))
 

@@ -8,7 +8,8 @@ import type { LegacyValue } from '../../rollout/ledger/legacy/value.ts'
 import { image, knownPlans, later, NODES, plan } from '../rollout/ledger/fixtures.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 
-// A voter accepts a value only if its own reducer computes the same, so any difference would split a mixed group.
+// Compares the current ledger reducer with that of 0.2. Each voter recomputes a proposed value before accepting it, so
+// any difference would make the voters of a mixed-version group disagree.
 
 const SEEDS = 40
 const STEPS = 800
@@ -101,10 +102,10 @@ function randomAction(random: Random, value: LegacyValue, now: Millis): LedgerAc
   )
 }
 
-/** The text of a refusal is not stored, and may change. */
+/** Reduces a refusal to its code for comparison. The message is never stored, so it may differ between versions. */
 const outcomeOf = (result: ReturnType<typeof apply>): unknown => (isRefusal(result) ? result.refused : result)
 
-test('the ledger reducer matches the 0.2 reducer on random actions in the old format', () => {
+test('computes the same old-format ledger as the 0.2 reducer for random sequences of actions', () => {
   const [phases, accepted] = [new Set<string>(['idle']), new Set<string>()]
   let hasTrimmedHistory = false
   for (let seed = 1; seed <= SEEDS; seed++) {

@@ -54,7 +54,7 @@ test('a 0.1 node honours --oci-keep, replicates a sha512 image and serves it aft
   expect(digestOf(Buffer.from(layer), 'sha512')).toBe(second.layer)
 }, 120_000)
 
-test("0.1 and this version respect each other's data directory lock and reclaim it after kill -9", async () => {
+test("old and new daemons respect each other's data directory lock, and reclaim it after kill -9", async () => {
   const current = await box.start({ name: 'n0', init: true })
   const pidFile = (): string => readFileSync(join(current.dir, 'fleetd.pid'), 'utf8')
   const refusalOf = (program: string): string =>

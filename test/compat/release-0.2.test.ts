@@ -11,14 +11,14 @@ import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
 import { buildApp, isAlive, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
 
-// Two hosts run 0.2, and n0 is upgraded, which leaves a mixed fleet. The tests run in order.
+// Starts two hosts on fleetd 0.2, then upgrades only n0 to get a mixed-version fleet. The tests run in order.
 
 const SECRET = 'postgres://shop:hunter2@db/shop'
-/** Records each start where the test can read it, and prints a line for the log. */
+/** The test app's command. It appends its version and secret to a `starts` file, and prints one log line. */
 const COMMAND =
   'echo "$(cat version) $DATABASE_URL" >> "$FLEET_DATA/starts"; echo "serving $(cat version)"; exec sleep 3600'
 
-// Each test runs several rollouts or dozens of commands.
+// Raise the timeouts, because each test runs several rollouts or dozens of commands.
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
 
 let box: Sandbox
@@ -40,7 +40,10 @@ const runs =
   ({ status, layers }: MemberView): boolean =>
     status === 'alive' && layers.some(layer => layer.version === `shop:${version}` && layer.state === 'running')
 
-/** The arguments that deploy a version. Its source has a .env file that 0.2 packs. */
+/**
+ * Writes a project and returns the arguments to deploy it. It has a .env file, which fleetctl 0.2 includes in the
+ * image.
+ */
 function deployOf(version: string): string[] {
   const run = { command: COMMAND, secrets: ['DATABASE_URL'], stopTimeout: '1s' }
   const file = { name: 'shop', group: 'web', source: '.', run, rollout: { minHealthy: '100ms', strategy: 'at-once' } }
@@ -88,7 +91,7 @@ const addDeployer = (ctl: Operator): Promise<unknown> =>
 
 const policy = async (): Promise<PolicyView['policy']> => (await getJson<PolicyView>(upgraded, '/v1/policy')).policy
 
-/** The stored state, as the API reports it. */
+/** Reads the daemon's persistent state through the API, for comparison across the upgrade. */
 async function storedState(): Promise<object> {
   const { images } = await getJson<ImageList>(upgraded, '/v1/images')
   const { generation, plan, targets } = await eventually('the ledger', () =>
@@ -142,7 +145,7 @@ test('repeating a 0.2 deploy or build reuses the image and warns about credentia
   expect(await newCtl().run(...changed)).toMatchObject({ code: 6 })
 })
 
-test("a 0.2 deployer key deploys with either fleetctl through the other version's daemon", async () => {
+test('a deployer key created by 0.2 works with the old fleetctl and new daemon, and vice versa', async () => {
   await oldCtl(upgraded, deployerKey()).json(...deployOf('3'))
   await newCtl(other, deployerKey()).json(...deployOf('4'))
   await oldCtl().json('rollback', 'shop', '--to', '1', '--min-healthy', '100ms')
@@ -152,7 +155,7 @@ test("a 0.2 deployer key deploys with either fleetctl through the other version'
   expect(await getJson(upgraded, '/v1/ledger/web')).not.toMatchObject({ perApp: true })
 })
 
-test('a 0.2 host rejects variables that need host-side expansion but accepts expanded values', async () => {
+test('rejects variables that a 0.2 host would have to expand, but accepts variables that fleetctl expands', async () => {
   const dryRun = (env: object) => {
     const file = { name: 'tool', group: 'web', source: '.', interpolate: true, run: { command: 'true', env } }
     return newCtl().run(
@@ -203,7 +206,7 @@ test('a new daemon joins with a 0.2 invite and runs the release, unless the invi
   await expect.poll(refusal, { timeout: 30_000 }).toMatch(/revoked/)
 })
 
-/** Applies the policy as this fleetctl shows it, with some changes. */
+/** Exports the policy with `ctl`, merges `changes` into it and applies the result with the same fleetctl. */
 async function applyPolicy(ctl: Operator, changes: object) {
   const shown = parse((await ctl.run('policy', 'show', '--yaml')).stdout)
   writeFileSync(join(box.dir, 'policy.yaml'), stringify({ ...shown, ...changes }))

@@ -6,11 +6,11 @@ import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
 import { appLayer, buildApp, operator, rolloutOf, startsOn, writeApp } from './support.ts'
 
-// A script that builds shop:VERSION and rolls it out is repeated after an upgrade from 0.1. The tests run in order.
+// Tests rerunning the same `image build` and `rollout start` after an upgrade from 0.1. The tests run in order.
 
 const MTIME_SECONDS = 1_700_000_000
 
-/** Sources that later releases pack differently. */
+/** Functions that write source trees which fleetctl 0.1 and later versions pack into different images. */
 const TREES: Readonly<Record<string, (directory: string) => void>> = {
   key: directory => copyFileSync(box.operatorKey, join(directory, 'operator.key')),
   bytecode(directory) {
@@ -28,7 +28,7 @@ const TREES: Readonly<Record<string, (directory: string) => void>> = {
   },
 }
 
-// Each test runs several rollouts or dozens of commands.
+// Raise the timeouts, because each test runs several rollouts or dozens of commands.
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
 
 let box: Sandbox
@@ -37,7 +37,7 @@ const digests: Record<string, string> = {}
 
 const directoryOf = (version: string): string => join(box.dir, `app-${version}`)
 
-/** Runs the script, and returns what the build printed once that image is the target. */
+/** Builds and rolls out `version`, checks that the image became the group's target, and returns the build's output. */
 async function script(fleetctl: string, version: string): Promise<{ digest: string; warnings?: string[] }> {
   const ctl = operator(fleetctl, box, host)
   const built = await buildApp(ctl, directoryOf(version), version)

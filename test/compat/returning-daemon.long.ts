@@ -16,7 +16,7 @@ import {
   writeApp,
 } from './support.ts'
 
-// n2 is away while its group is upgraded and changes the format of its ledger. The tests run in order.
+// Host n2 is offline while the rest of its group is upgraded and migrates the ledger format. The tests run in order.
 
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
 
@@ -74,7 +74,7 @@ describe.each([V0_1, V0_2])('a group upgraded from $version', release => {
     expect(startsOn(box, 'n1').map(({ version }) => version)).toEqual(['v1', 'v2', 'v3'])
   })
 
-  test('a returning old daemon keeps its program, does not vote and does not stall rollouts', async () => {
+  test('an old daemon that rejoins keeps its app running, does not vote and does not stall rollouts', async () => {
     const { epoch, voters } = await ctl.json('ledger', 'show', 'web')
     await expectRolloutWithoutOldHost('v1')
     expect(await ctl.run('restart', 'app')).toMatchObject({ code: 0, stderr: expect.stringContaining('n2') })
@@ -87,5 +87,5 @@ describe.each([V0_1, V0_2])('a group upgraded from $version', release => {
     await votersBecome(hosts[0]!, 3)
   })
 
-  test('a downgraded voter keeps its program and does not stall rollouts', () => expectRolloutWithoutOldHost('v3'))
+  test('a downgraded voter keeps its app running and does not stall rollouts', () => expectRolloutWithoutOldHost('v3'))
 })

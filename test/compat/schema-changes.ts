@@ -1,4 +1,4 @@
-/** The part of JSON Schema that says which fields and values exist. */
+/** The subset of JSON Schema that describes fields and their allowed values. */
 export interface Schema {
   readonly type?: string | readonly string[]
   readonly const?: unknown
@@ -23,7 +23,7 @@ export function breakingChanges(old: Schema, next: Schema | undefined, direction
     old.default !== undefined && JSON.stringify(old.default) !== JSON.stringify(next.default)
       ? [`${path} has another default`]
       : []
-  // Each old alternative needs a counterpart. Where it has none, the closest one explains why.
+  // Each variant of the old union must match a new variant. If none matches, report the differences from the closest.
   const changes = alternativesOf(old).flatMap(
     one =>
       alternativesOf(next)

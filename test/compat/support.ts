@@ -7,7 +7,7 @@ import type { CtlResult, Daemon, Sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 
-/** One build of fleetctl, pointed at one daemon. */
+/** Runs commands with a specific version of fleetctl against a specific daemon. */
 export interface Operator {
   run(...args: string[]): Promise<CtlResult>
   /** Runs with `--format json` and returns the parsed output. Throws on a non-zero exit code. */
@@ -35,7 +35,10 @@ export function operator(fleetctl: string, box: Sandbox, daemon: Daemon, key: st
 
 const startsFile = (box: Sandbox, host: string): string => join(box.dir, `${host}.starts`)
 
-/** A layer whose program records each of its starts, and whose check fails for an image with a file `broken`. */
+/**
+ * Returns settings for a test layer. Its program records each start, and its check fails if the image has a file
+ * `broken`.
+ */
 export const appLayer = (box: Sandbox, host: string): Record<string, unknown> => ({
   app: {
     driver: 'process',
@@ -45,13 +48,13 @@ export const appLayer = (box: Sandbox, host: string): Record<string, unknown> =>
   },
 })
 
-/** Every start of a host's program so far, oldest first. */
+/** Returns the PID and version of every start of a host's test app, oldest first. */
 export function startsOn(box: Sandbox, host: string): { pid: number; version: string }[] {
   const lines = readFileSync(startsFile(box, host), 'utf8').trimEnd().split('\n')
   return lines.map(line => line.split(' ')).map(([pid, version]) => ({ pid: Number(pid), version: version! }))
 }
 
-/** A zombie process does not count as running. */
+/** Reports whether a process is running. A zombie does not count as running. */
 export function isRunning(pid: number): boolean {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8') !== ''
@@ -110,13 +113,13 @@ export function writeRelease(box: Sandbox, name: string, rollout: Record<string,
   return writeApp(box, name, { 'deploy.yaml': stringify(file) })
 }
 
-/** Each metric with its type, and with the names of its labels. */
+/** Lists a host's metrics as `NAME TYPE`, and the labels of its layer metrics as `NAME{LABEL}`. */
 export async function metricNames(host: Daemon): Promise<string[]> {
   const { body } = await fetchFrom(host.socket, '/metrics')
   const types = [...body.matchAll(/^# TYPE (.+)$/gm)].map(([, type]) => type!)
   const labelled = [...body.matchAll(/^(fleet\w+)\{(.*)\}/gm)].flatMap(([, name, labels]) =>
     [...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `${name}{${label}}`),
   )
-  // Series of transfers and peers appear with their first event, so only their declarations can be compared.
+  // Include labels only for layer metrics, because transfer and peer series do not exist until their first event.
   return [...new Set([...types, ...labelled.filter(name => name.includes('layer'))])]
 }

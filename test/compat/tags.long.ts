@@ -31,7 +31,7 @@ test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/ro
 
   await buildApp(own, writeApp(box, 'v1'), 'v1')
   await own.json(...rolloutOf('v1', '--strategy', 'at-once', '--analysis', '200ms', '--select', 'aws:zone=a'))
-  // The voter's layer is empty, so it installs the image too once the rollout is done.
+  // Ignore the voter. The plan does not select it, but its layer is empty, so it also installs v1 after the rollout.
   await membersThat(old, 2, member => member.name !== 'voter' && serves('v1')(member))
   expect(await old.json('rollout', 'status', '--group', 'web')).toMatchObject({ total: 2, failed: 0 })
   expect(voter.log()).not.toContain('document-refused')
@@ -42,7 +42,7 @@ test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/ro
   expect(await upgraded.json('tags')).toMatchObject({ tags: { 'team/name': 'shop', 'k8s.io/role': 'node' } })
 }, 180_000)
 
-test('gossips 6.6 KiB of tags to 0.1 and enforces the size limit wherever tags are set', async () => {
+test('gossips 6.6 KiB of tags to a 0.1 node, and enforces the tag size limit in the CLI, config and reloads', async () => {
   const full = Object.fromEntries(Array.from({ length: 14 }, (_, at) => [`t${at + 10}`, 'x'.repeat(481)]))
   const extra = { a: 'x'.repeat(451), b: 'x'.repeat(452) }
   const over = { ...full, ...extra }
@@ -60,7 +60,7 @@ test('gossips 6.6 KiB of tags to 0.1 and enforces the size limit wherever tags a
     expect([status, stderr]).toEqual([2, expect.stringContaining(message)])
   }
 
-  // The tags set at run time count towards the limit of a reload.
+  // A configuration reload must count tags that were set at run time towards the size limit.
   const plain = await next!.restart({ flags: [] })
   await plain.json('tags', ...flags.map(flag => (flag === '--tag' ? '--set' : flag)))
   writeFileSync(join(box.dir, 'n1.yaml'), stringify({ tag: extra }))

@@ -71,7 +71,7 @@ async function addPublisher(): Promise<void> {
   await oldCtl.json('policy', 'apply', 'policy.yaml')
 }
 
-/** Leaves two generations that completed, one that was rolled back, a denied image and evidence of it. */
+/** Completes two rollouts and fails a third, so that the stored state includes a denied image and failure evidence. */
 async function rollOutAndFail(): Promise<void> {
   for (const version of ['v1', 'v2']) {
     await buildApp(oldCtl, writeApp(box, version), version)
@@ -83,7 +83,7 @@ async function rollOutAndFail(): Promise<void> {
   await oldCtl.json('image', 'pin', 'shop:v1')
 }
 
-/** A signed plan for v3, and the only copy of its image in a bundle. */
+/** Saves a signed plan and a bundle of v3 for use after the upgrade, then removes the v3 image from the daemon. */
 async function leaveFilesForLater(): Promise<void> {
   await buildApp(oldCtl, writeApp(box, 'v3'), 'v3')
   await oldCtl.json(...rolloutOf('v3', '--sign', 'v3.plan'))
@@ -95,7 +95,7 @@ const get = <T>(path: string): Promise<T> => getJson<T>(host, path)
 
 type StoredState = Awaited<ReturnType<typeof storedState>>
 
-/** The stored state, as the API reports it. */
+/** Reads the daemon's persistent state through the API, for comparison across the upgrade. */
 async function storedState() {
   const { id, fleet, tags } = await get<Info>('/v1/info')
   const { images } = await get<ImageList>('/v1/images')
@@ -115,7 +115,9 @@ async function storedState() {
   }
 }
 
-/** Omits the first line, which lists the signed heads and changes whenever the daemon signs a new one. */
+/**
+ * Exports the audit log without its first line, which lists the signed log heads and changes with each new signature.
+ */
 const auditLog = async (): Promise<string> => (await oldCtl.run('audit', 'export')).stdout.replace(/^.*\n/, '')
 
 test('an upgrade from 0.1 preserves all stored state', async () => {
@@ -152,7 +154,7 @@ test('the upgraded daemon exports every metric that 0.1 exported', async () => {
   expect(before.metrics.filter(name => !now.includes(name))).toEqual([])
 })
 
-test('the upgrade does not make slots readable by other users', () => {
+test('the upgrade does not make unpacked images readable by other users', () => {
   expect(statSync(host.dir).mode & 0o077).toBe(0)
   if (lacks('root')) return
   const readAsNobody = (path: string) => spawnSync('cat', [path], { uid: NOBODY, gid: NOBODY, encoding: 'utf8' })
@@ -162,8 +164,8 @@ test('the upgrade does not make slots readable by other users', () => {
   expect(readAsNobody(inSlot)).toMatchObject({ status: 1, stdout: '' })
 })
 
-test('rolls out a bundle and plan from fleetctl 0.1, and still denies the failed image', async () => {
-  // A live 0.1 member in any group keeps the ledger in the old format, which the downgrade below needs.
+test('rolls out a bundle and plan from fleetctl 0.1, and still rejects an image that failed before the upgrade', async () => {
+  // Add a 0.1 member, in any group, to keep the ledger in the old format. The downgrade test below needs that format.
   const { token } = await oldCtl.json<{ token: string }>('invite')
   const old = await box.start({ name: 'old', group: 'spare', join: [token], program: OLD_FLEETD })
   await membersThat(newCtl, 2, isAlive)

@@ -6,12 +6,13 @@ import { votersBecome } from '../support/voters.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 
-// A canary is written off while the group's ledger has the old format, whose reducer would deny the image (I12).
+// Writing off a canary host must not mark the image as failed (invariant I12). This tests the old ledger format, whose
+// reducer would add the image to the deny list.
 
 vi.setConfig({ testTimeout: 240_000 })
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-test('a canary write-off rolls back with a 0.2 voter, and redeploying needs no --force', async () => {
+test('with a 0.2 voter, writing off the canary host rolls back, and redeploying needs no --force', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts = await box.fleet(3, at => ({ group: 'web', program: at === 2 ? V0_2.fleetd : FLEETD }))

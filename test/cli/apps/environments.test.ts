@@ -22,7 +22,7 @@ run:
   secrets: [TOKEN, KEY]
 placement: { replicas: 3, tags: { disk: ssd } }
 `
-/** The first of `lines` is line 12. */
+/** Returns the base deploy file plus a staging environment that contains `lines`, starting at line 12. */
 const withStaging = (...lines: string[]): string =>
   `${BASE}environments:\n  staging:\n    group: staging\n${lines.map(line => `    ${line}\n`).join('')}`
 
@@ -39,7 +39,7 @@ const problemsIn = (content: string, environment?: string): Promise<string[]> =>
       error => [error.message, ...(error.detail.more ?? [])].map(line => line.replace(`${directory}/`, '')),
     )
 
-test('an environment merges maps, and replaces lists and other values', async () => {
+test("merges an environment's maps into the base settings, but replaces lists and scalars", async () => {
   const content = withStaging(
     'placement: { replicas: 1 }',
     'run: { command: [./debug], env: [LEVEL=debug, V=1.10], secrets: KEY }',
@@ -75,10 +75,13 @@ test.each([
   ['environments: { inner: {} }', ':12: environments.staging.environments: an environment cannot have environments'],
   ['run: { env: { KEY: x } }', ':7: run.secrets.1: KEY is in run.env too; remove one of them (in environment staging)'],
   [`run: { env: { BIG: ${'x'.repeat(70_000)} } }`, ':12: run is larger than 64 KiB'],
-])("reports an environment's error with its line, even if it is not selected (%#)", async (line, problem) => {
-  for (const environment of ['staging', undefined])
-    expect((await problemsIn(withStaging(line), environment))[0]).toContain(problem)
-})
+])(
+  'reports the line of an error in an environment, even if that environment is not selected (%#)',
+  async (line, problem) => {
+    for (const environment of ['staging', undefined])
+      expect((await problemsIn(withStaging(line), environment))[0]).toContain(problem)
+  },
+)
 
 test('reports an error in the base settings once, even if the environment overrides the key', async () => {
   const broken = (content: string): string => content.replace('replicas: 3', 'replicas: many')

@@ -17,7 +17,7 @@ function read(content: string | Buffer) {
   return readDeployFile(directory)
 }
 
-/** Every problem that is reported, without the directory. */
+/** Returns every error reported for a deploy file, with the temporary directory stripped from paths. */
 const problemsIn = (content: string | Buffer): Promise<string[]> =>
   read(content)
     .then(file => file.assertRunnable(false))
@@ -34,7 +34,7 @@ test.each([
   ['UTF-16', Buffer.from(`\ufeff${CLEAN}`, 'utf16le')],
   ['env as a list', CLEAN.replace('{ PORT: 8080 }', '[PORT=8080]')],
   ['empty keys', `${CLEAN}  checks:\nrollout:\n`],
-])('parses a deploy file with %s like a plain file', async (_, content) => {
+])('parses a deploy file with %s to the same settings as the standard form', async (_, content) => {
   expect((await read(content)).written).toEqual({ command: 'echo café\n./serve\n', env: { PORT: '8080' } })
 })
 
@@ -69,11 +69,11 @@ test.each([
   [withEnv('- A=1', '- A=2'), ':6: A is given more than once'],
   [withEnv('1: a', '"1": b'), ':7: 1 is given more than once'],
   [`${withEnv('A: 1')}  stopTimeout: 10.4ms\n`, ':7: 10.4ms is rounded to 10ms'],
-])('warns of a value that is not used as written: %j', async (content, warning) => {
+])('warns when parsing changes or drops a value in the deploy file %j', async (content, warning) => {
   expect((await read(content)).warnings).toEqual([expect.stringContaining(warning)])
 })
 
-test('does not warn of ordinary YAML', async () => {
+test('does not warn about ordinary YAML anchors, tags, comments and merge keys', async () => {
   const env = withEnv('A: &a !!str 1 # one', 'B: *a', 'C: # empty', 'D: "!#&"', '<<: { E: 1 }', '<<: { F: 1 }')
   const content = `${env}  stopTimeout: 1.1s\n  hooks: { drain: env A=1 A=2 true }\nrollout: { select: [a=1, b=2] }\n`
   expect((await read(content)).warnings).toEqual([])
@@ -174,7 +174,7 @@ test.each([
   ['{ command: ./serve $FLEET_DATA }', '', null],
   ['{ volumes: ["data:/data"] }', '', null],
   ['{ command: ./serve $FLEET_DATA }', 'failover: 30s', 30_000],
-])('run %s with placement "%s" sets failover to %s', async (run, line, failover) => {
+])('given the run settings %s and the placement setting "%s", sets failover to %s', async (run, line, failover) => {
   const file = await read(`name: shop\nsource: .\nrun: ${run}\nplacement:\n  replicas: 2\n  hosts: [b, a]\n  ${line}\n`)
   const release = { layer: 'shop', run: file.written, secrets: {}, select: {} }
   expect(placementOf(file.placement!, release)).toEqual({ replicas: 2, tags: [], hosts: ['a', 'b'], failover })
@@ -191,7 +191,7 @@ test.each([
   expect(await problemsIn(`${CLEAN}placement: ${text}\n`)).toEqual([expect.stringContaining(message)])
 })
 
-test('a preDeploy list takes numbers and variables, like any other command', async () => {
+test('preserves numeric arguments and expands variables in a preDeploy command', async () => {
   const yaml = 'name: a\nsource: .\ninterpolate: true\npreDeploy: [migrate, 007, $DB]\nrun: { env: { DB: shop } }'
   const { preDeploy } = await read(yaml)
   expect(preDeploy?.command).toEqual(['migrate', '007', 'shop'])

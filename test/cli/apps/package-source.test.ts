@@ -77,7 +77,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
   })
 
   test.each(['java com.example.Main', 'java -cp "BOOT-INF/lib/*" Other', 'gunicorn pkg.wsgi:app', 'python3 .'])(
-    'unpacks a jar as 0.2 did, with a warning, for the command "%s"',
+    'warns and unpacks a jar, as fleetctl 0.2 did, if the command "%s" uses its contents',
     async command => {
       const dir = workspace(`${ZIP}; cp app.zip app.jar`)
       const { fields, warnings } = await deployed(dir, 'app.jar', { command })
@@ -87,7 +87,7 @@ describe.skipIf(lacks('zip', 'python3'))('zip-format sources', () => {
     },
   )
 
-  test('keeps a jar packed and warns if the command refers to neither it nor its contents', async () => {
+  test('keeps a jar packed and warns if the command refers to neither the jar nor its contents', async () => {
     const { slot, warnings } = await deployed(workspace(`${ZIP}; mv app.zip app.jar`), 'app.jar', { command: 'serve' })
     expect(listingOf(slot)).toEqual(['644 app.jar'])
     expect(warnings).toEqual([expect.stringMatching(/run\.command does not name; .* \.zip name/)])
@@ -99,7 +99,7 @@ test.each([
   [{ placement: { hosts: ['big'] } }, ['big amd64']],
   [{ placement: { tags: { size: 'sm.*' } } }, ['pi arm']],
   [{ rollout: { select: { size: 'small' } } }, ['pi arm']],
-])('targets the architectures of the hosts that are eligible under %j', async (section, expected) => {
+])('selects image architectures from the hosts that match the settings %j', async (section, expected) => {
   const { context } = contextOf([
     member('pi', { group: 'web', features: ['agent:arm'], tags: { size: 'small' } }),
     member('down', { group: 'web', features: ['agent:arm64'], status: 'failed' }),

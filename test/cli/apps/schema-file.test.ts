@@ -12,7 +12,7 @@ import { workspace } from '../images/build/support.ts'
 const isValid = new Ajv({ strict: false, inlineRefs: false }).compile(schema)
 const IGNORED = `**/${DEPLOY_SCHEMA}\n`
 
-/** Runs `deploy FLAG` in a new project, and returns a reader of its files. */
+/** Runs `deploy FLAG` in a new project, and returns a function that reads a project file by name. */
 async function projectAfter(
   flag: string,
   files: Record<string, string>,
@@ -33,13 +33,16 @@ test.each([
   ['a program', { 'server.js': '' }, 'deploy.yaml', undefined],
   ['a Dockerfile', { Dockerfile: 'FROM a\nEXPOSE 80' }, 'deploy.yaml', `.dockerignore\n${IGNORED}`],
   ['a Compose file', COMPOSE, 'deploy.a.yaml', `.env\n${IGNORED}`],
-])('deploy --init for %s writes a schema, names it and keeps it out of builds', async (_, files, name, ignored) => {
-  const read = await projectAfter('--init', files)
-  const [, path] = /^# yaml-language-server: \$schema=(\..+)\n/.exec(read(name)!)!
-  expect(JSON.parse(read(path!)!)).toEqual(schema)
-  expect(isValid(parse(read(name)!))).toBe(true)
-  expect(read('.dockerignore')).toBe(ignored)
-})
+])(
+  'deploy --init for %s writes and references a schema file, and excludes it from builds',
+  async (_, files, name, ignored) => {
+    const read = await projectAfter('--init', files)
+    const [, path] = /^# yaml-language-server: \$schema=(\..+)\n/.exec(read(name)!)!
+    expect(JSON.parse(read(path!)!)).toEqual(schema)
+    expect(isValid(parse(read(name)!))).toBe(true)
+    expect(read('.dockerignore')).toBe(ignored)
+  },
+)
 
 test('deploy --schema replaces an old schema even if the deploy file is invalid', async () => {
   const read = await projectAfter('--schema', { 'deploy.yaml': 'nmae: a', [DEPLOY_SCHEMA]: '{}' })
@@ -47,7 +50,7 @@ test('deploy --schema replaces an old schema even if the deploy file is invalid'
   expect(read('deploy.yaml')).toBe('nmae: a')
 })
 
-test('the schema does not change the digest of a release', async () => {
+test('a schema file in the project directory does not change the release digest', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const daemon = await box.start({ name: 'alone', init: true })

@@ -34,7 +34,7 @@ test.each([
   ['paused', V1, ['v2', '2/3', '2/3', 'paused, from v1']],
   ['reversing', V1, ['v1', '1/3', '2/3', 'v2 reversing']],
   ['aborted', V1, ['v1', '1/3', '2/3', 'v2 aborted']],
-] as const)('status shows the target and counts the selected hosts in phase %s', (phase, target, cells) => {
+] as const)('shows the target version and the host counts in rollout phase %s', (phase, target, cells) => {
   const app: AppView = { ...SHOP, target, rollout: { generation: 2, phase, image: V2, reason: '' } }
   const [, row] = table(STATUS_COLUMNS, [app], createPaint(false)).split('\n')
   expect(row!.split(/ {2,}/).slice(2)).toEqual(cells)

@@ -13,7 +13,7 @@ vi.mock('../../../cli/apps/preflight.ts', () => ({ warn: vi.fn() }))
 const CHECKED = { Healthcheck: { Test: ['CMD', 'true'] } }
 const WARNING = 'deploy.yaml has no run.checks, so the release counts as healthy as long as it keeps running'
 
-/** An index with one platform for each configuration. */
+/** Builds a multi-platform OCI image with one platform for each of `configs`. */
 async function imageOf(...configs: object[]): Promise<object> {
   const layout = new Layout()
   layout.index(await Promise.all(configs.map((config, at) => layout.image([], config, `linux/cpu${at}`))))

@@ -55,7 +55,7 @@ describe('completion candidates', () => {
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const
 
-describe('real shells', () => {
+describe('completion in real shells', () => {
   let ctl: Bench
   let env: NodeJS.ProcessEnv
   beforeAll(async () => {
@@ -82,7 +82,7 @@ describe('real shells', () => {
   }
 
   test.each(SHELLS.filter(shell => !lacks(shell)))(
-    '%s completes commands, flags and names that the daemon knows',
+    '%s completes commands and flags, and fetches image and member names from the daemon',
     async shell => {
       const pty = openPty(START[shell].shell, { env, columns: 120 })
       try {

@@ -27,7 +27,7 @@ test('reports an unfinished response as a timeout, and not as an unreachable dae
   await expect(client.call('GET /v1/members')).rejects.toMatchObject({ code: 'timeout' })
 })
 
-test('writes nothing after a large body, since the daemon may have answered and closed by then', async () => {
+test('makes no socket write after a large request body, because the daemon may already have closed', async () => {
   const client = await clientOf((request, response) => request.resume().once('end', () => response.end('{}')), 20_000)
   const write = vi.spyOn(Socket.prototype, 'write')
   onTestFinished(() => write.mockRestore())

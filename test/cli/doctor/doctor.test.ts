@@ -42,7 +42,7 @@ const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): 
   ...{ message: 'they share', remedy: 'set run.user' },
 })
 
-/** The facts of a healthy fleet, with overrides. */
+/** A member whose fleetd runs from an image in its agent layer, as it does after an upgrade rollout. */
 const UPGRADED: MemberView = {
   ...ALPHA,
   layers: [{ layer: 'agent', digest: 'a'.repeat(64) as never, version: 'fleetd:0.1.0', state: 'running', progress: 1 }],
@@ -115,7 +115,7 @@ test('reports no findings and a summary of each check for a healthy fleet', () =
   ])
 })
 
-test('says so when the daemon is too old to check whether apps share a user', () => {
+test('reports that an old daemon cannot check whether apps share a user', () => {
   const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
   expect(good).toContain('too old to check whether apps share a user')
 })
@@ -384,6 +384,15 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
   ],
   [
+    'gives an offline device one warning',
+    facts({
+      members: [ALPHA, { ...BETA, status: 'failed' }, GAMMA],
+      checkup: { links: 0, peers: [peer(GAMMA, { port: 'none', silence: 'timeout' })] },
+      voters: [{ ...asked(['failed'], null), cutOff: true, offline: true }],
+    }),
+    [/^fleet warning: this device is offline/],
+  ],
+  [
     'does not suggest ledger recover on an isolated host',
     facts({ voters: [{ ...asked(['failed'], null), cutOff: true }] }),
     [/^quorum problem: this host has reached no other member(?!.*(recover|lost))/],
@@ -553,7 +562,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   ],
 ]
 
-describe('findings', () => {
+describe('doctor findings', () => {
   test.each(CASES)('%s', (_, given, expected) => {
     expect(found(given)).toEqual(expected.map(each => expect.stringMatching(each)))
   })

@@ -20,7 +20,7 @@ const linesOf = (text: string): Record<string, unknown>[] =>
     .split('\n')
     .map(line => JSON.parse(line) as Record<string, unknown>)
 
-test('query passes its filters on, and prints each answer and the totals', async () => {
+test('query sends its filters to the daemon, and prints each answer and the totals', async () => {
   fake.answers = [
     { type: 'ack', node: nodeId(), name: 'beta', payload: '' },
     { type: 'response', node: nodeId(), name: 'beta', payload: base64url('up \u001b[2J3 days\n') },

@@ -12,13 +12,13 @@ const COMMANDS: ReadonlyMap<string, Spec> = new Map([
 
 const headingsIn = (help: string): string[] => help.match(/^\S.*(?=:$)/gm) ?? []
 
-test('every command is under exactly one heading, with at most 15 under each', () => {
+test('lists each command under exactly one help heading, with at most 15 commands per heading', () => {
   expect(HEADINGS.flatMap(({ names }) => names).sort()).toEqual(TOP_LEVEL.map(nameOf).sort())
   expect(HEADINGS.filter(({ names }) => names.length > 15)).toEqual([])
   expect(TREE.groups.filter(({ commands }) => commands.length > 15)).toEqual([])
 })
 
-test('the overview has everyday commands first, global options last and one line per command in 80 columns', () => {
+test('the main help lists everyday commands first and global options last, and fits summaries in 80 columns', () => {
   const help = programHelp({ sections: SECTIONS, flags: [], exitCodes: EXIT_CODES }, 80)
   expect(headingsIn(help).slice(0, 2)).toEqual(['Example', 'Everyday commands'])
   expect(headingsIn(help).at(-1)).toBe('Global options')
@@ -33,7 +33,7 @@ test("a group's help has an example, then one line per command", () => {
   }
 })
 
-test("a command's help has its use, an example, its own flags and one line about global options", () => {
+test("a command's help shows its usage, an example, its flags and one line about global options", () => {
   for (const [path, spec] of COMMANDS) {
     const [usage, , example, ...rest] = commandHelp(path, spec, 100).split('\n\n')
     expect(usage).toContain(`Usage: fleetctl ${path}`)
@@ -48,6 +48,6 @@ test("a command's help has its use, an example, its own flags and one line about
 test.each([
   ['image build', '[options] --name <name> --version <version> <path>'],
   ['completion', '<bash|zsh|fish>'],
-])('the usage line of %s shows what it requires', (path, rest) => {
+])('the usage line of "%s" shows the required flags and arguments', (path, rest) => {
   expect(commandHelp(path, COMMANDS.get(path)!, 100)).toContain(`Usage: fleetctl ${path} ${rest}\n`)
 })

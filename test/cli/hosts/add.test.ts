@@ -27,7 +27,7 @@ const installs = (host: StandInHost): number => host.log().filter(line => line =
 const add = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
   world.ctl(['host', 'add', '--key', key, '--package', deb, ...args], env)
 
-/** Makes the host an installed member of a new fleet, without SSH. */
+/** Marks fleetd as installed on the host and creates a new fleet there, without SSH. */
 async function found(host: StandInHost, keyFile = key): Promise<void> {
   writeFileSync(join(host.root, 'version'), '1.0.0')
   await world.ctl(['init', '--api', socketOf(host), '--key', keyFile])
@@ -77,7 +77,7 @@ function giveResolver({ root }: StandInHost, script = 'echo "set-resolver $1" >>
   writeFileSync(join(root, 'usr/share/fleetd/set-resolver'), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
 }
 
-test('the resolver is turned on for a new host, but not for a member or with --no-resolver', async () => {
+test('enables the DNS resolver on a new host, but not on an existing member or with --no-resolver', async () => {
   const hosts = [alpha, beta, await world.host('gamma')]
   for (const host of hosts) giveResolver(host)
   await found(alpha)
@@ -110,7 +110,7 @@ test.each(['fleetd_1.0.0_amd64.deb', 'renamed.deb'])(
   },
 )
 
-test('rejects a host of another fleet without changing it, and adds the other hosts', async () => {
+test('leaves a host that belongs to another fleet unchanged, and still adds the other hosts', async () => {
   await found(alpha)
   await useContext(socketOf(alpha))
   const gamma = await world.host('gamma')
@@ -148,7 +148,7 @@ test('--new-fleet creates a second fleet and is idempotent', async () => {
   expect(alpha.tokens).toHaveLength(1)
 })
 
-test('--new-fleet does not add hosts to an earlier fleet of that name', async () => {
+test("--new-fleet fails if its name is already used by another fleet's context", async () => {
   await add(['alpha', '--new-fleet', 'lab'])
   const { code, stderr } = await add(['beta', '--new-fleet', 'lab'])
   expect(stderr).toContain('context lab exists already')
@@ -167,7 +167,7 @@ test.each([[['beta']], [['beta', 'alpha']]])(
   },
 )
 
-test("falls back to a listed member when the context's host is down, unless it is isolated", async () => {
+test("reaches the fleet through a connected member given as an argument if the context's host is down", async () => {
   const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
   await add(['alpha', 'beta', 'gamma'])
   rmSync(alpha.root, { recursive: true })
@@ -177,7 +177,7 @@ test("falls back to a listed member when the context's host is down, unless it i
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
-test("re-adds the context's rebuilt host through another listed member", async () => {
+test("re-adds the context's host after a reinstall, through another member given as an argument", async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
   alpha.fake.authority = undefined
@@ -185,7 +185,7 @@ test("re-adds the context's rebuilt host through another listed member", async (
   expect(alpha.fake.authority).toMatchObject({ fleet: beta.fake.authority!.fleet })
 })
 
-test('nothing is installed while a member runs 0.1', async () => {
+test('refuses to add a host while any member runs fleetd 0.1', async () => {
   const old = await world.host('old', { 'GET /v1/members': () => ({ members: [member('legacy', { features: [] })] }) })
   await found(old)
   const { code, stderr } = await add(['old', 'beta'])
@@ -193,7 +193,7 @@ test('nothing is installed while a member runs 0.1', async () => {
   expect([code, installs(beta)]).toEqual([5, 0])
 })
 
-test('a daemon that does not start is replaced by another version, unless it has joined a fleet', async () => {
+test('reinstalls a daemon that fails to start, unless the host has already joined a fleet', async () => {
   for (const host of [alpha, beta]) writeFileSync(join(host.root, 'version'), '0.0.1')
   touch(beta, 'var/lib/fleetd/state/fleet')
   expect((await add(['alpha'])).code).toBe(0)
@@ -218,12 +218,12 @@ test('adds more hosts than the login concurrency limit without a Node warning', 
   expect(warnings).toEqual([])
 })
 
-test('does not create a fleet while a listed host is unreachable', async () => {
+test('does not create a fleet if any of the hosts to add is unreachable', async () => {
   expect((await add(['alpha', 'down'])).stderr).toContain('no fleet was created')
   expect([installs(alpha), existsSync(key)]).toEqual([0, false])
 })
 
-test('does not add an unclaimed local daemon to the new fleet', async () => {
+test("does not add the workstation's own fleetless daemon to the new fleet", async () => {
   expect((await add(['alpha'], { FLEETD_DATA_DIR: join(beta.root, 'var/lib/fleetd') })).code).toBe(0)
   expect([alpha.fake.authority === undefined, beta.fake.authority]).toEqual([false, undefined])
 })

@@ -14,7 +14,7 @@ printf 'Package: fleetd\nVersion: 1.0.0\nArchitecture: all\nMaintainer: a\nDescr
 dpkg-deb --build --root-owner-group tree fleetd.deb`
 const HOLD = "import fcntl, sys; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); input()"
 
-/** A host that runs the real dpkg in a private root directory, where another process holds `lock`. */
+/** Creates a fake host that runs the real dpkg in a private root directory while another process holds `lock`. */
 async function lockedHost(lock: string) {
   const world = standInWorld()
   onTestFinished(world.close)
@@ -40,16 +40,19 @@ async function lockedHost(lock: string) {
 }
 
 describe.skipIf(lacks('dpkg', 'python3'))('dpkg lock held by another process', () => {
-  test.each(['lock-frontend', 'lock'])('host add names the holder of %s, waits and installs', async lock => {
-    const host = await lockedHost(lock)
-    const adding = host.add()
-    // The lock holder is looked up after dpkg's first failure, so it must stay alive until the second.
-    await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
-    host.holder.kill()
-    const { code, stdout, stderr } = await adding
-    expect([code, host.isInstalled()], stderr).toEqual([0, true])
-    expect(stdout).toMatch(/alpha: python\S* \(pid \d+\) holds dpkg's lock; waiting up to 15/)
-  })
+  test.each(['lock-frontend', 'lock'])(
+    "host add reports which process holds dpkg's %s file, waits for it and then installs",
+    async lock => {
+      const host = await lockedHost(lock)
+      const adding = host.add()
+      // fleetctl identifies the lock holder after dpkg first fails, so keep the holder alive until the second failure.
+      await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
+      host.holder.kill()
+      const { code, stdout, stderr } = await adding
+      expect([code, host.isInstalled()], stderr).toEqual([0, true])
+      expect(stdout).toMatch(/alpha: python\S* \(pid \d+\) holds dpkg's lock; waiting up to 15/)
+    },
+  )
 
   test('times out with an error that names the lock holder and the remedy', async () => {
     const { world, root, deb, isInstalled, uploads } = await lockedHost('lock-frontend')

@@ -216,6 +216,10 @@ generation 3 of group web was started
 generation 1 of group db was not started: it is for another group
 `,
   )
+  const env = { NODE_OPTIONS: '--import=data:text/javascript,process.stderr.isTTY=true' }
+  expect((await ctl.run(['image', 'import', file], { env })).stderr).toContain(
+    'fleetctl rollout status --group web --watch',
+  )
   fake.failNext = new FleetError('corrupt', 'the bundle is cut short')
   expect(await ctl.run(['image', 'import', file])).toMatchObject({
     code: 1,
@@ -241,7 +245,7 @@ test('peers lists the peers that served an image and marks banned peers', async 
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toMatch(/liar .*sent bad bytes/)
 })
 
-test('replicate signs a replica count that supersedes the previous one, and lists the holders', async () => {
+test('replicate signs a new replica count that overrides the old count, and lists the nodes with a copy', async () => {
   const { digest } = await ctl.json<{ digest: Digest }>(...build())
   expect(await ctl.run(['image', 'replicate', 'shop:v1'])).toMatchObject({
     code: 0,
@@ -251,7 +255,7 @@ test('replicate signs a replica count that supersedes the previous one, and list
   expect(first.body).toEqual({ image: digest, name: 'shop', version: 'v1', copies: 3 })
   expect((await ctl.run(['image', 'list'])).stdout).toContain(' 3 of 3 ')
   expect((await ctl.run(['image', 'peers', 'shop:v1'])).stdout).toContain('3 of 3 copies: alpha (zone z), beta')
-  // The previous order was signed on a machine whose clock is a year ahead.
+  // Simulate a previous replica count that was signed on a machine whose clock is a year ahead.
   fake.copiesOrder = { ...first, clock: (first.clock + 31_536_000_000) as typeof first.clock }
   const none = await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '0'])
   expect(none.stdout).toBe('shop:v1 is no longer replicated; any host may remove it when space is needed\n')

@@ -57,7 +57,7 @@ test('audit verify reports a modified entry and exits with 1, online or from an 
   expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('not an exported audit log') })
 })
 
-test('why traces the running image back to its permit and plan', async () => {
+test('fleetctl why traces the running image back to its permit and plan', async () => {
   const { stdout } = await ctl.run(['why', 'alpha'])
   expect(stdout).toMatch(
     /^alpha, layer app\n {2}shop:v2 runs .*entry 3.*\n {2}because permit 4.*\n {2}because plan 1 \(by abababababab\)/,
@@ -95,7 +95,7 @@ test('hotfix list prints a table and reports hotfixes on unreachable nodes', asy
   )
 })
 
-test("evidence list shows the holders, and evidence get shows the program's last output", async () => {
+test("evidence list shows where evidence is stored, and evidence get shows the program's last output", async () => {
   expect((await ctl.run(['evidence', 'list'])).stdout).toMatch(
     /abababababab +alpha +app +shop:v1 .* failed +alpha beta gamma +http 500/,
   )

@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterAll(() => ctl.close())
 
-test('node drain waits until the node is drained, members shows it, and undrain reverts it', async () => {
+test('node drain waits for the drain, members shows the node as drained, and undrain restores service', async () => {
   expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain beta/),
@@ -39,13 +39,13 @@ test.each([
   })
 })
 
-test('node replace submits the same order as taint', async () => {
+test('node replace submits the same signed request as fleetctl taint', async () => {
   expect((await ctl.run(['node', 'replace', 'beta', '--reason', 'late', '--detach'])).code).toBe(0)
   expect((await ctl.run(['taint', 'beta', '--reason', 'late'])).code).toBe(0)
   expect(fake.marks[0]).toEqual(fake.marks[1])
 })
 
-test('node consent submits a time-limited order for one host', async () => {
+test('node consent submits a signed consent for one host that expires after --ttl', async () => {
   expect((await ctl.run(['node', 'consent', 'beta', '--ttl', '2h', '--reason', 'asked the ward'])).code).toBe(0)
   const [order] = fake.marks
   expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })

@@ -24,7 +24,7 @@ test('init creates a key with mode 0600 and a fleet with this daemon as its firs
     groups: { '*': { genesisVoters: [fake.id] } },
   })
   expect(policy.publishers).toEqual(policy.operators)
-  // The invite that init sent certifies this node.
+  // Check that the invite token that `init` sent to the daemon can issue a certificate for this node.
   const certificate = certify(fake.token!, fake.id, Date.now() as Millis)
   expect(open(CERTIFICATE, fake.authority!.fleet, certificate.bytes).body.node).toBe(fake.id)
 })
@@ -34,6 +34,7 @@ test('a second init fails and leaves the key unchanged', async () => {
   const again = await ctl.run(['init'])
   expect(again).toMatchObject({ code: 5, stdout: '' })
   expect(again.stderr).toMatch(/^fleetctl: init: this daemon belongs to fleet [0-9a-f]{12} already; .*\n$/)
+  expect(again.stderr).toContain('fleetctl invite --group ')
   expect(await readFile(ctl.keyFile)).toEqual(before)
 })
 
@@ -249,9 +250,25 @@ test('leave asks the daemon to leave the fleet', async () => {
   expect(fake.left).toBe(true)
 })
 
+test('leave does not refer the last member to another one', async () => {
+  fake.handlers['POST /v1/leave'] = async () => ({ keptVotes: [{ group: 'web', reason: 'alone' }], lastMember: true })
+  const { stdout } = await ctl.run(['leave'])
+  expect(stdout).toContain('It was the last member')
+  expect(stdout).not.toContain('another member')
+})
+
+test('status on an offline device says so once, whatever the number of groups', async () => {
+  const lost = { epoch: 1, voters: [], recover: null, local: false, cutOff: true, offline: true }
+  fake.handlers['GET /v1/voters'] = async () => ({ groups: ['db', 'web'].map(group => ({ ...lost, group })) })
+  fake.handlers['GET /v1/apps'] = async () => ({ apps: [], unknown: ['db'] })
+  const { stdout } = await ctl.run(['status'])
+  expect(stdout.match(/this device is offline/g)).toHaveLength(1)
+  expect(stdout).not.toMatch(/ledger|nothing is deployed/)
+})
+
 test('revoke selects a node by full name, ID or ID prefix and rejects a partial name', async () => {
   const [, beta, gamma] = fake.members
-  // A partial name could be the full name of a node that was just removed and is no longer listed.
+  // Reject a name prefix: it could be the full name of another node that was just removed from the member list.
   const partly = await ctl.run(['revoke', 'bet', '--reason', 'stolen'])
   expect(partly).toMatchObject({ code: 1, stderr: expect.stringContaining('did you mean beta? Give the full name') })
   expect((await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).code).toBe(0)

@@ -48,7 +48,7 @@ test('start rejects a plan with too few signatures and explains how to get appro
   expect(fake.plans).toEqual([])
 })
 
-test("approve collects operators' signatures and submits the plan at the threshold", async () => {
+test("approve collects operators' signatures and submits the plan once there are enough", async () => {
   const file = join(ctl.dir, 'plan.signed')
   expect(await ctl.json(...start('--sign', file, '--reason', 'friday'))).toEqual({ file, signed: 1, needed: 2 })
   expect((await ctl.run(start('--sign', file))).stderr).toMatch(/exists already/)

@@ -5,7 +5,7 @@ import { FleetError, type RolloutStatusView } from '../../../protocol/index.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
-/** A fake daemon that streams rollout statuses. Each item serves one connection. */
+/** Creates a context whose fake client streams rollout statuses, using the next of `connections` on each connect. */
 function contextOf(connections: readonly (() => AsyncGenerator<unknown>)[]): Context {
   let next = 0
   return {
@@ -48,7 +48,7 @@ test.for([
   { hosts: 'quick', pollMs: 20, polls: 101 },
   { hosts: 'slow', pollMs: 2_000, polls: 2 },
 ])(
-  '100 updates with $hosts hosts cause $polls polls, and the final host status is printed',
+  'polls $hosts hosts $polls times during 100 rollout updates, and prints their final status',
   async ({ pollMs, polls }) => {
     let clock = 0
     vi.spyOn(performance, 'now').mockImplementation(() => clock)

@@ -61,7 +61,7 @@ const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {})
   ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
 })
 
-test("records barrier images in the plan and warns when an image's barrier status is unknown", () => {
+test('marks images that must not be skipped in the plan, and warns if that is unknown for an image', () => {
   const drafted = draft(3, { lineage: [past('c', { barrier: true }), past('d', { reversible: null }), past('b')] })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.lineage.map(({ version, barrier }) => `${version} ${barrier}`)).toEqual([
@@ -95,7 +95,7 @@ test('marks the plan for an irreversible image as irreversible and warns the sig
   expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/this image is irreversible/)])
 })
 
-test('warns about hosts that lack a required layer image, and rejects the plan if all do', () => {
+test('warns about hosts that lack a required layer image, and rejects the plan if every host lacks it', () => {
   const lacking = NODES.slice(0, 2).map((node, at) => ({
     node,
     name: `n${at}`,
@@ -139,9 +139,12 @@ test.each([
   [10, 1, '90%', 1],
   [2, 9, 1, 1],
   [1, 9, undefined, 1], // capped at the group size
-])('with %i nodes, %s requested and a budget of %s, maxUnavailable is %i', (size, wanted, budget, expected) => {
-  expect(compose(size, { maxUnavailable: wanted }, budget).maxUnavailable).toBe(expected)
-})
+])(
+  'with %i nodes, --max-unavailable %s and a policy budget of %s, the plan allows %i down',
+  (size, wanted, budget, expected) => {
+    expect(compose(size, { maxUnavailable: wanted }, budget).maxUnavailable).toBe(expected)
+  },
+)
 
 test('orders a drained host last so that it is not chosen as a canary', () => {
   const { roster } = draft(6)
@@ -211,7 +214,7 @@ test.each<[number, (number | string)[], number[]]>([
   [3, [1, 2, 9], [1, 2, 3]],
   [1, ['50%'], [1]],
   [24, [6, 3, 12], [6, 12, 24]],
-])('with %i nodes, the waves %j end at the host counts %j', (size, waves, expected) => {
+])('with %i nodes, converts the waves %j to the cumulative host counts %j', (size, waves, expected) => {
   expect(compose(size, { waves })).toMatchObject({ strategy: 'waves', waves: expected, soak: 300_000, maxFailed: 1 })
 })
 
@@ -236,12 +239,12 @@ test('orders hosts numerically by a tag and puts untagged hosts last', () => {
 
 test('the duration estimate sums the rounds, the soak times and the final analysis', () => {
   const request = { maxUnavailable: 2, minHealthy: 20_000, deadline: 60_000, analysis: 7_000 }
-  // Ten nodes two at a time: five rounds of 10 s to come up and 20 s to stay up.
+  // Updating ten nodes two at a time takes five rounds. Each round takes 10 s to start plus 20 s of minHealthy.
   expect(estimate(compose(10, request), NOON)).toEqual({ likely: 157_000, atMost: 307_000, begins: NOON })
-  // Waves of 1, 4 and 5: one round, two, and three; two soaks between them.
+  // Waves of 1, 4 and 5 nodes take 1 + 2 + 3 rounds, plus two soak periods between the waves.
   const waves = compose(10, { ...request, waves: [1, 5, 10], soak: 1_000 })
   expect(estimate(waves, NOON).likely).toBe(6 * 30_000 + 2 * 1_000 + 7_000)
-  // One at a time in each of three zones of 4, 3 and 3.
+  // Each zone updates one node at a time. The zones have 4, 3 and 3 nodes, so the rollout takes four rounds.
   expect(estimate(compose(10, { ...request, maxUnavailable: 9, maxPerZone: 1 }), NOON).likely).toBe(4 * 30_000 + 7_000)
   const window = parseWindow('0 2 * * */1h')
   expect(estimate(compose(10, { ...request, window: [window] }), NOON).begins).toBe(Date.parse('2026-06-02T02:00:00Z'))
@@ -283,7 +286,7 @@ test('warns about risky plan settings', () => {
   expect(warnings(first, draft(9))).toEqual([expect.stringMatching(/no image to go back to/)])
 })
 
-test('the default maxFailed is half of a small group, and at most 3', () => {
+test('maxFailed defaults to half the group size, rounded up and capped at 3', () => {
   expect([1, 2, 3, 4, 5, 9].map(size => compose(size, {}).maxFailed)).toEqual([1, 1, 2, 2, 3, 3])
 })
 

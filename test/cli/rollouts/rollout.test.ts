@@ -137,7 +137,10 @@ test.each(REFUSALS)('start is refused when %s', async (_, arrange, exit, message
   expect(fake.plans).toEqual([])
 })
 
-/** Follows a new rollout. One node completes after the first output line, and `end` follows the second. */
+/**
+ * Runs `rollout start` and drives the fake rollout: one node completes after the first line of output, and the status
+ * changes to `end` after the second line.
+ */
 async function followed(end: Parameters<Fake['push']>[0], ...more: string[]): Promise<Run> {
   let seen = 0
   return ctl.run(start(...more), {
@@ -162,7 +165,7 @@ test.each([
   ],
   [{ phase: 'paused', reason: 'lunch' }, 4, 'generation 1 of group web is paused: lunch'],
   [{ generation: 2 }, 6, 'superseded by generation 2 of group web'],
-] as const)('start follows the rollout until %j and exits with %i', async (end, exit, message) => {
+] as const)('start follows the rollout until its status is %j, then exits with %i', async (end, exit, message) => {
   const { code, stdout, stderr } = await followed(end)
   expect(code).toBe(exit)
   expect(stderr).toContain(message)
@@ -256,7 +259,7 @@ test('pause exits with a conflict if there is no rollout or the ledger rejects t
   })
 })
 
-test('rollout orders require --app while another app has a rollout in progress', async () => {
+test('rollout abort requires --app when several apps have a rollout in progress', async () => {
   fake.push({ app: 'shop', generation: 2, phase: 'rolling', otherActive: ['blog'] })
   fake.handlers['GET /v1/rollouts/:group'] = async ({ query }) =>
     query.app === 'blog' ? { ...fake.status, app: 'blog', generation: 1, otherActive: ['shop'] } : fake.status
@@ -271,24 +274,27 @@ test('rollout orders require --app while another app has a rollout in progress',
 test.for([
   { winner: 'another app', own: 0, code: 0, started: [2] },
   { winner: 'the same app', own: 1, code: 6, started: [] },
-])('start exits with $code if $winner takes its generation first', async ({ own, code, started }) => {
-  const submit = fake.handlers['POST /v1/rollouts']
-  fake.handlers['GET /v1/rollouts/:group'] = async () => ({ ...fake.status, generation: own })
-  fake.handlers['POST /v1/rollouts'] = async () => {
-    fake.handlers['POST /v1/rollouts'] = submit
-    fake.push({ generation: 1, phase: 'done' })
-    throw new FleetError('conflict', 'too late', { detail: { refused: 'stale' } })
-  }
-  expect(await ctl.run(start('--detach'))).toMatchObject({ code })
-  expect(fake.plans.map(({ generation }) => generation)).toEqual(started)
-})
+])(
+  'start exits with $code if a concurrent rollout of $winner takes the same generation number',
+  async ({ own, code, started }) => {
+    const submit = fake.handlers['POST /v1/rollouts']
+    fake.handlers['GET /v1/rollouts/:group'] = async () => ({ ...fake.status, generation: own })
+    fake.handlers['POST /v1/rollouts'] = async () => {
+      fake.handlers['POST /v1/rollouts'] = submit
+      fake.push({ generation: 1, phase: 'done' })
+      throw new FleetError('conflict', 'too late', { detail: { refused: 'stale' } })
+    }
+    expect(await ctl.run(start('--detach'))).toMatchObject({ code })
+    expect(fake.plans.map(({ generation }) => generation)).toEqual(started)
+  },
+)
 
 test("node write-off signs an order with the node's ID", async () => {
   await ctl.json(...start('--detach'))
   expect((await ctl.run(['node', 'write-off', 'beta', '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders).toMatchObject([{ verb: 'write-off', node: fake.members[1]!.id, reason: 'disk died' }])
   expect((await ctl.run(['node', 'write-off', 'beta'])).code).toBe(2)
-  // The node is no longer in the member list but still holds a permit.
+  // A full node ID must work without a matching member, because a node can hold a permit after it leaves the list.
   const gone = nodeIdOf(generateKeyPair().publicKey)
   expect((await ctl.run(['node', 'write-off', gone, '--reason', 'disk died'])).code).toBe(0)
   expect(fake.orders.at(-1)).toMatchObject({ verb: 'write-off', node: gone })

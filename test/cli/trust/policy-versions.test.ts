@@ -72,12 +72,12 @@ describe('policy fields from a newer release', () => {
     expect(policy()).toMatchObject({ ...KEPT, groups: { ...KEPT.groups, db: { spread: 'racks' } } })
   })
 
-  test('--add-deployer preserves unknown fields, including those of a replaced grant', async () => {
+  test('--add-deployer preserves unknown fields, even in the deployer entry that it replaces', async () => {
     await ctl.json('policy', 'edit', '--add-deployer', KEY, '--apps', 'cart', '--groups', 'web', '--secrets', 'TOKEN')
     expect(policy()).toMatchObject({ ...KEPT, deployers: [{ expires: 2031 }, { expires: 2032, secrets: ['TOKEN'] }] })
   })
 
-  test('keeps unknown fields on an edited grant and does not copy them to a new grant', async () => {
+  test('keeps unknown fields on an edited deployer entry and does not copy them to a new entry', async () => {
     await apply({ deployers: [grant('store'), grant('cart')] })
     await apply({ deployers: [grant('store'), grant('cart', OTHER), grant('blog', 'ef'.repeat(32))] })
     expect(policy().deployers).toEqual([
@@ -87,21 +87,21 @@ describe('policy fields from a newer release', () => {
     ])
   })
 
-  test('rejects an edit when unknown fields cannot be matched to a single grant', async () => {
+  test('rejects an edit if it is ambiguous which deployer entry should keep the unknown fields', async () => {
     expect(await apply({ deployers: [grant('store')] })).toMatchObject({
       code: 5,
       stderr: expect.stringContaining('change one grant at a time'),
     })
   })
 
-  test("lists a removed grant's unknown fields in the diff", async () => {
+  test('lists the unknown fields of a removed deployer entry in the diff', async () => {
     const { stdout } = await apply({ deployers: [grant('cart')] }, '--dry-run')
     expect(stdout).toContain('- setting of a newer release, deployers.abababababab.expires: 2031')
   })
 })
 
 describe('signedOrders', () => {
-  test('rejects signedOrders while a member runs 0.1', async () => {
+  test('refuses to set signedOrders while any member runs fleetd 0.1', async () => {
     announce()
     expect(await apply({ signedOrders: true })).toMatchObject({
       code: 5,
@@ -110,7 +110,7 @@ describe('signedOrders', () => {
     expect(policy().version).toBe(1)
   })
 
-  test('policy edit toggles signedOrders, and a policy file that omits it preserves it', async () => {
+  test('policy edit toggles signedOrders, and policy apply keeps the setting if the file omits it', async () => {
     await edit('s/^# signedOrders/signedOrders/')
     expect((await ctl.run(['policy', 'show'])).stdout).toMatch(/orders +voters accept only signed ones/)
     announce()
@@ -128,7 +128,7 @@ describe('signedOrders', () => {
 describe('reclaimAfter', () => {
   const set = (reclaimAfter: unknown) => apply({ groups: { '*': { reclaimAfter } } })
 
-  test('rejects reclaimAfter while a member runs 0.2', async () => {
+  test('refuses to set reclaimAfter while any member runs fleetd 0.2', async () => {
     expect(await set('10m')).toMatchObject({
       code: 5,
       stderr: expect.stringMatching(/cannot set reclaimAfter.*too old/),

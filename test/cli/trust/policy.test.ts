@@ -7,7 +7,7 @@ import { parseKeyFile } from '../../../protocol/index.ts'
 import type { Fake } from '../../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from '../support.ts'
 
-// Policy changes from a file or an editor, signed by the operators of both the old and the new policy.
+// Tests `policy apply` and `policy edit`. A change needs signatures from operators of both the old and the new policy.
 
 let ctl: Bench
 let fake: Fake
@@ -27,7 +27,7 @@ beforeEach(async () => {
 afterAll(() => ctl.close())
 
 const policy = (): Policy => fake.authority!.policy
-/** Writes the current policy to a file, with these changes. */
+/** Writes the current policy, with `change` applied, to a YAML file and returns its path. */
 async function changed(change: Record<string, unknown>): Promise<string> {
   const { stdout } = await ctl.run(['policy', 'show', '--yaml'])
   const file = join(ctl.dir, `policy-${count++}.yaml`)
@@ -50,7 +50,7 @@ test('show --yaml prints the current policy, and applying that output changes no
   expect(policy().version).toBe(1)
 })
 
-test('applies a budget change with one signature and preserves the genesis voters', async () => {
+test('applies a maxUnavailable change with one signature and preserves genesisVoters', async () => {
   const file = await changed({ groups: { '*': {}, web: { maxUnavailable: '25%' } } })
   const shown = await apply(file, '--dry-run')
   expect(shown.stdout).toBe('policy 2:\n  group web: at most 25% down at once\n')

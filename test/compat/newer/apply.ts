@@ -4,8 +4,9 @@ import { isRefusal } from '../../../rollout/ledger/refusal.ts'
 export * from '../../../rollout/ledger/apply.ts'
 
 /**
- * Replaces rollout/ledger/apply.ts in a daemon that adds a field to the ledger, and prints what it finds there. It adds
- * the field only while it is the sole voter, so a field that another voter drops stays lost.
+ * Simulates a newer rollout/ledger/apply.ts that adds a `quota` field to the ledger and prints that field on each
+ * action. The field is added only while this node is the sole voter, so the test can detect another voter dropping it
+ * later.
  */
 export const apply: typeof applyAsToday = (value, action, plan) => {
   const { quota } = value as { quota?: unknown }

@@ -2,7 +2,7 @@ import { notUnderstood as notUnderstoodToday } from '../../../protocol/newer.ts'
 
 export * from '../../../protocol/newer.ts'
 
-/** Replaces protocol/newer.ts in a daemon that understands the field `freeze`. */
+/** Simulates a newer protocol/newer.ts that understands the critical field `freeze`. */
 export const notUnderstood: typeof notUnderstoodToday = (schema, body, critical, issue) =>
   notUnderstoodToday(
     schema,

@@ -18,7 +18,9 @@ function newerBody(domain: string, body: object): object {
   }
 }
 
-/** Replaces protocol/statement.ts in a daemon that adds fields and enum values to everything that it signs. */
+/**
+ * Simulates a newer protocol/statement.ts that adds unknown fields and enum values to every statement that it signs.
+ */
 export const sign: typeof signAsToday = (kind, fleet, clock, body, keys) => ({
   ...signAsToday(kind, fleet, clock, newerBody(kind.domain, body as object) as typeof body, keys),
   body,

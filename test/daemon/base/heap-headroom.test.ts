@@ -4,7 +4,7 @@ import { allowHeapGrowth } from '../../../daemon/base/heap-headroom.ts'
 
 vi.mock('node:v8')
 
-test('allows heap growth for ten seconds after the latest request', () => {
+test('allows heap growth until ten seconds after the last allowHeapGrowth call', () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   allowHeapGrowth()

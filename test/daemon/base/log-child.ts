@@ -1,4 +1,4 @@
-// Logs a few lines and kills itself, so that only synchronous writes appear.
+// A child process for log.test.ts. It logs a few lines and then kills itself, so any buffered output is lost.
 import { createLog } from '../../../daemon/base/log.ts'
 import { FleetError } from '../../../protocol/index.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { createLog, type DaemonLogLine } from '../../../daemon/base/log.ts'
 
-// The daemon's own level is `error`, so that these lines do not fill the test's stderr.
+// Creates a logger and a listener that collects lines. The logger's level is `error`, to keep the test's stderr quiet.
 const logged = async () => {
   const { log, tap } = await createLog('error', 'json')
   const lines: DaemonLogLine[] = []

@@ -43,6 +43,6 @@ it.each(['json', 'pretty'])('does not crash when %s logs are written to a full d
   })
   const [code, signal] = await once(child, 'exit')
   closeSync(full)
-  // The child sends itself SIGKILL after its last log line.
+  // SIGKILL means that logging did not crash the child: it kills itself only after its last log line.
   expect({ code, signal }).toEqual({ code: null, signal: 'SIGKILL' })
 })

@@ -14,7 +14,7 @@ afterEach(async () => {
   vi.restoreAllMocks()
 })
 
-/** Starts a step of each duration. Returns the steps that ran in each round of the event loop. */
+/** Schedules one step per duration, and returns the step indexes grouped by the event loop iteration that ran them. */
 async function roundsOf(durationsMs: number[]) {
   const rounds: number[][] = [[]]
   for (const [step, ms] of durationsMs.entries())

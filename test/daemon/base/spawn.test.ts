@@ -74,7 +74,7 @@ describe.skipIf(lacks('root', 'setpriv'))('a program that runs as another user',
 
   test('applies the environment only after dropping privileges', async () => {
     const child = await start(['/bin/true'], { account: NOBODY, env: { LD_PRELOAD: '/missing.so' } })
-    // The dynamic loader complains once for each program that sees the variable.
+    // The dynamic loader warns once per program that sees LD_PRELOAD, so one warning means that no root wrapper saw it.
     expect((await text(child.stderr!)).match(/missing\.so/g)).toHaveLength(1)
   })
 })

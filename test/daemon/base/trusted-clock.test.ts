@@ -97,12 +97,12 @@ test('stays monotonic across restarts and clock changes within a year of the las
 })
 
 test.each([false, true])(
-  'pauses instead of going back when a two-hour-fast clock is corrected (restart: %s)',
+  'pauses instead of going back when a system clock that is 2 hours fast is corrected (restart: %s)',
   async restart => {
     const device = host()
     device.set(TODAY + 2 * HOUR)
     let latest = await device.start()
-    // As when this host founded the fleet.
+    // Record a timestamp signed with the fast clock, as happens when the fleet was created on this host.
     latest.signed(millis(TODAY + 2 * HOUR))
     if (restart) await latest.stop()
     device.set(TODAY)
@@ -114,7 +114,7 @@ test.each([false, true])(
   },
 )
 
-test('a known plan expires on time although the clock is set back', async () => {
+test("reaches a plan's expiry time on schedule even if the system clock is set back", async () => {
   const device = host()
   const latest = await device.start()
   latest.signed(millis(TODAY), millis(TODAY + HOUR))

@@ -5,7 +5,7 @@ afterEach(() => vi.restoreAllMocks())
 
 test('concurrent tasks share one time slice per event loop iteration', async () => {
   let mapped = 0
-  // Each item takes a millisecond.
+  // Mock the clock so that mapping each item takes one millisecond.
   vi.spyOn(performance, 'now').mockImplementation(() => mapped)
   const items = Array.from({ length: 100 }, (_, at) => at)
   const double = (item: number): number => {
@@ -42,7 +42,7 @@ test('nextTurn resolves without waiting for the backlog of queued work', async (
   await backlog
 })
 
-/** Counts the rounds of the event loop until `work` has resolved. Each takes `roundMs` on the mocked clock. */
+/** Counts event loop iterations until `work` resolves. Each iteration advances the mocked clock by `roundMs`. */
 async function roundsUntil(work: () => Promise<unknown>, roundMs: number): Promise<number> {
   let rounds = 0
   let endedIn: number | undefined

@@ -8,7 +8,10 @@ const [a, b, c, down] = ['a', 'b', 'c', 'down'] as [NodeId, NodeId, NodeId, Node
 beforeEach(() => void vi.useFakeTimers({ now: 0 }))
 afterEach(() => void vi.useRealTimers())
 
-/** Each exchange takes 10 ms. `finish` runs until no timer is left, and lists the exchanges with their start times. */
+/**
+ * Creates an AntiEntropy whose exchanges take 10 ms each. `finish` runs all timers and returns the exchanges with their
+ * start times.
+ */
 function setUp(options: Partial<ReplicatedSet> = {}) {
   const seen: string[] = []
   const exchange: ReplicatedSet['exchange'] = async (peer, signal, isReply) => {
@@ -44,7 +47,7 @@ test('a round skips a failing peer and ends once enough peers have replied', asy
   expect(await finish()).toEqual(['a at 0', 'down at 10', 'b at 20'])
 })
 
-test('retries with extra random peers, gives up, and resets retries for a new request', async () => {
+test('retries a failed exchange with extra peers up to a limit, which resets on a new request', async () => {
   const { rounds, finish } = setUp({
     choose: (due, isSampling) => (isSampling ? [...due, a] : due),
     retryMs: failures => [100, 200][failures],
@@ -64,7 +67,7 @@ test('marks an exchange as a reply only if every request for that peer was a rep
   expect(await finish()).toEqual(['a at 0', 'b at 10', 'c at 20 in reply'])
 })
 
-test('stopping aborts the exchange, waits for it and starts no other', async () => {
+test('stop() aborts the running exchange, waits for it to end and starts no new exchange', async () => {
   const { rounds, finish } = setUp({ choose: () => [down, a], retryMs: () => 100 })
   rounds.start().request()
   const stoppedAt = rounds.stop().then(() => Date.now())

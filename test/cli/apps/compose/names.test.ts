@@ -36,7 +36,7 @@ test.each([
   expect(notes.some(({ service }) => service === 'web')).toBe(isListed)
 })
 
-test('rewrites a URL to the published port, and publishes the container port for a bare host', async () => {
+test('rewrites a URL to use the published port, and publishes the container port for a plain host name', async () => {
   const db = 'image: postgres, ports: ["5433:5432"]'
   const byUrl = await withDb(['environment: [URL=postgres://db/shop]'], db)
   expect([byUrl.apps.web!.run.env, byUrl.apps.db!.run.ports]).toEqual([
@@ -69,7 +69,7 @@ test("rewrites a service's own name in its healthcheck to 127.0.0.1", async () =
   expect(apps.web!.run.checks).toMatchObject([{ exec: 'curl http://127.0.0.1:8000/' }])
 })
 
-test('reports an unreferenced depends_on entry and a dependency with an unknown port', async () => {
+test('warns about a dependency that no setting refers to, and about a dependency with an unknown port', async () => {
   expect((await withDb(['depends_on: [db]'])).listed).toContain('review web.depends_on.db')
   const { apps, notes } = await withDb(['environment: [API_HOST=db]'], 'image: api')
   expect(apps.web!.run.env).toEqual({ API_HOST: DB })

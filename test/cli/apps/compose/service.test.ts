@@ -108,9 +108,12 @@ test.each([
   expect(apps.web!.rollout).toEqual({ deadline: '370s' })
 })
 
-test.each(['disable: true', 'test: [NONE]', 'test: ok'])("%s disables the image's HEALTHCHECK", async setting => {
-  expect((await runOf(web(`healthcheck: { ${setting} }`))).healthcheck).toBe(false)
-})
+test.each(['disable: true', 'test: [NONE]', 'test: ok'])(
+  'disables the image\'s HEALTHCHECK when the Compose healthcheck has "%s"',
+  async setting => {
+    expect((await runOf(web(`healthcheck: { ${setting} }`))).healthcheck).toBe(false)
+  },
+)
 
 test('adds a TCP check to a service with one port and no healthcheck', async () => {
   const run = await runOf(web('ports: ["8080:80"]'))
@@ -128,7 +131,7 @@ test('converts build settings and copies them to services that use the built ima
 test.each([
   [{ isFromRegistry: false }, 'shop:latest'],
   [{ isFromRegistry: true }, 'docker://shop'],
-])('a local image with %j is read from %s', async (shop, source) => {
+])('converts a local image with %j to the source %s', async (shop, source) => {
   expect((await convert(web(), { images: { shop } })).apps.web!.source).toBe(source)
 })
 

@@ -18,12 +18,12 @@ type Section = Record<string, unknown>
 export interface Converted extends Conversion {
   /** The content of each service's deploy file. */
   readonly apps: Record<string, Section & { run: Section }>
-  /** `CODE KEY` of each note. */
+  /** The conversion notes, each formatted as `CODE KEY`, such as `dropped web.user`. */
   readonly listed: string[]
   readonly directory: string
 }
 
-/** Converts a project, and checks that `deploy` accepts each of its files without a warning. */
+/** Converts a Compose project, and asserts that `deploy` accepts every generated file without a warning. */
 export async function convert(compose: string | undefined, { files, shell = {}, images }: Options = {}) {
   const directory = workspace()
   await writeFiles(directory, { ...(compose !== undefined && { 'compose.yaml': compose }), ...files })
@@ -42,7 +42,7 @@ export async function convert(compose: string | undefined, { files, shell = {}, 
   } as Converted
 }
 
-/** A project whose service `web` has an image and these lines. */
+/** Returns a Compose file with one service, `web`, that has an image and the given YAML lines. */
 export const web = (...lines: string[]): string =>
   `services:\n  web:\n${['image: shop', ...lines].map(line => `    ${line}\n`).join('')}`
 

@@ -29,7 +29,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
   const file = (name: string): string => join(box.dir, name)
   const logins = (): number => log.match(/Accepted publickey/g)?.length ?? 0
   const flags = (host = 'alpha'): string[] => ['--api', `ssh://${host}${daemon.socket}`, '--key', box.operatorKey]
-  /** This test's ssh and relay processes, found by the test directory in their command lines. */
+  /** Lists this test's ssh and relay processes, identified by the test directory in their command lines. */
   const running = (): string[] =>
     readdirSync('/proc')
       .filter(pid => /^\d+$/.test(pid))
@@ -57,7 +57,7 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
     mkdirSync(file('bin'))
     writeFileSync(file('bin/ssh'), `#!/bin/sh\nexec ${SSH} -F ${file('ssh_config')} "$@"\n`, { mode: 0o755 })
     env = { HOME: box.dir, PATH: `${file('bin')}:${process.env.PATH}` }
-    // As root, sshd needs this empty directory, which its systemd unit would make.
+    // When run as root, sshd needs this empty directory. Its systemd unit normally creates it.
     if (process.getuid?.() === 0) mkdirSync('/run/sshd', { recursive: true, mode: 0o755 })
     sshd = spawn(SSHD, ['-D', '-e', '-f', file('sshd_config')], { stdio: ['ignore', 'ignore', 'pipe'] })
     sshd.stderr!.on('data', chunk => (log += String(chunk)))

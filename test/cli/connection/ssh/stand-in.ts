@@ -17,7 +17,7 @@ import { type ApiHandlers, createApi } from '../../../../daemon/api/http/index.t
 import { FleetError, type InviteToken, type Millis, parseToken } from '../../../../protocol/index.ts'
 import { type Fake, fakeService, member } from '../../../daemon/api/http/fake/index.ts'
 
-/** Runs the remote command locally, with system paths and PATH redirected into the fake host's directory. */
+/** A fake `ssh` script. It runs the remote command locally, with system paths redirected to the host's directory. */
 const SSH = `
 printf %s "$*" >"$WORLD/logins/$$"
 while [ "$1" != -- ]; do shift; done
@@ -27,7 +27,7 @@ echo "a greeting from the login shell"
 export HOME="$ROOT" TMPDIR="$ROOT"
 exec "\${LOGIN_SHELL:-sh}" -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|usr/share|etc)/(fleetd|systemd)#$ROOT&#g")"`
 
-/** The daemon of version 0.0.1 does not start. */
+/** Shell scripts that replace system commands. The fake `systemctl` fails if fleetd 0.0.1 is installed. */
 const PROGRAMS = {
   ssh: SSH,
   id: 'if [ "$1" = -un ]; then echo admin; else cat "$ROOT/uid"; fi',
@@ -46,21 +46,24 @@ const PROGRAMS = {
 export interface StandInHost {
   readonly root: string
   readonly fake: Fake
-  /** The invites that its daemon was given. */
+  /** The invite tokens that this host's daemon has received. */
   readonly tokens: InviteToken[]
-  /** The privileged commands that ran on it. */
+  /** Returns the privileged commands that have run on this host. */
   log(): string[]
 }
 
 const linesOf = (file: string): string[] => (existsSync(file) ? readFileSync(file, 'utf8').trim().split('\n') : [])
 
-/** A workstation with a fake ssh, whose hosts are directories with fake daemons. fleetctl runs in-process. */
+/**
+ * Creates a test workstation with a fake ssh. Each remote host is a directory with a fake daemon, and fleetctl runs
+ * in-process.
+ */
 export function standInWorld() {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-ssh-'))
   const apis: ReturnType<typeof createApi>[] = []
   const fakes: Fake[] = []
   for (const name of ['bin', 'logins']) mkdirSync(join(dir, name))
-  /** Each ssh writes a file of its own, since concurrent appends to one would interleave. */
+  /** Lists the PIDs of all ssh runs. Each run logs to a file named by its PID, so concurrent logs cannot interleave. */
   const pids = (): number[] =>
     readdirSync(join(dir, 'logins'))
       .map(Number)
@@ -69,7 +72,7 @@ export function standInWorld() {
   for (const [name, script] of Object.entries(PROGRAMS))
     writeFileSync(join(dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
 
-  /** Without a current context, fleetctl would fall back to this machine's real socket. */
+  /** Points fleetctl at the test directory when no context is current, so it never uses this machine's real socket. */
   const ownDaemon = (): NodeJS.ProcessEnv =>
     linesOf(join(dir, '.config/fleetctl/contexts.json')).some(line => line.includes('"current"'))
       ? {}
@@ -85,7 +88,7 @@ export function standInWorld() {
     dir,
     /** Daemons that are reachable over SSH but not by their peers. */
     cutOff,
-    /** The command lines of ssh so far. */
+    /** Returns the command line of every ssh run so far. */
     logins: (): string[] => pids().map(pid => readFileSync(join(dir, 'logins', String(pid)), 'utf8')),
     pids,
     async host(name: string, overrides: Partial<ApiHandlers> = {}): Promise<StandInHost> {

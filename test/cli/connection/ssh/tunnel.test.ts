@@ -14,7 +14,7 @@ beforeEach(() => {
 })
 afterEach(() => world.close())
 
-/** A client whose requests reach `listener` through the stand-in ssh. */
+/** Creates an API client whose requests reach `listener` through the fake ssh. */
 async function clientOf(listener: RequestListener, socketName = 'plain.sock') {
   await world.host('alpha')
   const socket = join(world.dir, socketName)
@@ -55,7 +55,7 @@ test.each([
   expect([code, world.logins()]).toEqual([2, []])
 })
 
-test('a multi-request command starts one ssh with the given user and port, and stops it', async () => {
+test('uses one ssh process with the given user and port for all requests, and stops ssh on exit', async () => {
   const { fake } = await world.host('alpha')
   const { code } = await world.ctl(['init', '--api', 'ssh://admin@alpha:2222', '--key', join(world.dir, 'key')])
   expect(code).toBe(0)
@@ -64,7 +64,7 @@ test('a multi-request command starts one ssh with the given user and port, and s
   expect(world.pids().filter(isRunning)).toEqual([])
 })
 
-test('concurrent uploads arrive intact, at a socket whose path has shell characters', async () => {
+test('delivers concurrent uploads intact to a socket whose path contains shell metacharacters', async () => {
   const client = await clientOf(async (request, response) => {
     const hash = createHash('sha256')
     for await (const part of request) hash.update(part)

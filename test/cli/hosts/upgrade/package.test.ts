@@ -6,7 +6,9 @@ import { hashOf, type Opened, sh, signal, workspace } from '../../images/build/s
 
 const PROGRAMS = 'root/usr/lib/fleetd'
 
-/** The same programs as a directory, a tarball and a Debian package. */
+/**
+ * Packages the same fleetd files as a directory, a tarball and a .deb, and returns the directory that holds all three.
+ */
 function packages(): string {
   const dir = workspace(`mkdir -p ${PROGRAMS}/page root/usr/bin; ln -s ../lib/fleetd/fleetctl.js root/usr/bin/fleetctl
     cd ${PROGRAMS}; echo '{"version":"1.2.3"}' > package.json; touch fleetd.js fleetctl.js page/a; chmod +x fleetd.js`)
@@ -57,7 +59,7 @@ test.each([
   })
 })
 
-test("defaults to fleetctl's own installation if it bundles Node", () => {
+test("uses fleetctl's own installation as the default package only if the installation bundles Node", () => {
   const dir = packages()
   const program = join(dir, 'root/usr/bin/fleetctl')
   expect(installationOf(program)).toBe(join(dir, PROGRAMS))

@@ -45,7 +45,7 @@ test('groups hosts that cannot be upgraded for the same reason on one line', () 
   ])
 })
 
-test('versions are ordered by number, with pre-releases first and without build metadata', () => {
+test('orders versions numerically, puts pre-releases before their release and ignores build metadata', () => {
   const ordered = ['0.9.0', '0.10.0-rc.2', '0.10.0-rc.10', '0.10.0', '1.0.0']
   for (const [i, a] of ordered.entries()) for (const [j, b] of ordered.entries()) expect(isOlder(a, b)).toBe(i < j)
   expect(isOlder('1.0.0+a-1', '1.0.0')).toBe(false)

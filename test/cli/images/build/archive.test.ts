@@ -20,10 +20,10 @@ describe.skipIf(lacks('zip', 'xz', 'zstd', 'python3'))('archives (needs zip, xz,
     'tar -c app | zstd -q --long > ../release',
     'tar -c app | split -b 500000 --filter="zstd -q" > ../release',
     'zip -qry ../release.zip app; mv ../release.zip ../release',
-    // Some builds of zip cannot write a symbolic link to a pipe.
+    // Remove the symlink first: some builds of zip cannot store symlinks when they write to a pipe.
     'rm app/bin/link; zip -qr - app | cat > ../release',
     'zip -qry0 -fz ../release.zip app; mv ../release.zip ../release',
-  ])('"%s" gives the same tree as the directory', async command => {
+  ])('an archive created by "%s" builds the same image as its source directory', async command => {
     const dir = workspace(`${APP}; ${command}`)
     expect(await hashOf(await openAsTree(join(dir, 'release')))).toBe(await hashOf(await openAsTree(join(dir, 'src'))))
   })
@@ -72,7 +72,7 @@ with zipfile.ZipFile('release', 'w') as z:
   })
 
   const COMPRESSED = ['tar -cz f', 'tar -cJ f', 'tar -c f | zstd -q', 'zip -q - f']
-  // Random bytes are stored uncompressed, so only the checksum can detect a change.
+  // Archives a file of random bytes. Compressors store these unchanged, so only the checksum can detect corruption.
   const packed = (command: string): [string, Buffer] => {
     const file = join(workspace(`head -c 300000 /dev/urandom > f; ${command} > release`), 'release')
     return [file, readFileSync(file)]

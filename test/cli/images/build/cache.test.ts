@@ -23,11 +23,14 @@ import { sh, signal, workspace } from './support.ts'
 
 const NOISE = noise(3_000_000, 31)
 
-// The cache distrusts recently written files, so the clock runs ahead unless a test resets it.
+// Advance the clock by a minute, because the cache does not trust recently modified files. A test may set it back.
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 60_000 }))
 afterEach(() => void vi.useRealTimers())
 
-/** Builds with the cache, compares the result with uncached chunking, and returns the number of bytes read. */
+/**
+ * Builds `path` with the cache, asserts that the result matches an uncached build, and returns the number of bytes
+ * read.
+ */
 async function build(path: string, env: NodeJS.ProcessEnv): Promise<number> {
   const context = createContext({ api: 'unix:/none', format: 'json', color: false }, { ...process, env }, signal)
   const content = await openSource(path, {}, signal)
@@ -52,7 +55,10 @@ function fixture(files = 30): { dir: string; env: NodeJS.ProcessEnv; records: st
   return { dir, env, records: join(root, 'cache/fleetctl/builds'), size: files * 90_000 }
 }
 
-/** Waits for file timestamps to advance, as they would have between builds with a real clock. */
+/**
+ * Waits until the file system's clock advances, so that later changes get a new ctime, as they would between real
+ * builds.
+ */
 function tick(dir: string): void {
   const stamp = (): bigint => {
     writeFileSync(`${dir}.tick`, 'x')

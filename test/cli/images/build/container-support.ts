@@ -14,7 +14,7 @@ export interface OpenOptions {
   readonly onOutput?: (text: string) => void
 }
 
-/** Reads a container source for a user whose home is `dir`. */
+/** Opens a container source with `dir` as the home directory, and returns its digests, platforms and warnings. */
 export async function openImage(dir: string, source: string, options: OpenOptions = {}) {
   const { env, target, signal = new AbortController().signal, onOutput = () => undefined } = options
   const terminal = { env: { HOME: dir, XDG_RUNTIME_DIR: dir, ...env }, stderr: { isTTY: true, write: onOutput } }

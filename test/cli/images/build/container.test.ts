@@ -64,7 +64,7 @@ async function openFiles(files: Files, suffix = '') {
 const manifestOf = ({ digest }: Descriptor) => JSON.parse(String(layout.blobs.get(digest)))
 const layerOf = (manifest: Descriptor): string => manifestOf(manifest).layers[0].digest
 
-/** The same image, with each tar encoded by `encode`. */
+/** Returns a copy of an image whose layers are decompressed and then re-encoded with `encode`. */
 function recoded(of: Descriptor, suffix: string, encode: (tar: Buffer) => Buffer): Descriptor {
   const manifest = manifestOf(of)
   const layers = manifest.layers.map(({ digest }: Descriptor) =>

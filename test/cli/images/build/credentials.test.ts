@@ -57,17 +57,20 @@ test.each([
   { exclude: ['*'], include: ['api/**'], kept: [], notice: '"api/.env", "api/.env.local"' },
   { exclude: ['.env.local'], include: ['api/.env'], kept: ['api/.env'], notice: '".env"' },
   { exclude: ['!/.env'], include: ['.env.l*'], kept: ['.env', 'api/.env.local'], notice: '"api/.env"' },
-])('deploys a .env file only if a pattern names it: $exclude, $include', async ({ exclude, include, kept, notice }) => {
-  const dir = workspace(`mkdir -p app/api/py/.env; cd app
+])(
+  'deploys a .env file only if a pattern selects it by name (exclude $exclude, include $include)',
+  async ({ exclude, include, kept, notice }) => {
+    const dir = workspace(`mkdir -p app/api/py/.env; cd app
     touch .env .env.example api/.env api/.env.local api/.env.example api/py/.env/python
     tar --sort=name -cf ../app.tar .`)
-  for (const source of ['app', 'app.tar']) {
-    const { select, notices } = deploySelection(exclude, include)
-    const tree = await openSource(join(dir, source), { kind: 'tree', select }, signal)
-    onTestFinished(tree.close)
-    if (tree.kind === 'oci') throw new Error('expected a tree')
-    const files = listingOf(await slotOf(tree)).flatMap(line => (line.startsWith('644') ? [line.slice(4)] : []))
-    expect(files).toEqual([...kept, 'api/.env.example', 'api/py/.env/python'].sort())
-    expect(notices().map(line => line.split(':')[0])).toEqual([notice])
-  }
-})
+    for (const source of ['app', 'app.tar']) {
+      const { select, notices } = deploySelection(exclude, include)
+      const tree = await openSource(join(dir, source), { kind: 'tree', select }, signal)
+      onTestFinished(tree.close)
+      if (tree.kind === 'oci') throw new Error('expected a tree')
+      const files = listingOf(await slotOf(tree)).flatMap(line => (line.startsWith('644') ? [line.slice(4)] : []))
+      expect(files).toEqual([...kept, 'api/.env.example', 'api/py/.env/python'].sort())
+      expect(notices().map(line => line.split(':')[0])).toEqual([notice])
+    }
+  },
+)

@@ -25,11 +25,11 @@ afterEach(async () => {
 
 interface Link {
   readonly quota?: number
-  /** Runs before the daemon gets each batch. */
+  /** Called before each batch of chunks reaches the daemon. */
   readonly onBatch?: () => void
 }
 
-/** Sends all chunks to the daemon's routes. Returns the size of the batches, and the routes that were called. */
+/** Uploads all chunks through the daemon's API handlers. Returns the total bytes sent and the routes called. */
 async function send({ quota = 2 ** 30, onBatch }: Link = {}): Promise<{ sentBytes: number; routes: string[] }> {
   const retention = { space: async () => ({ used: 0, quota, free: 2 ** 40, minFree: 0 }) }
   const deps = { cluster: { trust: { demand: () => undefined } }, images: { store, retention } }
@@ -62,14 +62,14 @@ test('uploads nothing if the daemon would have to evict an image', async () => {
   expect((await send({ quota: TREE_BYTES - 1 })).routes).toEqual(['POST /v1/uploads/open'])
 })
 
-test('abandons the early upload without an error when a request fails', async () => {
+test('stops uploading during the build, without failing the build, when a request fails', async () => {
   const onBatch = (): never => {
     throw new Error('connection reset')
   }
   expect((await send({ onBatch })).routes.length).toBeLessThan(10)
 })
 
-test('abandons the early upload when a slow connection stalls the build', async () => {
+test('stops uploading during the build when a slow connection would delay the build', async () => {
   const put = store.put
   store.put = async (...chunks) => {
     await put(...chunks)

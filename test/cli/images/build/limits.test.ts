@@ -9,7 +9,8 @@ import { openSource } from '../../../../cli/images/build/index.ts'
 import { encodeHeader } from '../../../../protocol/tree/tar-header.ts'
 import { hashOf, openAsTree, sh, signal, workspace } from './support.ts'
 
-// Each source is corrupt past the point that reveals its size, so reading further would give a different error.
+// These tests check that oversized sources are rejected early. Each source is corrupt after the point that reveals its
+// size, so reading any further would produce a different error.
 
 const GIB = 2 ** 30
 const TOO_LARGE = { code: 'too-large', message: expect.stringContaining('170 GiB') }
@@ -37,7 +38,7 @@ test('rejects a tar as soon as a header shows an oversized entry or an overlong 
   await expect(openAsTree(fileOf(header('a'.repeat(256), GIB)))).rejects.toThrow('name is longer than 255 bytes')
 })
 
-/** A zip whose directory lists `count` members of `size` bytes, which it does not hold. */
+/** Builds a zip whose central directory lists `count` entries of `size` bytes each, but which contains no file data. */
 function zipOf(count: number, size: number, claimed = count): Buffer {
   const entry = Buffer.alloc(47, 'a').fill(0, 0, 46)
   entry.writeUInt32LE(0x0201_4b50)

@@ -54,7 +54,7 @@ describe('platform selection', () => {
     ['arm/v5 arm/v6 arm64', 'arm/v7', 'arm/v6'],
     ['amd64 arm', 'arm/v7', 'arm'],
     ['arm/armv6 arm/armv7', 'arm/7', 'arm/armv7'],
-  ])('given %s and the request "%s", selects %s', async (offered, wanted, kept) => {
+  ])('given the platforms %s and the requested platform "%s", selects %s', async (offered, wanted, kept) => {
     const { indexed } = await imagesFor(offered)
     expect((await open(indexed(), wanted && `?platform=${wanted}`)).platforms.join(' ')).toBe(kept)
   })
@@ -98,17 +98,20 @@ describe('platform selection', () => {
     expect((await open(layout.files(index, referrer))).digests).toEqual((await open(layout.files(image))).digests)
   })
 
-  // The digests are those that 0.2 gives for these archives.
+  // The expected digests were produced by fleetctl 0.2 from the same archives.
   test.each([
     ['amd64 arm/v7 arm64/v8', '', '76769a8e940082ac'],
     ['arm64 amd64', '?platform=amd64', '21b299ebb6918204'],
     ['arm/v6 s390x', '', '488baa7e6a190079'],
-  ])('builds the same image as 0.2 from the platforms %s and the suffix "%s"', async (offered, suffix, digest) => {
-    const { indexed } = await imagesFor(offered)
-    expect((await open(indexed(), suffix, targetOf(['x64']))).digests[0]?.slice(0, 16)).toBe(digest)
-  })
+  ])(
+    'builds the same image as fleetctl 0.2 from the platforms %s and the source suffix "%s"',
+    async (offered, suffix, digest) => {
+      const { indexed } = await imagesFor(offered)
+      expect((await open(indexed(), suffix, targetOf(['x64']))).digests[0]?.slice(0, 16)).toBe(digest)
+    },
+  )
 
-  test('keeps the variant that 0.2 chose while the app runs it', async () => {
+  test('keeps the CPU variant that fleetctl 0.2 selected if the app is already running that variant', async () => {
     const { indexed } = await imagesFor('amd64/v3 amd64')
     const earlier = await open(indexed(), '?platform=amd64/v3')
     const target = targetOf(['x64'], earlier.digests)
@@ -126,7 +129,7 @@ describe('platform selection on a host', () => {
     ['arm', '6', 'arm/v7', undefined],
     ['arm64', undefined, 'amd64 arm/v6 arm/v7', 'linux/arm/v7'],
     ['x64', undefined, '386 amd64/v3', 'linux/amd64/v3'],
-  ])('a host with CPU %s %s that is offered %s selects %s', (arch, version, offered, taken) => {
+  ])('on CPU %s version %s, given the platforms %s, selects %s', (arch, version, offered, taken) => {
     const offers = offered.split(' ').map(name => {
       const [architecture = '', variant] = name.split('/')
       return { platform: { os: 'linux', architecture, variant } }

@@ -25,7 +25,7 @@ const manifest = JSON.parse(String(layout.blobs.get(image.digest)))
 const LAYER = `blobs/${manifest.layers[0].digest}`
 const layer = layout.blobs.get(manifest.layers[0].digest)!
 
-/** Answers one request in place of the registry. `bytes` is the whole object. */
+/** Overrides the registry's response to one request. `bytes` is the full content of the requested object. */
 type Fault = (response: ServerResponse, bytes: Buffer, request: IncomingMessage) => unknown
 
 const startOf = ({ headers }: IncomingMessage): number => Number(/\d+/.exec(headers.range ?? '0')![0])
@@ -48,11 +48,11 @@ const cutAfter =
   (response, bytes, request) => {
     const start = startOf(request)
     sendHead(response, bytes, start).write(bytes.subarray(start, start + count))
-    // Delayed, because a client may discard unread data when the connection closes.
+    // Delay the close, because a client may discard unread data when the connection closes.
     setTimeout(() => response.socket?.end(), 150)
   }
 
-/** A registry that answers the first requests for each path with its faults. */
+/** Starts a fake registry. Each request for a path uses up the next of `faults[path]`; later requests succeed. */
 async function registryWith({ onTestFinished }: TestContext, faults: Record<string, Fault[]> = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-registry-'))
   onTestFinished(() => rmSync(dir, { recursive: true }))
@@ -218,7 +218,7 @@ describe('blob cache', () => {
 })
 
 describe('HTTP proxies', () => {
-  /** Tunnels every request to `target`, or refuses it. */
+  /** Starts an HTTP proxy that tunnels every CONNECT to `target`, or responds with 407 if no target is given. */
   async function proxyTo(target?: string) {
     const seen: string[] = []
     const server = createServer().on('connect', ({ url, headers }, socket) => {
@@ -244,7 +244,7 @@ describe('HTTP proxies', () => {
     const env = { HTTPS_PROXY: `http://ann:p%40ss@${proxy.address}` }
     const source = 'docker://registry.invalid/shop:1'
     await expect(openImage(dir, source, { env })).rejects.toThrow(/self-signed.*NODE_EXTRA_CA_CERTS/)
-    // Node reads NODE_EXTRA_CA_CERTS only when it starts.
+    // Pull in a child process, because Node reads NODE_EXTRA_CA_CERTS only at startup.
     const program = `import('${import.meta.dirname}/../../../../cli/images/build/container/index.ts')
       .then(({ openContainer }) => openContainer(
         { signal: new AbortController().signal, json: true, terminal: process }, '${source}', '.'))

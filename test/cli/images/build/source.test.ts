@@ -8,7 +8,7 @@ import { hashOf, listingOf, openAsTree, sh, signal, slotOf, workspace } from './
 const ORDINARY = `mkdir -p a/b a.b empty ${'long/'.repeat(60)}; echo 1 > a/b/c; echo 2 > a-b; echo 3 > é; : > zero
 seq 100000 > a.b/big; echo 'exit 0' > run; chmod 775 run; chmod 444 a-b; ln a-b hard; ln -s ../run a/link`
 
-test('packs a tree with ordinary modes to the same bytes as release 36cb64e', async () => {
+test('packs a tree with ordinary file modes to the same bytes as earlier fleetctl versions', async () => {
   const content = await openAsTree(workspace(ORDINARY))
   expect(await hashOf(content)).toBe('abc3f6d422fd1373b1e4e5a5ea9926a9530a827f399051235b5b8edd32bc1ad7')
   expect(content.warnings).toEqual([])
@@ -32,7 +32,7 @@ test.each([0o000, 0o077])('private files stay private and others are world-reada
   ])
 })
 
-test('include wins over exclude, also below an excluded directory', async () => {
+test('include patterns override exclude patterns, even inside an excluded directory', async () => {
   const dir = workspace(`mkdir -p .git cache/keep cache/drop lib/build build; mkfifo cache/pipe
     touch .git/HEAD cache/keep/a cache/drop/b lib/a.map lib/A.MAP lib/main.map lib/build/c build/d ...`)
   const content = await openAsTree(dir, {
@@ -62,7 +62,7 @@ test('rejects a socket and reports its path', async () => {
 
 test.each(['secret', 'locked'])('reports the unreadable path %s', async name => {
   const dir = workspace(`chmod 755 .; mkdir locked; echo x > secret; chmod 0 ${name}`)
-  // Root can read anything.
+  // Drop root privileges, because root can read a file regardless of its mode.
   const isRoot = process.geteuid!() === 0
   if (isRoot) process.seteuid!(65534)
   try {
@@ -79,7 +79,7 @@ test.each([
   [': > lib/a', /lib\/a" changed while/],
   ['rm lib/a', /lib\/a" was removed while/],
   ['touch lib/b', /lib\/b" was added while/],
-])('fails with the changed path when "%s" runs during a build', async (change, message) => {
+])('fails and reports the changed path when "%s" runs during a build', async (change, message) => {
   const dir = workspace('mkdir lib; echo one > lib/a; touch -d 2020-01-01 lib/a')
   const content = await openAsTree(dir)
   await hashOf(content)

@@ -10,11 +10,11 @@ import { unpackTree } from '../../../support/unpack.ts'
 
 export const signal: AbortSignal = new AbortController().signal
 
-/** Runs a shell script in a directory, with the usual umask. */
+/** Runs a shell script in `cwd` with umask 022, and returns its output. */
 export const sh = (cwd: string, script: string): string =>
   execFileSync('sh', ['-ec', `umask 022\n${script}`], { cwd, encoding: 'utf8', stdio: 'pipe' })
 
-/** A directory that `script` has filled. It is removed when the test ends. */
+/** Creates a temporary directory and runs `script` in it. The directory is removed when the test ends. */
 export function workspace(script = ''): string {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-build-'))
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
@@ -43,13 +43,13 @@ export async function hashOf(content: Opened): Promise<string> {
   return hash.digest('hex')
 }
 
-/** Unpacks as a host does, and returns the directory. */
+/** Unpacks an image into a temporary directory with the daemon's own unpacker, and returns the directory. */
 export async function slotOf(content: Opened): Promise<string> {
   const slot = workspace()
   await unpackTree(content.bytes(), slot, signal)
   return slot
 }
 
-/** `MODE PATH` of everything below a directory, sorted by path. */
+/** Lists a directory recursively as `MODE PATH` lines, sorted by path. */
 export const listingOf = (dir: string): string[] =>
   sh(dir, "find . -mindepth 1 -printf '%m %P\\n' | LC_ALL=C sort -k2").split('\n').slice(0, -1)

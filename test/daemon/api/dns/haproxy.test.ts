@@ -17,7 +17,9 @@ const SOON = { timeout: 30_000, interval: 100 }
 const GUIDE = readFileSync(new URL('../../../../docs/guides/load-balancer.md', import.meta.url), 'utf8')
 const RECIPE = fencesOf(GUIDE).find(({ language }) => language === 'haproxy')!.body
 
-/** Starts HAProxy with the guide's configuration, resolving against a DNS server for these members. */
+/**
+ * Starts a fleet DNS server for `members`, and an HAProxy that queries it with the load balancer guide's configuration.
+ */
 async function startHaproxy(
   { onTestFinished }: TestContext,
   name: string,

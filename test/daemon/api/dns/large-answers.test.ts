@@ -22,13 +22,16 @@ test.each([
   [1232, 'udp', 74],
   [8192, 'udp', 74],
   [8192, 'local-udp', 256],
-] as const)('with EDNS size %i over %s, 4,096 instances give %i addresses and no TC bit', (size, transport, length) => {
-  const response = send(webHosts(4096), queryFor(NAME, 'A', size), transport)
-  expect(response.byteLength).toBeLessThanOrEqual(size)
-  expect(read(response)).toMatchObject({ truncated: false, data: { length } })
-})
+] as const)(
+  'with EDNS size %i over %s, returns %i of 4,096 addresses without setting the TC bit',
+  (size, transport, length) => {
+    const response = send(webHosts(4096), queryFor(NAME, 'A', size), transport)
+    expect(response.byteLength).toBeLessThanOrEqual(size)
+    expect(read(response)).toMatchObject({ truncated: false, data: { length } })
+  },
+)
 
-test('returns a subset of the TCP answer with the TC bit to a client without EDNS', () => {
+test('sends a client without EDNS a subset of the TCP answer, with the TC bit set', () => {
   const fleet = webHosts(4096)
   const [short, long] = [read(send(fleet, queryFor(NAME))), read(send(fleet, queryFor(NAME), 'tcp'))]
   expect(short).toMatchObject({ truncated: true, data: { length: 29 } })
@@ -62,12 +65,12 @@ test.each(['udp', 'local-udp', 'tcp'] as const)('over %s, each SRV target has an
   for (const { target } of data as { target: string }[]) {
     const index = fleet.findIndex(({ id }) => target.startsWith(id))
     expect(additionals).toContainEqual(expect.objectContaining({ name: target, data: addressOf(index) }))
-    // Go before 1.23 rejects a compressed target.
+    // The target name must be uncompressed, because Go's resolver before 1.23 rejects compressed SRV targets.
     expect(response.includes(`${fleet[index]!.id}\x04node\x05fleet\0`)).toBe(true)
   }
 })
 
-test('the few IPv6 instances of a large service are all in the AAAA answer', () => {
+test('includes every IPv6 instance in the AAAA answer when a large service has only a few', () => {
   const fleet = webHosts(4096, index => (index < 3 ? { addresses: [`/ip6/fd00::${index + 1}/tcp/1` as Address] } : {}))
   expect(read(send(fleet, queryFor(NAME, 'AAAA'))).data.sort()).toEqual(['fd00::1', 'fd00::2', 'fd00::3'])
 })

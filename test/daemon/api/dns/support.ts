@@ -7,7 +7,7 @@ export const WEB = { name: 'web', port: 8080, protocol: 'tcp', health: 'passing'
 
 export const addressOf = (index: number): string => `127.1.${Math.floor(index / 250)}.${(index % 250) + 1}`
 
-/** Hosts that offer `web`, with ids of the real length. */
+/** Creates `count` members that offer the `web` service, with node IDs as long as real ones. */
 export const webHosts = (count: number, more: (index: number) => Partial<MemberSnapshot> = () => ({})) =>
   Array.from({ length: count }, (_, index) =>
     member(`n${index}`, {
@@ -18,7 +18,7 @@ export const webHosts = (count: number, more: (index: number) => Partial<MemberS
     }),
   )
 
-/** A query, with EDNS if it has a size. */
+/** Encodes a DNS query. Adds an EDNS record if `udpPayloadSize` is given. */
 export function queryFor(name: string, type = 'A', udpPayloadSize?: number): Buffer {
   const opt = { type: 'OPT', name: '.', extendedRcode: 0, ednsVersion: 0, flags: 0, flag_do: false } as const
   const additionals = udpPayloadSize === undefined ? [] : [{ ...opt, udpPayloadSize, options: [] }]

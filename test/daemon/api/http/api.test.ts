@@ -34,7 +34,7 @@ afterEach(async () => {
 
 const socket = (): string => `unix:${join(dir, 'api.sock')}`
 
-test("returns the handler's error by the Prefer: wait deadline, even under garbage collection", async () => {
+test('aborts the handler at the "Prefer: wait" deadline and returns its error, despite garbage collection', async () => {
   fake.handlers['GET /v1/ledger/:group'] = (_request, signal) =>
     new Promise((_, fail) =>
       signal.addEventListener('abort', () => fail(new FleetError('no-quorum', 'too few voters answer')), {
@@ -239,7 +239,7 @@ test('coalesces unsent stream updates to the latest one', async () => {
   await new Promise(done => void server.close(done))
 })
 
-test('a lossless stream sends every update and disconnects a stalled client with an error', async () => {
+test('a lossless stream sends every update, and ends with an error if the client stops reading', async () => {
   const { serveStream } = await import('../../../../daemon/api/http/stream.ts')
   let told = 0
   let cut = false
@@ -298,7 +298,7 @@ test('a lossless stream applies backpressure so that a slow client gets every up
   const { port } = server.address() as { port: number }
   const response = await new Promise<IncomingMessage>(done => request({ port, agent: false }, done).end())
   response.pause()
-  // The producer runs until both socket buffers are full. Two equal readings mean that it is blocked.
+  // Wait until full socket buffers block the producer, which shows as the same count on two consecutive polls.
   let before = -1
   await eventually('the source to be held back', () => {
     const still = made > 0 && made === before

@@ -17,7 +17,7 @@ export interface Ask {
   readonly until?: (body: string) => boolean
 }
 
-/** `unix:PATH` or `HOST:PORT`, as `node:http` takes it. */
+/** Converts a `unix:PATH` or `HOST:PORT` address to `node:http` request options. */
 export const target = (address: string): Pick<RequestOptions, 'socketPath' | 'host' | 'port'> =>
   address.startsWith('unix:')
     ? { socketPath: address.slice(5) }

@@ -22,8 +22,8 @@ export interface Description {
 export type Tame = (name: string, body: unknown) => unknown
 
 /**
- * Generates requests from an OpenAPI document. A third are valid, and the rest have a mutated body, query or path.
- * All operations are equally likely. `tame` is applied to each body last.
+ * Generates requests from an OpenAPI document, with all operations equally likely. Each parameter and body is corrupted
+ * with a probability of one in three. `tame` is applied to each body last.
  */
 export function callsOf({ paths }: Description, skip: readonly string[], tame: Tame): fc.Arbitrary<Call> {
   const operations = Object.entries(paths).flatMap(([path, methods]) =>
@@ -64,6 +64,6 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
 const perhapsOdd = (values: fc.Arbitrary<unknown>): fc.Arbitrary<unknown> =>
   fc.oneof({ weight: 2, arbitrary: values }, { weight: 1, arbitrary: damaged(values) })
 
-/** Converts to bytes first, because lone surrogates cannot be URL-encoded. */
+/** URL-encodes a value. The round trip through UTF-8 replaces lone surrogates, which encodeURIComponent rejects. */
 const encode = (value: unknown): string =>
   encodeURIComponent(Buffer.from(typeof value === 'string' ? value : (JSON.stringify(value) ?? '')).toString())

@@ -21,7 +21,7 @@ async function serve(
   }
 }
 
-test('at the connection limit, evicts idle connections first, then reads, before writes', async () => {
+test('at the connection limit, evicts idle connections first, then GET requests, and POST requests last', async () => {
   const open = await serve(false)
   const [change, stream, idle] = [await open('POST'), await open('GET'), await open()]
   await open('POST')

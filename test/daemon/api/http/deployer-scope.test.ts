@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { scopeOf } from '../../../../daemon/api/http/deployer-scope.ts'
 
-test('shows a deployer failure details for its own app, and only the error code for other apps', () => {
+test('a deployer sees failure details for its own app, but only the error code for other apps', () => {
   const deployers = {
     grantsOf: () => [{ apps: ['shop'], groups: ['web'] }],
     layerOf: (_group, generation) => (generation === 1 ? 'shop' : 'billing'),

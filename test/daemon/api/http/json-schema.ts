@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 
-/** The part of JSON Schema 2020-12 that zod writes. */
+/** The subset of JSON Schema 2020-12 that zod generates. */
 export interface Schema {
   readonly type?: string
   readonly enum?: readonly unknown[]
@@ -22,7 +22,7 @@ export interface Schema {
   readonly propertyNames?: Schema
 }
 
-/** Caps generated lengths, so that a test can send thousands of values. */
+/** The maximum length of a generated string, kept small so that a test can send thousands of values. */
 const LONGEST = 400
 
 /** Generates values that match the schema. Zod refinements may still reject them. */
@@ -51,7 +51,7 @@ export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
     case 'object':
       return recordOf(schema)
     default:
-      // No type: any value.
+      // A schema without a type accepts any JSON value.
       return fc.jsonValue({ maxDepth: 2 })
   }
 }
@@ -60,7 +60,7 @@ function textOf({ pattern, minLength = 0, maxLength = LONGEST }: Schema): fc.Arb
   const most = Math.min(maxLength, LONGEST)
   const text =
     pattern === undefined ? fc.string({ minLength, maxLength: most }) : fc.stringMatching(new RegExp(pattern))
-  // Filtered rather than built: a pattern and a length together are beyond `stringMatching`.
+  // Enforce the length bounds afterwards, because `stringMatching` cannot combine them with a pattern.
   return text.map(found => found.slice(0, most)).filter(found => found.length >= minLength)
 }
 
@@ -74,7 +74,7 @@ function recordOf({ properties = {}, required = [], additionalProperties, proper
   return fc.tuple(known, more).map(([some, others]) => ({ ...others, ...some }))
 }
 
-/** Common mistakes and malicious values. */
+/** Generates values that often break input validation, both common mistakes and malicious input. */
 const ODD: fc.Arbitrary<unknown> = fc.oneof(
   fc.constantFrom<unknown>(
     null,
@@ -96,7 +96,7 @@ const ODD: fc.Arbitrary<unknown> = fc.oneof(
   fc.string({ unit: 'binary' }),
 )
 
-/** Mutates one part of the value: replaces it with an odd value, omits it or duplicates it. */
+/** Corrupts each generated value in one place, by replacing, removing or adding a field or list item. */
 export const damaged = (values: fc.Arbitrary<unknown>): fc.Arbitrary<unknown> =>
   fc.tuple(values, ODD, fc.nat()).map(([value, odd, at]) => damage(value, odd, at))
 

@@ -3,7 +3,10 @@ import { logHandlers } from '../../../../daemon/api/routes/logs.ts'
 import { knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../../rollout/ledger/formats.ts'
 
-/** The hosts whose logs are read in a first deploy. n0 has reported the app, n1 holds a permit, and n2 waits. */
+/**
+ * Returns the hosts that a log query reads during an app's first deploy. Host n0 already reports the app, n1 holds a
+ * permit to install it, and n2 is still waiting.
+ */
 function hostsFor(query: object) {
   const started = applied(ledgerWith({}, 'per-app'), { type: 'start', plan: plan({ maxUnavailable: 3 }), now: NOW })
   const value = applied(started, { type: 'grant', node: NODES[1]!, zone: 'z', app: 'app', unavailable: [], now: NOW })
@@ -20,7 +23,7 @@ function hostsFor(query: object) {
   return handlers['GET /v1/logs/:group/:app'](request as never, () => {}, new AbortController().signal)
 }
 
-test('the logs include a permit holder that has not reported the app yet', async () => {
+test('includes logs from a host that is installing the app but does not report it yet', async () => {
   expect(await hostsFor({})).toEqual(['n0', 'n1'])
 })
 

@@ -8,7 +8,7 @@ test('generates a valid OpenAPI 3.1 document whose references all resolve', asyn
   expect(errors).toBeUndefined()
   expect(valid).toBe(true)
   expect(validator.version).toBe('3.1')
-  // Throws where a reference cannot be resolved.
+  // `resolveRefs` throws if any reference cannot be resolved.
   expect(JSON.stringify(validator.resolveRefs())).not.toContain('$ref')
 })
 

@@ -36,9 +36,9 @@ import { type Fake, fakeService, keptPromise, member, RECOVERED } from './fake/i
 import { UNFAKED_ROUTES } from './fake/unfaked.ts'
 
 type RouteName = Exclude<AnyRoute, keyof typeof UNFAKED_ROUTES>
-/** A request to a route. The daemon belongs to a fleet unless `before` changes that. */
+/** A test request for route `N`. `before` can modify the fake daemon, which belongs to a fleet by default. */
 type Asked<N extends RouteName> = Partial<Call<N>> & { readonly before?: (fake: Fake) => void }
-/** Each route has one successful request, and one that fails with the error code that callers rely on. */
+/** The test cases for each route: one request that succeeds, and one that fails with a specific error code. */
 type Cases = {
   readonly [N in RouteName]: { readonly works: Asked<N>; readonly refuses: Asked<N> & { readonly code: ErrorCode } }
 }
@@ -60,10 +60,10 @@ const NONE = { ref: 'nothing:v9' }
 const WEB = { group: 'web' }
 const NOWHERE = { group: '../web' }
 const statement = (bytes: Uint8Array) => ({ statement: toDocument(bytes) })
-/** The fake's digest for the image that is built before every test. */
+/** An endorsement of the shop:v1 image that is built before each test, using the fake daemon's digest for it. */
 const endorsement = { image: sha256(Buffer.from('/srvshopv1')) }
 const copiesOrder = { ...endorsement, name: 'shop', version: 'v1', copies: 3 }
-/** Signs with the current time, because future-dated statements are rejected. */
+/** Signs a taint order. It uses the current time, because future-dated statements are rejected. */
 const mark = (by: KeyPair) => {
   const body = { node: NODE, layer: 'app', act: 'taint', until: 0 as Millis, reason: 'ticket 812' } as const
   return statement(sign(MARK_ORDER, AUTHORITY.fleet, Date.now() as Millis, body, [by]).bytes)

@@ -36,14 +36,14 @@ describe('manifest expiry', () => {
     expect(expired(all, 2)).toEqual([])
   })
 
-  test('keeps a manifest that awaits its index or that an unreachable index may list', () => {
+  test('keeps a platform manifest while its index may still be pushed, or while an index is unreadable', () => {
     const waiting = held('amd64', 0, byDigest)
     expect(expired([waiting], 0, INDEX_GRACE_MS - 1)).toEqual([])
     expect(expired([waiting], 0, INDEX_GRACE_MS)).toEqual(['amd64'])
     expect(expired([waiting, held('index', 1, { isNeeded: true, content: undefined })], 0, INDEX_GRACE_MS)).toEqual([])
   })
 
-  test('keeps the newest index even if it lists its own subject', () => {
+  test('keeps the newest index even if its OCI subject is also one of the manifests that it lists', () => {
     expect(expired([held('a', 1), held('index', 2, { lists: ['a'], subject: 'a' })], 1)).toEqual([])
   })
 })

@@ -4,11 +4,14 @@ import { addOciImage, type StoredImage } from '../../../../rollout/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, digestOf, imageOf, pushImage, type RegistryNode, type RegistryWorld, registryWorld } from './support.ts'
 
-// Replicas and rollouts both call `images.fetch`, and a pull fetches parts of an image.
+// Tests that each chunk is downloaded only once when whole-image fetches (for replication or rollouts) overlap with
+// each other or with the partial fetches of a registry pull.
 
 const { signal } = new AbortController()
 const layer = randomBytes(2_000_000)
-/** Allows for manifests and configurations, and is less than any chunk of the layer but its last. */
+/**
+ * The extra traffic allowed for manifests and configs. It is smaller than a full chunk, so a resent chunk exceeds it.
+ */
 const DOCUMENT_BYTES = 4_000
 
 let world: RegistryWorld
@@ -21,7 +24,7 @@ beforeEach(async () => {
 })
 afterEach(() => world.close())
 
-/** Pushes an image to the origin, and lets the other node learn its index. */
+/** Pushes an image to `origin` and makes `node` download its chunk index, but not its content. */
 async function published(repository: string, layers: readonly Uint8Array[]): Promise<StoredImage> {
   await pushImage(origin, repository, 'v1', imageOf(layers))
   await eventually('the tag to be known', () => node.pushes.resolve(repository, 'v1') !== undefined)
@@ -73,7 +76,7 @@ test('a pull takes over the chunk requests of a cancelled fetch', async () => {
   await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
 })
 
-test('a fetch without providers does not block another fetch, and completes from its chunks', async () => {
+test('a fetch that no peer can serve does not block a second fetch, and completes with the shared chunks', async () => {
   const image = await published('shop', [layer])
   const [digest] = image.manifest.blobs![0]!
   const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])

@@ -51,7 +51,7 @@ test('serves an image pushed to another node, fetching chunks on demand', async 
   })
   expect(Buffer.compare(range.bytes, image.layers[0]!.subarray(8_999_990))).toBe(0)
   const stored = b.images.list()[0]!
-  // The first 64 chunks of the large layer are a separate segment, which was not requested.
+  // Layers are fetched in segments. The requested range lies past the first segment, so its 64 chunks must be absent.
   expect(b.images.heldChunks(stored)).toBeLessThanOrEqual(stored.index.length - 64)
   await expectPull(b, 'shop', 'v1', image)
 })
@@ -144,7 +144,7 @@ test("ignores a revoked node's pushes, and denies pushes under a publishers-only
   expect((await ask(b, 'GET', '/v2/shop/manifests/v1')).status).toBe(404)
   await world.close()
 
-  // Before a host is retired, its tags are pushed again to another host.
+  // A tag survives the revocation of its original host if it was first pushed again to another host.
   world = await registryWorld(2)
   const [old, next] = world.nodes as [RegistryNode, RegistryNode]
   await pushImage(old, 'shop', 'v1', image)
@@ -212,7 +212,7 @@ test('limits the number and size of uploads', async () => {
   expect((await begin()).code()).toBe('TOOMANYREQUESTS')
 })
 
-test('expires an idle upload and frees its session, but keeps one that was written to', async () => {
+test('expires an idle upload and frees its session, but keeps a recently active upload', async () => {
   const MINUTE = 60_000
   vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'] })
   onTestFinished(() => void vi.useRealTimers())

@@ -14,7 +14,8 @@ import {
   testImage,
 } from './support.ts'
 
-// Misbehaving clients on real sockets: they disconnect, stall, send endless or invalid data, or stop reading.
+// Tests the registry over real sockets with clients that disconnect, stall, send endless or invalid data, or stop
+// reading.
 
 let world: RegistryWorld
 let node: RegistryNode
@@ -98,7 +99,7 @@ test('aborts an endless body at the blob size limit and discards the upload', as
     more()
   })
   expect(isClosed()).toBe(true)
-  // The client was still sending, so a connection reset may discard the response.
+  // Accept an empty response too: the client was still sending, so a connection reset may discard the 413.
   expect(heard()).toMatch(/^$|^HTTP\/1\.1 413 /)
   expect(sent).toBeLessThan(64 * 2 ** 20)
   expect((await ask(node, 'GET', location)).status).toBe(404)
@@ -154,6 +155,6 @@ test('streams a layer while fetching it, and pauses the fetch when the client st
   expect(node.images.heldChunks(stored)).toBeLessThan(stored.index.length)
   for await (const piece of response) pieces.push(piece as Buffer)
   expect(digestOf(Buffer.concat(pieces))).toBe(digestOf(layer))
-  // Every chunk except the config, which was not requested.
+  // The node now has every chunk except the image config, which was never requested.
   expect(node.images.heldChunks(stored)).toBe(stored.index.length - 1)
 })

@@ -174,7 +174,7 @@ describe('push', () => {
     ).toBe(0)
   })
 
-  test('serves range requests for a staged blob', async () => {
+  test('serves range requests for an uploaded blob that no manifest references yet', async () => {
     const blob = randomBytes(1_000)
     const digest = await pushBlob(node, 'team/up', blob)
     const { status, bytes } = await get(`/v2/team/up/blobs/${digest}`, { range: 'bytes=10-19' })
@@ -424,7 +424,7 @@ describe('management', () => {
     expect((await get('/v2/gone/manifests/b')).status).toBe(404)
     expect((await get(`/v2/gone/manifests/${each.digest}`)).status).toBe(404)
     expect((await ask(node, 'DELETE', `/v2/gone/manifests/${each.digest}`)).status).toBe(404)
-    // It can be pushed again.
+    // The deleted image can be pushed again.
     await pushImage(node, 'gone', 'a', each)
     expect((await get('/v2/gone/manifests/a')).status).toBe(200)
   })

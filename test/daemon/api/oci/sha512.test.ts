@@ -74,11 +74,11 @@ test('accepts an empty blob, and rejects a wrong digest or an unknown algorithm'
   expect((await ask(here, 'POST', '/v2/any/blobs/uploads/?digest-algorithm=md5')).code()).toBe('DIGEST_INVALID')
 })
 
-test('an index, its manifest and its layer are pulled by sha512 from another node, and found in a slot', async () => {
+test('another node serves a manifest and layer by sha512, and unpacking names the layer by sha512', async () => {
   const { layer, manifest } = await pushBySha512('multi')
   const index = json({ manifests: [descriptor(manifest, OCI_MANIFEST)] })
   await putManifest(here, 'multi', 'v1', index, OCI_INDEX)
-  // The index holds its manifests, whatever happens to their own records.
+  // The index keeps its own copy of each platform manifest, so deleting the manifest must not break pulls.
   expect((await ask(here, 'DELETE', `/v2/multi/manifests/${sha512(manifest)}`)).status).toBe(202)
   await eventually(
     'the pushes to arrive',
@@ -97,7 +97,7 @@ test('an index, its manifest and its layer are pulled by sha512 from another nod
   expect(await readFile(join(slot, 'blobs', ...sha512(layer).split(':')))).toEqual(layer)
 })
 
-test('returns the digest that each tag was pushed with, and deletes all tags by sha512', async () => {
+test('reports the digest that each tag was pushed with, and deleting the sha512 digest removes every tag', async () => {
   const { manifest, digest, response } = await pushBySha512('tags', '?tag=a&tag=b')
   expect(response.headers['oci-tag']).toBe('a, b')
   await putManifest(here, 'tags', 'plain', manifest)

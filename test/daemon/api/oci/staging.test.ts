@@ -16,7 +16,7 @@ import {
   registryWorld,
 } from './support.ts'
 
-// Uploads go straight into the chunk store, where their blobs wait for a manifest.
+// Tests blob staging: uploaded blobs are written directly to the chunk store and kept until a manifest references them.
 
 let world: RegistryWorld
 let node: RegistryNode
@@ -37,7 +37,7 @@ async function expectServed(blob: Uint8Array): Promise<void> {
 }
 
 test.each([[[]], [[1, 20_000, 20_000, 1_048_576, 1_300_000]]])(
-  'chunks a blob the same way as a build when it is uploaded in parts of %j bytes',
+  'splits a blob uploaded in parts of %j bytes into the same chunks as an image build',
   async (sizes: number[]) => {
     const blob = Buffer.concat([randomBytes(1_500_000), Buffer.alloc(900_000), randomBytes(300_000)])
     const location = await begin()
@@ -74,7 +74,7 @@ test('rolls back a partly stored upload part that is shorter than its Content-Ra
   await expectServed(blob)
 })
 
-test('queues an upload request while the previous one is only waiting for disk writes', async () => {
+test('queues a second request for an upload while the first request waits for a disk write', async () => {
   let resume: (() => void) | undefined
   node.store.guard(async () => {
     if (resume === undefined)

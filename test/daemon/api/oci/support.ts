@@ -26,7 +26,7 @@ import { member } from '../../host/handlers/support.ts'
 import { unthrottled } from '../../images/transfer/support.ts'
 import { admissionOf, quiet } from '../../network/support.ts'
 
-/** Nodes that each run a registry, with an in-memory network and real directories. */
+/** A test fleet in which every node runs an OCI registry. The network is in memory, and storage is on disk. */
 export interface RegistryWorld {
   readonly hub: MemoryHub
   readonly of: TestFleet
@@ -35,7 +35,10 @@ export interface RegistryWorld {
   settle(): void
   /** Removes the node from the fleet. */
   kill(node: RegistryNode): void
-  /** Replaces the node's registry, which loses its holds on the store as in a restart. */
+  /**
+   * Simulates a restart by replacing the node's registry and releasing the chunks that it protected from garbage
+   * collection.
+   */
   restartRegistry(node: RegistryNode): Promise<RegistryNode>
   /** Replaces the fleet's policy and revocations. */
   changeAuthority(authority: Authority): void
@@ -197,7 +200,7 @@ export async function registryWorld(
         await node.store.close()
         if (alive.has(node.id)) await node.network.stop()
       }
-      // The last chunk may still be being written.
+      // Retry the removal, because a chunk write may still be in progress.
       await rm(dir, { recursive: true, force: true, maxRetries: 10 })
     },
   }
@@ -226,7 +229,7 @@ export async function ask(
     headers: headers as Record<string, string | undefined>,
     bytes: rawPayload as Uint8Array,
     json: () => JSON.parse(text),
-    /** The code of the first error. */
+    /** Returns the code of the first OCI error in the response body. */
     code: (): string | undefined => (JSON.parse(text) as { errors?: { code: string }[] }).errors?.[0]?.code,
   }
 }

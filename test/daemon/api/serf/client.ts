@@ -1,12 +1,12 @@
 import { connect, type Socket } from 'node:net'
 import { decodeMultiStream, encode } from '@msgpack/msgpack'
 
-/** A client of Serf's RPC protocol over a plain socket, with a decoder of its own. */
+/** A minimal Serf RPC client over a plain socket. It decodes responses independently of the server's code. */
 export interface RawClient {
   readonly socket: Socket
-  /** Writes a header and, where one is given, a body. */
+  /** Sends a request header, followed by the body if one is given. */
   send(command: string, seq: number | bigint, body?: unknown): void
-  /** The next value that arrives; undefined when the connection ends first. */
+  /** Returns the next decoded value, or undefined if the connection closes first. */
   next(): Promise<unknown>
   /** Sends a request and returns the response header. */
   ask(command: string, seq: number, body?: unknown): Promise<unknown>
@@ -33,7 +33,7 @@ export async function rawClient(address: string): Promise<RawClient> {
         const { value, done } = await values.next()
         return done ? undefined : plain(value)
       } catch (error) {
-        // The connection was closed.
+        // Treat a socket error as a closed connection.
         if ((error as NodeJS.ErrnoException).code !== undefined) return undefined
         throw error
       }
@@ -47,14 +47,14 @@ export async function rawClient(address: string): Promise<RawClient> {
   return client
 }
 
-/** Normalizes byte strings, so that comparisons ignore whether they are Buffers. */
+/** Converts Buffer fields to plain Uint8Arrays, so that equal bytes compare as equal. */
 function plain(value: unknown): unknown {
   return Object.fromEntries(
     Object.entries(value as object).map(([key, item]) => [key, Buffer.isBuffer(item) ? new Uint8Array(item) : item]),
   )
 }
 
-/** A client that has completed the handshake. */
+/** Connects a client and completes the Serf RPC handshake. */
 export async function greeted(address: string): Promise<RawClient> {
   const client = await rawClient(address)
   await client.ask('handshake', 0, { Version: 1 })

@@ -20,7 +20,7 @@ export interface Fake {
   /** The calls received, in order. */
   readonly calls: unknown[][]
   log(level: SerfLogLevel, message: string): void
-  /** How queries are answered. */
+  /** Produces the acks and responses for a query. A test may replace it. */
   answer(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   logListeners(): number
 }

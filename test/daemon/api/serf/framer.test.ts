@@ -67,7 +67,7 @@ test('the framer and decoder throw only FleetError on arbitrary bytes', () => {
   )
 })
 
-test('gives the same result however arbitrary input is split', () => {
+test('produces the same frames or error for arbitrary bytes, regardless of how they are split', () => {
   const outcome = (bytes: Uint8Array, sizes: readonly number[]): unknown => {
     try {
       return cut(bytes, sizes, 512).map(one => Buffer.from(one).toString('hex'))

@@ -17,13 +17,13 @@ const serve = async (token?: string): Promise<void> => {
   rpc = await createSerfRpc({ host: '127.0.0.1', port: 0, token, backend: fake.backend, log })
 }
 const run = (command: string, ...args: string[]): Promise<SerfResult> => serf(rpc.address, command, ...args)
-/** Returns the output. Fails unless serf exits with 0. */
+/** Runs a serf command, asserts that it exits with 0 and returns its output. */
 const prints = async (command: string, ...args: string[]): Promise<string> => {
   const { code, stdout, stderr } = await run(command, ...args)
   expect(code, stderr + stdout).toBe(0)
   return stdout
 }
-/** Returns the error output. Fails unless serf exits with 1. */
+/** Runs a serf command, asserts that it exits with 1 and returns its error output. */
 const complains = async (command: string, ...args: string[]): Promise<string> => {
   const { code, stdout, stderr } = await run(command, ...args)
   expect(code, stdout).toBe(1)

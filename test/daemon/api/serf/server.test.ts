@@ -73,19 +73,22 @@ describe('handshake and authentication', () => {
   test.each([
     ['auth', { AuthKey: 'wrong' }],
     ['reboot', undefined],
-  ])('lets the client close first after refusing %s, and ignores its further commands', async (command, body) => {
-    await rpc.close()
-    await serve('correct horse')
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
-    onTestFinished(() => void vi.useRealTimers())
-    const one = await client()
-    await one.ask(command, 1, body)
-    const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
-    // If the server had closed the connection, the EOF would arrive before another client's handshake completes.
-    expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
-    vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
-    expect(await next).toBeUndefined()
-  })
+  ])(
+    'after rejecting "%s", ignores further commands and gives the client time to close first',
+    async (command, body) => {
+      await rpc.close()
+      await serve('correct horse')
+      vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+      onTestFinished(() => void vi.useRealTimers())
+      const one = await client()
+      await one.ask(command, 1, body)
+      const next = one.ask('auth', 2, { AuthKey: 'correct horse' })
+      // Check that the connection is still open: an EOF would arrive before a second client completes its handshake.
+      expect(await Promise.race([next, client().then(() => 'open')])).toBe('open')
+      vi.advanceTimersByTime(SERF_LIMITS.drainTimeoutMs)
+      expect(await next).toBeUndefined()
+    },
+  )
 
   test('rejects an unknown command and closes the connection', async () => {
     const one = await client()

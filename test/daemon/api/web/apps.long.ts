@@ -11,7 +11,7 @@ import { PHONE, seriousIn, startBrowser, watchFor } from './support.ts'
 
 // Tests a real daemon's web UI at phone size while an app is deployed, fails to upgrade and crashes.
 
-describeInBrowser('the page of a daemon whose group runs a release', () => {
+describeInBrowser('web UI with a deployed app', () => {
   let box: Sandbox
   let daemons: Daemon[]
   let browser: Browser
@@ -72,7 +72,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
     await expectUsable()
   }, 90_000)
 
-  test('shows which host runs an app with a placement', async () => {
+  test('shows which host runs an app whose placement restricts it to one host', async () => {
     const placement = { replicas: 1, hosts: ['n1'] }
     expect(await daemons[0]!.ctl(...deployOf(box, 'worker', 'v1', { placement }))).toMatchObject({ code: 0 })
     await page.goto(`${url}#/apps`)

@@ -8,7 +8,7 @@ import { DESK, seriousIn, startBrowser, watchFor } from './support.ts'
 
 // Tests a real daemon's web UI while four daemons roll out an image and roll it back.
 
-describeInBrowser('the page of a daemon whose group rolls', () => {
+describeInBrowser('web UI during a rollout', () => {
   let shop: Shops
   let browser: Browser
   let page: Page
@@ -59,7 +59,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
     expect(await seriousIn(page)).toEqual([])
   }, 180_000)
 
-  test('shows a rollback to the previous image live', async () => {
+  test('updates the page live during a rollback to the previous image', async () => {
     writeFileSync(shop.sickness('n2'), '')
     await shop.verb('promote')
     await holds('n2')

@@ -126,7 +126,7 @@ test("counts each layer's images, most common first, excluding members that left
   expect(fetchingOf([...fleet.members.values()])).toBeUndefined()
 })
 
-test('parses generated links back into routes, and falls back to the overview for unknown ones', () => {
+test('parses generated links back into routes, and shows the overview for an unknown route', () => {
   const filter = { text: 'a b&c', condition: 'failed', zone: 'z/1', group: '' }
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
   expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: NO_FILTER })

@@ -4,7 +4,7 @@ import { eventually } from '../../../support/wait.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
-// Checks every view in both colour schemes and both sizes, which is too slow for `npm test`.
+// Checks every view in both colour schemes, at desktop and phone size. This is too slow to run in `npm test`.
 
 const PARTS = [
   '',
@@ -21,7 +21,7 @@ const PARTS = [
   '#/audit',
 ]
 
-describeInBrowser('every part of the page, with 5 and with 600 members', () => {
+describeInBrowser('every web UI view, with 5 and with 600 members', () => {
   let browser: Browser
   let served: Served
   beforeAll(async () => {

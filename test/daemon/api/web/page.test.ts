@@ -15,7 +15,7 @@ import { describeInBrowser } from './in-browser.ts'
 import { HOSTILE_LINE_SHOWN } from './simulated-apps.ts'
 import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
-describeInBrowser('the page in a browser', () => {
+describeInBrowser('web UI in a browser', () => {
   let browser: Browser
   let page: Page
   let served: Served
@@ -34,7 +34,7 @@ describeInBrowser('the page in a browser', () => {
     await served?.close()
   })
 
-  /** Runs `look` on the page at `hash`, and fails if the page reported any error. */
+  /** Opens the page at `hash`, runs the assertions in `look`, and fails if the page reported any error. */
   async function visit(hash: string, look: (page: Page) => Promise<void>): Promise<void> {
     await page.goto('about:blank')
     await page.goto(`${served.url}${hash}`)
@@ -106,7 +106,7 @@ describeInBrowser('the page in a browser', () => {
       await page.keyboard.press('ArrowDown')
       await page.keyboard.press('Enter')
       await page.getByRole('heading', { name: 'Layers' }).waitFor()
-      // A scroll event fires one frame later, when the list may already be unmounted.
+      // Scroll events fire one frame late, so check that an event on the unmounted list causes no error.
       await scrolled!.evaluate(gone => gone.dispatchEvent(new Event('scroll')))
       expect(rows).toContain((await page.locator('h1').textContent())!.trim())
       await page.goBack()
@@ -131,7 +131,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByText('rolling').waitFor()
       expect(await page.locator('table').first().textContent()).toMatch(/replace.*41/s)
       const { ok } = served.fake.status
-      // Three hosts that passed have failed since.
+      // Three of the successfully updated hosts have since become unhealthy.
       expect(await bar.getAttribute('aria-label')).toContain(`${ok - 3} on it, 3 unhealthy now`)
       await page.locator('.hosts li', { hasText: 'checking' }).waitFor()
       await page.locator('.hosts li', { hasText: 'waiting for a permit' }).first().waitFor()
@@ -216,7 +216,7 @@ describeInBrowser('the page in a browser', () => {
     })
   })
 
-  test('the divergence view shows since when and why a member is off the target image', () =>
+  test('the divergence view shows how long and why a member has not been running the target image', () =>
     visit('#/divergence', async page => {
       await page.getByText('1 member runs an image other than the target.').waitFor()
       await page.getByRole('row', { name: /shop:v1 .* 1 d ago/ }).waitFor()
@@ -265,7 +265,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByRole('button', { name: 'Submit' }).click()
       await page.locator('.problem', { hasText: 'operator' }).waitFor()
       expect(served.fake.orders).toEqual([order])
-      // The browser logs every failed request to the console.
+      // Expect one console error, because the browser logs the rejected request.
       expect(wrong.splice(0)).toEqual([expect.stringContaining('403')])
     })
   })

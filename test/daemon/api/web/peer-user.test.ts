@@ -28,19 +28,22 @@ describe.runIf(process.platform === 'linux')('peer uid lookup on real sockets', 
     ['another loopback address', '127.3.2.1', '127.3.2.1'],
     ['IPv6', '::1', '::1'],
     ['an IPv4-mapped address', '127.0.0.1', '::ffff:127.0.0.1'],
-  ] as const)('finds the uid of a peer over %s until it closes its socket', async ([, host, dialled], { skip }) => {
-    skip(dialled.includes(':') && !hasIPv6, 'no IPv6')
-    const uid = process.getuid!() === 0 ? NOBODY : process.getuid!()
-    const { port, next } = await listenOn(host)
-    const script = `exec 3<>/dev/tcp/${dialled}/${port}; read -r _`
-    const client = spawn('/bin/bash', ['--norc', '-c', script], { uid })
-    const socket = await next()
-    const peerUser = createPeerUsers()
-    expect(await peerUser(socket)).toBe(uid)
-    client.stdin.end()
-    await once(client, 'exit')
-    expect(await peerUser(socket)).toBeUndefined()
-  })
+  ] as const)(
+    'finds the uid of a peer connected over %s, but not after the peer closes its socket',
+    async ([, host, dialled], { skip }) => {
+      skip(dialled.includes(':') && !hasIPv6, 'no IPv6')
+      const uid = process.getuid!() === 0 ? NOBODY : process.getuid!()
+      const { port, next } = await listenOn(host)
+      const script = `exec 3<>/dev/tcp/${dialled}/${port}; read -r _`
+      const client = spawn('/bin/bash', ['--norc', '-c', script], { uid })
+      const socket = await next()
+      const peerUser = createPeerUsers()
+      expect(await peerUser(socket)).toBe(uid)
+      client.stdin.end()
+      await once(client, 'exit')
+      expect(await peerUser(socket)).toBeUndefined()
+    },
+  )
 
   test('looks up the uids of 100 connections concurrently', async () => {
     const { port, next, accepted } = await listenOn('127.0.0.1')

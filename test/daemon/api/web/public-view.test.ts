@@ -9,11 +9,11 @@ import type { Schema } from '../http/json-schema.ts'
 const TEXT = 'free text'
 const filter = publicView('not for you')
 
-/** A value with every field present, and TEXT in each string that may hold any text. */
+/** Builds a sample value for `schema` with every field present and TEXT in every free-form string. */
 function sampleOf(schema: Schema): unknown {
   const choice = (schema.anyOf ?? schema.oneOf ?? schema.allOf)?.[0]
   if (choice !== undefined) return sampleOf(choice)
-  // Uses an enum's last value, which is the most sensitive one where it matters: the mark for a broken host promise.
+  // Use the last enum value. For a taint's cause this is `promise` (a broken host promise), the most sensitive case.
   if (schema.enum !== undefined) return schema.enum.at(-1)
   if ([schema.type].flat().includes('string')) return schema.pattern === undefined ? TEXT : 'name'
   if (schema.type === 'array') return [sampleOf(schema.items ?? {})]
@@ -28,10 +28,12 @@ function pathsOfText(value: unknown, path: string): string[] {
   )
 }
 
-/** Fields that hold a name, an address or a code. */
+/** Matches fields that are safe to show because they hold only a name, an address or a code. */
 const NAMES =
   /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|code|what|by)$/
-/** The daemon describes the hosts and images that hold up a rollout by their names and states alone. */
+/**
+ * Matches fields that explain a blocked rollout. They are safe to show: they hold only host and image names and states.
+ */
 const BLOCKERS = /\.(blocked|missingImage|remedy|alternatives)\./
 
 test('exposes only allowlisted free-text fields', () => {
@@ -78,7 +80,7 @@ test('shows the failed host of a concurrent rollout but withholds its error text
   })
 })
 
-test('filters every update of a stream', async () => {
+test('withholds private text from every update in a stream', async () => {
   const name = 'GET /v1/members/watch'
   const sent: unknown[] = []
   const handler = async (_: unknown, update: (value: unknown) => Promise<void>): Promise<void> => {

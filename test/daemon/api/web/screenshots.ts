@@ -1,7 +1,7 @@
 import type { BrowserContextOptions } from 'playwright-core'
 import { servePage, showFleet, startBrowser } from './support.ts'
 
-/** Makes the pictures in docs/page: `npm run screenshots`. */
+/** Generates the web UI screenshots in docs/page. Run it with `npm run screenshots`. */
 const DESK = { viewport: { width: 1000, height: 720 } }
 const PHONE = { viewport: { width: 390, height: 760 }, isMobile: true, hasTouch: true }
 

@@ -3,7 +3,7 @@ import { pause } from '../../../../daemon/base/time-limit.ts'
 import type { AppHost, AppView, LogUpdate, MemberView, Millis, RolloutHost } from '../../../../protocol/index.ts'
 import type { Fake } from '../http/fake/index.ts'
 
-/** Output that would be markup, colour or reversed text if the page did not treat it as text. */
+/** A log line with HTML, ANSI colour codes and a right-to-left override. The page must render it as plain text. */
 export const HOSTILE_LINE = '\u001b[31m<img src=x onerror="console.log(1)">\u001b[0m \u202egnp.exe'
 export const HOSTILE_LINE_SHOWN = '<img src=x onerror="console.log(1)"> \\u202egnp.exe'
 
@@ -35,7 +35,7 @@ function appOf(group: string, members: readonly MemberView[]): AppView {
   }
 }
 
-/** A host in the fake's rollout. The number of failed hosts matches the rollout status. */
+/** Builds a member's entry in the fake rollout's host list. The first `status.failed` members are shown as failed. */
 function rolloutHostOf({ status }: Fake, { id, name, layers }: MemberView, at: number): RolloutHost {
   const host = { node: id, name, steps: [], problem: null, failure: null }
   if (at < status.failed)
@@ -51,7 +51,7 @@ function rolloutHostOf({ status }: Fake, { id, name, layers }: MemberView, at: n
 
 const LINES = ['listening on :8080', 'GET /orders 200 4 ms', HOSTILE_LINE]
 
-/** Serves the app routes from the fake's members and rollout. */
+/** Creates API handlers for the app views, with responses derived from the fake daemon's members and rollout. */
 export function simulatedAppHandlers(fake: Fake): Partial<ApiHandlers> {
   const inGroup = (group: string): MemberView[] => fake.members.filter(member => member.group === group)
   return {

@@ -23,7 +23,7 @@ import {
 import { type Fake, fakeService, member } from '../http/fake/index.ts'
 import { simulatedAppHandlers } from './simulated-apps.ts'
 
-/** Where Debian installs the browser. */
+/** The path of Chromium on Debian. */
 export const CHROMIUM = '/usr/bin/chromium'
 
 export const startBrowser = (executablePath: string = CHROMIUM): Promise<Browser> =>
@@ -64,7 +64,7 @@ export async function seriousIn(page: Page): Promise<string[]> {
     .map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)
 }
 
-/** The built page, served with a fake daemon API. */
+/** Builds the web UI and serves it with a fake daemon API. */
 export async function servePage(): Promise<Served> {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-page-'))
   await bundlePage(directory)
@@ -102,7 +102,9 @@ export function showFleet({ fake }: Served, count: number): void {
 
 const HOUR = 3_600_000
 
-/** The groups got their target image a day ago. Failed members are not running it. */
+/**
+ * Builds a divergence report in which the target image was set a day ago and a failed member still runs an older one.
+ */
 function simulatedDivergence(members: readonly MemberView[]): Divergence {
   const since = (Date.now() - 26 * HOUR) as Millis
   const runs = (digest: Digest) => members.filter(({ layers }) => layers[0]?.digest === digest).length
@@ -157,7 +159,7 @@ export const NEW = 'b'.repeat(64) as Digest
 const ZONES = ['fra-1', 'fra-2', 'ams-1', 'ship-aurora', 'shop-17', 'lon-1', 'waw-1', 'sin-1']
 const GROUPS = ['web', 'edge', 'store']
 
-/** The in-progress rollout of `simulatedFleet`. */
+/** Builds the status of an in-progress rollout for members created by `simulatedFleet`. */
 export function simulatedRollout(members: readonly MemberView[]): RolloutStatusView {
   const group = members.filter(each => each.group === 'web')
   const ok = group.filter(({ layers }) => layers.some(({ digest }) => digest === NEW)).length
@@ -213,7 +215,7 @@ const layer = (
   progress,
 })
 
-/** The overrides for the member at this index. */
+/** Returns overrides that put some simulated members in an unusual state, such as failed, tainted or updating. */
 function oddity(at: number, count: number): Partial<MemberView> {
   const every = count < 10 ? 1 : 1 + Math.floor(count / 300)
   switch (at % every === 0 ? (at / every) % 60 : -1) {

@@ -56,7 +56,7 @@ describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
     expect(await visit(found)).toMatchObject({ 'state/time': false, 'state/pins': false })
   })
 
-  it('keeps the epoch increasing after repeated damage, even with the clock at 1970', async () => {
+  it('keeps the node epoch increasing after repeated damage to the epoch file, even with the clock at 1970', async () => {
     vi.spyOn(Date, 'now').mockReturnValue(0)
     let last = 1
     for (let round = 0; round < 2; round++) {

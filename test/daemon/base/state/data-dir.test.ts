@@ -50,7 +50,7 @@ const open = async (at = path): Promise<DataDir> => {
   opened.push(dir)
   return dir
 }
-/** Opens the data directory, runs the callback and closes it. */
+/** Opens the data directory, runs the callback, and then closes the directory. */
 const visit = async (work: (dir: DataDir) => Promise<void> = async () => undefined): Promise<void> => {
   const dir = await openDataDir(path)
   try {
@@ -93,11 +93,11 @@ describe('a data directory', () => {
 
   it("refuses to open another user's directory as root", async () => {
     await visit()
-    // A terminal that systemd started inherits this variable.
+    // Unset INVOCATION_ID so that this does not look like a systemd service. Terminals started by systemd inherit it.
     vi.stubEnv('INVOCATION_ID', undefined)
     const isRoot = process.geteuid!() === 0
     if (isRoot) chownSync(join(path, 'node.key'), 1234, 1234)
-    // Without root, the current user owns the directory and the process pretends to be root.
+    // A non-root test run cannot chown, so keep the current owner and mock the effective uid as root instead.
     else vi.spyOn(process, 'geteuid').mockReturnValue(0)
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
@@ -414,7 +414,7 @@ describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
       rmSync(filler)
       await dir.ledger.save('web', contentOf(3))
       expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(3)))
-      // LevelDB would accept further writes and then lose them.
+      // The database must reject writes after a failed write, because LevelDB would accept them and then lose them.
       await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/is read-only after a failed write/)
       await dir.close()
       const again = await openDataDir(join(small, 'data'))
@@ -422,7 +422,7 @@ describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
       await again.db.put('manifest/new', bytes('x'))
       await again.close()
     } finally {
-      // Lazily: after a failed assertion the directory may still be open.
+      // Unmount lazily, because the directory may still be open after a failed assertion.
       execFileSync('umount', ['--lazy', small])
     }
   })
@@ -433,7 +433,7 @@ function freeBytes(at: string): number {
   return Number(output.trim().split('\n')[1])
 }
 
-it("creates missing parents of the data directory so that an app's user can pass through them", async () => {
+it('creates missing parent directories with mode 0711, so that app users can traverse them', async () => {
   await open(join(base, 'srv/fleet/data'))
   const modes = ['srv', 'srv/fleet', 'srv/fleet/data'].map(each => statSync(join(base, each)).mode & 0o777)
   expect(modes).toEqual([0o711, 0o711, 0o700])

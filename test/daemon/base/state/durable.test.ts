@@ -8,7 +8,10 @@ import { writeDurably } from '../../../../daemon/base/state/durable.ts'
 import { openFiles } from '../../../../daemon/base/state/files.ts'
 import { createSpares } from '../../../../daemon/base/state/spares.ts'
 
-/** The write step that fails, and its error code. `steps` records the steps so far. */
+/**
+ * The state of the mocked disk. `fails` selects the write step to fail and its error code; `steps` lists completed
+ * steps.
+ */
 const disk = vi.hoisted(() => ({
   fails: undefined as { step: string; code: string } | undefined,
   steps: [] as string[],
@@ -31,7 +34,7 @@ vi.mock('node:fs/promises', async original => {
       const writeFile = file.writeFile.bind(file)
       file.sync = () => attempt(flags === 'r' ? 'sync folder' : 'sync', sync)
       file.writeFile = (async (content: Uint8Array) => {
-        // A disk fills up in the middle of a write.
+        // Simulate a disk that fills up mid-write by writing only the first three bytes.
         if (disk.fails?.step === 'write') await writeFile(content.slice(0, 3))
         await attempt('write', () => writeFile(content))
       }) as FileHandle['writeFile']

@@ -31,7 +31,7 @@ it('identifies a process whose name contains parentheses', async () => {
 })
 
 it('treats a zombie process as dead', async () => {
-  // The child's parent is stopped, and so does not reap it.
+  // Create a zombie: the parent stops itself, so it cannot reap the child that is killed below.
   const parent = spawn('bash', ['-c', 'sleep 60 & echo $!; kill -STOP $$'])
   const [line] = await once(parent.stdout, 'data')
   const pid = Number(String(line))

@@ -37,7 +37,7 @@ async function start(stored: [string, Uint8Array][] = [], takesDeltas = true) {
 
 const manyLogs = Array.from({ length: 99 }, (_, at): [string, Uint8Array] => [`node-${at}`, encode([[], []])])
 
-test('piggybacks the audit head on the next health report after rollout entries', async () => {
+test("after a rollout entry, sends the audit log's head with the next health report", async () => {
   const { witness, seen, grow } = await start(manyLogs)
   grow('activated')
   await vi.advanceTimersByTimeAsync(600_000)
@@ -47,7 +47,7 @@ test('piggybacks the audit head on the next health report after rollout entries'
   expect(seen.published).toBe(1)
 })
 
-test('publishes the audit head separately if no health report follows a rollout entry', async () => {
+test("publishes the audit log's head on its own if no health report follows a rollout entry", async () => {
   const { seen, grow } = await start(manyLogs)
   grow('rollout-phase')
   await vi.advanceTimersByTimeAsync(1_100_000)
@@ -57,7 +57,7 @@ test('publishes the audit head separately if no health report follows a rollout 
 test.each([
   ['a non-rollout entry', 'secret', true],
   ['any entry while a member runs 0.2', 'activated', false],
-])('publishes the audit head within seconds of %s', async (_what, kind, takesDeltas) => {
+])("publishes the audit log's head within seconds of %s", async (_what, kind, takesDeltas) => {
   const { seen, grow } = await start(manyLogs, takesDeltas)
   grow('staged')
   grow(kind)
@@ -78,7 +78,7 @@ test.each([5, 9])('ignores a forged stored head at seq %i and accepts the real h
   expect(witness.heads(peer.id).heads.map(({ hash }) => hash)).toEqual([sha256(Buffer.from('real'))])
 })
 
-test('a forged head in the database is not shown as evidence', async () => {
+test('omits a stored audit log head whose signature is forged', async () => {
   const { witness } = await start([[peer.id, encode([[headOf(5, 'forged', forger)], []])]])
   expect(witness.heads(peer.id).heads).toEqual([])
 })

@@ -99,7 +99,8 @@ test('samples live and failed members of a large fleet and tolerates malformed r
   expect([count('alive'), count('failed'), peers.length]).toEqual([24, 8, 32])
   expect(new Set(peers.map(({ silence }) => silence))).toContain('gone')
   for (const { clock, back, silence } of peers) expect([clock, back, typeof silence]).toEqual([null, null, 'string'])
-  // Members that are asked again within the second would refuse, and look silent. The host's own state is never reused.
+  // A checkup repeated this soon reuses the peer results, because peers would rate-limit it and appear unresponsive.
+  // The local host's state is always read again.
   time += 1_249
   damagedChunks = 0
   expect(await checkup.run(AbortSignal.timeout(5_000))).toMatchObject({ peers, at: 1_256, damagedChunks: 0 })

@@ -135,7 +135,7 @@ test('reports a flipped bit in synced data as corruption and names the file', as
   const path = join(folder, name!)
   const content = await readFile(path)
   const { length } = sealBatch(new Uint8Array(), 0)
-  // Within the header and the body of the batch in the middle.
+  // Find the middle batch, then flip a bit at several offsets in its header and body.
   const middle = content.indexOf(content.subarray(0, 4), content.indexOf(content.subarray(0, 4), length) + length)
   for (const at of [middle, middle + 6, middle + 20, middle + length + 30]) {
     const bent = Buffer.from(content)
@@ -161,7 +161,7 @@ test('truncates the journal at a hole in unsynced data', async () => {
   await second.close()
 })
 
-test('deletes segments of expired events and preserves the state', async () => {
+test('deletes segments whose events have expired, but keeps the cursor and per-node sequence numbers', async () => {
   const journal = await open()
   for (let cursor = 1; cursor <= 40; cursor++) {
     await journal.append([delivered(cursor, 60_000)], SYNC)
@@ -189,7 +189,7 @@ test('keeps writing to the current segment if rotation fails', async () => {
   await again.close()
 })
 
-/** Seals each batch as if all earlier batches had been synced. */
+/** Encodes and concatenates journal batches, each as if all earlier batches had already been synced to disk. */
 const sealAll = (bodies: readonly Uint8Array[]): Buffer =>
   bodies.reduce<Buffer>((before, body) => Buffer.concat([before, sealBatch(body, before.byteLength)]), Buffer.alloc(0))
 

@@ -32,7 +32,7 @@ test('two new hosts with the same one-use token do not admit each other', async 
   expect(a.answer(credentialsOf(b), true)).toBe('invite-used')
 })
 
-test('only operators can revoke invites; a removed operator only invites that predate removal', async () => {
+test('only operators can revoke invites, and a removed operator can revoke only those issued before removal', async () => {
   const [member, successor, before] = [await host(), generateKeyPair(), token()]
   const submit = (bytes: Uint8Array) => member.invites.submit('revocation', bytes)
   await expect(submit(revocationOf(before, successor).bytes)).rejects.toEqual(refusal('unauthorized'))
@@ -42,16 +42,19 @@ test('only operators can revoke invites; a removed operator only invites that pr
   await expect(member.invites.submit('invite', before.invite.bytes)).rejects.toEqual(refusal('refused', /removed/))
 })
 
-test.each(['refused', 'new'])('a %s host can swap an unexpired invite for another', async which => {
-  const joiner = await host()
-  expect(await joiner.trust.enter(token(), LABELS)).toBe(false)
-  if (which === 'new') joiner.state.isNewcomer = true
-  else joiner.trust.refusedBy!(joiner.trust.self, 'invite-revoked')
-  const next = token()
-  expect([await joiner.trust.enter(next, LABELS), await joiner.trust.enter(next, LABELS)]).toEqual([true, false])
-})
+test.each(['refused', 'new'])(
+  'a %s host can switch to another invite even though its current invite has not expired',
+  async which => {
+    const joiner = await host()
+    expect(await joiner.trust.enter(token(), LABELS)).toBe(false)
+    if (which === 'new') joiner.state.isNewcomer = true
+    else joiner.trust.refusedBy!(joiner.trust.self, 'invite-revoked')
+    const next = token()
+    expect([await joiner.trust.enter(next, LABELS), await joiner.trust.enter(next, LABELS)]).toEqual([true, false])
+  },
+)
 
-test('a member uses up a one-use invite by renewing with it, and cannot renew with a revoked one', async () => {
+test('renewing a certificate consumes a one-use invite, and fails with a revoked invite', async () => {
   const member = await host()
   const [leaked, once] = [token({ expires: at(9 * HOUR) }), token({ expires: at(9 * HOUR), once: true })]
   await member.invites.submit('revocation', revocationOf(leaked).bytes)
@@ -77,7 +80,7 @@ test.each([
   expect(joiner.state.rejections).toEqual([told])
 })
 
-test("an invite that was never recorded is listed from its members' certificates", async () => {
+test('lists an unrecorded invite by reading the certificates of the members that joined with it', async () => {
   const [member, old] = [await host(), token({ group: 'web' })]
   member.state.now = at(24 * 365 * HOUR)
   member.state.members = new Map([newcomer(old), newcomer(old)])

@@ -8,7 +8,7 @@ const DAY = 24 * HOUR
 const TEN_YEARS_DAYS = 3653
 const idOf = (text: string) => createHash('sha256').update(text).digest('hex') as Digest
 
-/** The registry does not verify, so these are not signed. */
+/** Builds an invite, use or revocation record. It is unsigned, because the registry does not verify signatures. */
 function fact(kind: InviteFact['kind'], serial: number, expires: number, host = 0, once?: true): InviteFact {
   const invite = { id: idOf(`${serial}`), clock: NOW, body: { expires, once } }
   const statement = { id: idOf(`${kind} ${serial} ${host}`), clock: at(host), body: { node: `n${host}` } }

@@ -31,7 +31,7 @@ export function token(limits: Partial<Invite> = {}, clock = NOW, signer = home.o
 export const revocationOf = ({ invite }: InviteToken, signer: KeyPair = home.operator) =>
   sign(INVITE_REVOCATION, home.id, NOW, { invite: invite.bytes, reason: 'leaked' }, [signer])
 
-/** A new node's id and certificate. */
+/** Creates a node that joins with the given invite, and returns its ID and certificate. */
 export function newcomer(invited: InviteToken, clock = NOW): [NodeId, Uint8Array] {
   const id = nodeIdOf(generateKeyPair().publicKey)
   return [id, certify(invited, id, clock).bytes]
@@ -40,7 +40,7 @@ export function newcomer(invited: InviteToken, clock = NOW): [NodeId, Uint8Array
 export type Host = Awaited<ReturnType<typeof host>>
 const running = new Map<NodeId, Map<string, RequestHandler>>()
 
-/** A daemon's trust and invites, with a disk and a network in memory. */
+/** Creates a daemon's trust and invite services, backed by an in-memory disk and network. */
 export async function host(joinedWith = token(), disk = new Map<string, Uint8Array>()) {
   const state = {
     ...{ now: NOW, isAlone: false, isNewcomer: false, isDiskFull: false, failingRequests: 0 },

@@ -4,7 +4,7 @@ import { encode, generateKeyPair, type NodeId } from '../../../../protocol/index
 import { refusal } from '../../../protocol/fleet.ts'
 import { host, link, newcomer, revocationOf, token } from './support.ts'
 
-test('a revocation and a first use reach a member two links away', async () => {
+test('propagates an invite revocation and the use of a one-use invite to a member two hops away', async () => {
   const [a, b, c] = [await host(), await host(), await host()]
   link(a, b)
   link(b, c)
@@ -15,7 +15,7 @@ test('a revocation and a first use reach a member two links away', async () => {
   expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
 })
 
-test('uses of a reusable invite are pushed in batches, and at once with a revocation', async () => {
+test('sends uses of a reusable invite to peers in batches, but immediately when the invite is revoked', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const [a, b, shared] = [await host(), await host(), token()]
@@ -34,7 +34,7 @@ test('uses of a reusable invite are pushed in batches, and at once with a revoca
   expect([b.answer(last), b.answer(newcomer(shared))]).toEqual(['admitted', 'invite-revoked'])
 })
 
-test('a one-use invite admits one host per partition side, and both are listed after healing', async () => {
+test('a one-use invite admits one host on each side of a partition, and lists both once the partition heals', async () => {
   const [a, b, once] = [await host(), await host(), token({ once: true })]
   expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
   link(a, b)
@@ -50,7 +50,7 @@ test('syncs an invite list that spans several replies', async () => {
   await expect.poll(async () => (await b.invites.list()).length, { timeout: 20_000 }).toBe(150)
 })
 
-test('a revocation that could not be sent or saved is sent and saved later', async () => {
+test('retries sending and saving a revocation after network and disk failures', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const [a, b, leaked] = [await host(), await host(), token()]
@@ -67,7 +67,7 @@ test.each<[string, (bytes: Uint8Array) => Uint8Array]>([
   ['emptied', () => new Uint8Array()],
   ['cut short', bytes => bytes.slice(0, -9)],
   ['changed', bytes => bytes.map((byte, index) => (index === bytes.length - 9 ? byte ^ 1 : byte))],
-])('a file that was %s is reported, and fetched again from a peer', async (_, damage) => {
+])('reports an invites file that was %s, and restores its content from a peer', async (_, damage) => {
   const [a, leaked] = [await host(), token()]
   await a.invites.submit('revocation', revocationOf(leaked).bytes)
   const b = await host(token(), new Map([['invites', damage(a.disk.get('invites')!)]]))
@@ -88,7 +88,7 @@ test('ignores wrongly signed statements from a peer', async () => {
   expect(() => push({ not: 'a list' })).toThrow(/malformed/)
 })
 
-test('syncs with other members in place of neighbours that run 0.1', () => {
+test("syncs invites with other members when the node's direct neighbours run fleetd 0.1", () => {
   const ids = (text: string) => [...text] as NodeId[]
   const members = (old: string) =>
     ids('abcdef').map(id => ({ id, status: 'alive' as const, features: old.includes(id) ? [] : ['invites'] }))

@@ -19,13 +19,13 @@ function directoryOf(members: readonly MemberSnapshot[]) {
 const fleetWith = (status: MemberSnapshot['status']): MemberSnapshot[] =>
   Array.from({ length: SIZE }, (_, index) => memberView(`n${index}`, index % 10 === 0 ? { status } : {}))
 
-test('finding the failed members reads the list once', () => {
+test('finds the failed members in a single pass over the member list', () => {
   const { directory, reads } = directoryOf(fleetWith('failed'))
   expect(directory.down('default')).toHaveLength(SIZE / 10)
   expect(reads()).toBeLessThanOrEqual(SIZE)
 })
 
-test('finding the hosts that are gone from a roster reads the list once', () => {
+test("finds which of a plan's hosts have left in a single pass over the member list", () => {
   const fleet = fleetWith('left')
   const { directory, reads } = directoryOf(fleet)
   const { isGone } = createPresence(directory, () => millis(0))({} as Plan)

@@ -5,7 +5,7 @@ import { generateKeyPair, LIMITS, millis, type NodeRecord, RECORD, sign } from '
 const key = generateKeyPair()
 const addresses = Array.from({ length: 10 }, (_, at) => `/ip4/192.0.2.${at}/tcp/7946`)
 
-/** Signs a record that has `room` bytes for its addresses. */
+/** Signs a node record that is padded so that only `room` bytes of the size limit remain for addresses. */
 function signWith(room: number) {
   const trimmed: (readonly string[])[] = []
   const signer = fittingSigner(
@@ -25,6 +25,6 @@ test('trims an oversized record to its first addresses and reports the trim', ()
   expect(signWith(60)).toEqual({ signed: addresses.slice(0, 2), trimmed: [addresses.slice(0, 2)] })
 })
 
-test('a record that is too large without addresses is refused', () => {
+test('rejects a record that is too large even with no addresses', () => {
   expect(() => signWith(-1)).toThrow('remove or shorten some tags')
 })

@@ -6,7 +6,9 @@ import { nodeNumber } from '../../../membership/support.ts'
 
 type Items = Extract<Frame, { type: 'items' }>
 
-/** More event loop iterations than the queue ever waits between steps. */
+/**
+ * The queue counts as drained after this many idle event loop iterations, which is longer than any pause between steps.
+ */
 const IDLE_ROUNDS = 5
 const PEER = nodeNumber(1)
 const PROBE: Frame = { type: 'probe', serial: 1 }
@@ -33,7 +35,9 @@ function setUp() {
     },
     onError: error => expect.unreachable(String(error)),
   })
-  /** How many frames were decoded or delivered in each round of the event loop. */
+  /**
+   * Runs the event loop until the queue is idle. Returns the number of frames decoded or delivered in each iteration.
+   */
   async function drain(): Promise<number[]> {
     const counts: number[] = []
     while (counts.length < IDLE_ROUNDS || counts.slice(-IDLE_ROUNDS).some(count => count > 0)) {
@@ -70,7 +74,7 @@ test('a probe overtakes queued frames, but the last frame of a sync reply stays 
   expect([delivered[0], delivered.at(-1)]).toEqual([PROBE, end])
 })
 
-test('the frames of a link that went down are dropped', async () => {
+test("drops a peer's queued frames when its connection closes", async () => {
   const { queue, send, drain, delivered } = setUp()
   send(itemsOf(50, true))
   queue.drop(PEER)

@@ -2,7 +2,7 @@ import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import { toDocument } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 
-/** Events, queries and the log. */
+/** Creates the fake API handlers for user events, queries and log monitoring. */
 export const eventCalls = ({ fake, trip, listeners }: Ground) =>
   ({
     async 'POST /v1/events'({ body: { name, payload, coalesce } }) {

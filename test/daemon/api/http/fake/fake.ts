@@ -27,9 +27,9 @@ import type {
   Statement,
 } from '../../../../../protocol/index.ts'
 
-/** A fake daemon. It verifies signatures for real, and the test sets all other state. */
+/** A fake daemon for API and CLI tests. It does verify signatures, but its other state is set directly by the test. */
 export interface Fake {
-  /** A test may replace any handler. */
+  /** The API route handlers. A test may replace any of them. */
   readonly handlers: { -readonly [N in keyof ApiHandlers]: ApiHandlers[N] }
   readonly id: NodeId
   authority: Authority | undefined
@@ -51,9 +51,9 @@ export interface Fake {
   deliver(name: string, payload?: Uint8Array, coalesce?: boolean): EventRecord
   denied: Digest[]
   revoked: NodeId[]
-  /** The last accepted recovery. */
+  /** The most recently accepted ledger recovery statement. */
   recovery: Recovery | undefined
-  /** The latest order that sets an image's replica count. */
+  /** The latest signed request to set an image's replica count. */
   copiesOrder: Statement<CopiesOrder> | undefined
   left: boolean
   token: InviteToken | undefined
@@ -63,21 +63,21 @@ export interface Fake {
   answers: QueryAnswerView[]
   /** Targets of force-leave, as `name` or `name pruned`. */
   dismissed: string[]
-  /** Items that `monitor` emits immediately. It then stays open until the client disconnects. */
+  /** Items that the monitor stream sends on connect. The stream then stays open until the client disconnects. */
   happened: MonitorItem[]
-  /** Received mark orders, such as taints. */
+  /** The signed orders received by `POST /v1/marks`, such as taints and drains. */
   marks: MarkOrder[]
   /** Overrides the default `divergence` response. */
   divergence: Divergence | undefined
-  /** The target node's error for a mark order, or undefined if it accepts the order. */
+  /** If set, `POST /v1/marks` throws this error, as if the target node had rejected the order. */
   refuseMark: FleetError | undefined
   /** The host's drain status. */
   drain: DrainView | null
-  /** The lines of its audit log. */
+  /** The lines of the daemon's audit log. */
   log: string[]
   /** Thrown once, by the next handler call. */
   failNext: Error | undefined
-  /** While set, `members` does not answer. */
+  /** If set, `GET /v1/members` waits for this promise before it responds. */
   hang: Promise<unknown> | undefined
   aborted: number
 }
@@ -89,11 +89,11 @@ export type State = Omit<Fake, 'handlers'>
 export interface Ground {
   readonly fake: State
   readonly tags: Record<string, string>
-  /** Called on every change that a client can watch. */
+  /** Callbacks that wake the streaming routes when the fake's state changes. */
   readonly listeners: Set<() => void>
   /** Throws `failNext` if it is set. */
   trip(): void
-  /** Throws while the daemon belongs to no fleet. */
+  /** Returns the fleet's policy and revocations. Throws if the daemon has not joined a fleet. */
   demand(): Authority
   find(ref: string): ImageDetail
   info(): Info

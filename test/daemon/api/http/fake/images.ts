@@ -31,7 +31,7 @@ function setPinned(fake: Ground['fake'], image: ImageDetail, pinned: boolean) {
   return { digest: image.digest, name: image.name, version: image.version, pinned }
 }
 
-/** Images and their copies. */
+/** Creates the fake API handlers for images and image replication. */
 export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
   ({
     'GET /v1/images': () => ({ images: [...fake.images.values()] }),
@@ -40,7 +40,8 @@ export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
       const { path, name, version, kind, labels, provenance } = request
       trip()
       void progress({ done: 10, total: null })
-      // fleetctl signs only the true digest of its files. Other callers name paths that do not exist.
+      // Compute the real digest for CLI tests, because fleetctl checks it before signing. Other tests pass paths that
+      // do not exist, so they get a made-up digest.
       const digest = path.startsWith(`${tmpdir()}/fleetctl-test-`)
         ? await trueDigest(request)
         : sha256(Buffer.from(path + name + version))

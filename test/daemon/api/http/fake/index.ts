@@ -128,7 +128,7 @@ export function fakeService(): Fake {
   }
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
   const handlers: ApiHandlers = {
-    // These routes are tested against real daemons. Here they only have to exist.
+    // Stub out the routes that are only tested against real daemons.
     ...(Object.fromEntries(Object.keys(UNFAKED_ROUTES).map(name => [name, notFaked(name)])) as Record<
       keyof typeof UNFAKED_ROUTES,
       () => never

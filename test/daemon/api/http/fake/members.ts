@@ -4,7 +4,7 @@ import { scrapeTargets } from '../../../../../daemon/host/services/index.ts'
 import { FleetError, type MemberView } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 
-/** Members, and what runs on them. */
+/** Creates the fake API handlers for members, services and host promises. */
 export const memberCalls = ({ fake, trip, listeners }: Ground) =>
   ({
     async 'GET /v1/members'() {

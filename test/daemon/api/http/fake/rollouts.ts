@@ -12,7 +12,7 @@ import { compileFilter, tagConditions } from '../../../../../protocol/patterns/i
 import type { Ground } from './fake.ts'
 import { RECOVERED } from './samples.ts'
 
-/** Plans, orders and the ledger. */
+/** Creates the fake API handlers for rollouts and the ledger. */
 export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
   ({
     async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { layer, image, select } }) {

@@ -62,7 +62,7 @@ export const IDLE: RolloutStatusView = {
   reason: '',
 }
 
-/** A healthy host. */
+/** The `GET /v1/checkup` response of a healthy host. */
 export const CHECKUP: CheckupResult = {
   at: 1_700_000_000_000 as Millis,
   wall: 1_700_000_000_000 as Millis,
@@ -75,14 +75,14 @@ export const CHECKUP: CheckupResult = {
 }
 
 const LOST = nodeIdOf(generateKeyPair().publicKey)
-/** A draft for an operator to sign while one voter is unreachable. */
+/** An unsigned ledger recovery statement for a group that has lost one voter. */
 export const RECOVERED: Recovery = {
   ...{ group: 'web', epoch: 1_000_007, voters: [nodeIdOf(generateKeyPair().publicKey)], lost: [LOST], fenced: [LOST] },
   ...{ members: [{ node: nodeIdOf(generateKeyPair().publicKey), zone: 'a' }], version: 8, generation: 4 },
   ...{ nextToken: 1_000_009, targets: {}, denied: [], at: 1_700_000_000_000 as Millis, reason: '' },
 }
 
-/** A layer that is open for a hotfix and has one drifted file. */
+/** The drift report of a layer that has an active hotfix and one modified file. */
 export const KEPT: LayerDrift = {
   layer: 'app',
   image: 'ab'.repeat(32) as Digest,
@@ -111,7 +111,7 @@ export const EVIDENCE: Evidence = {
   drift: { total: 1, differences: [{ path: 'lib/prices.js', what: 'content', content: 'eA==' }] },
 }
 
-/** One of three members runs the previous image, and one group's ledger cannot be read. */
+/** Returns a divergence report in which one of three members runs an old image and one group's ledger is unreadable. */
 export function divergenceFrom(id: NodeId, since = 1_700_000_000_000 as Millis): Divergence {
   const [digest, other] = ['ab', 'cd'].map(part => part.repeat(32) as Digest) as [Digest, Digest]
   const straggler = { node: id, name: 'alpha', digest: other, version: 'shop:v0', since }
