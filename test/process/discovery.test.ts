@@ -69,7 +69,7 @@ test('exports exactly the documented metrics', async () => {
 test("publishes a peer's service and health through the API, Prometheus discovery and DNS", async () => {
   const shop = async (): Promise<ServiceInstance | undefined> =>
     (await first.json<{ services: ServiceInstance[] }>('services', 'shop')).services[0]
-  // Anti-entropy repairs lost gossip within 30 s.
+  // Allow for lost gossip, which anti-entropy repairs within 30 s.
   const patience = { seconds: 50 }
   const seen = await eventually(
     'the shop to be well',

@@ -6,7 +6,7 @@ import { bundleAgent } from '../../build.mjs'
 import { type CtlResult, type Daemon, type DaemonOptions, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// What `fleetctl doctor` finds about releases on real daemons. The tests run in order.
+// Tests the release-related findings of `fleetctl doctor` on real daemons. The tests run in order.
 
 const NOBODY = 65_534
 
@@ -40,7 +40,10 @@ function findingOf(daemon: Daemon, check: string): Promise<string> {
   )
 }
 
-/** Under root, starts a daemon as nobody, from a copy: the checkout may be in a private home directory. */
+/**
+ * Returns options that run a daemon as nobody if the tests run as root. The daemon runs from a copy of fleetd, because
+ * the checkout may be in a private home directory.
+ */
 async function unprivileged(name: string): Promise<Partial<DaemonOptions>> {
   if (process.getuid!() !== 0) return {}
   const copy = join(box.dir, 'agent')

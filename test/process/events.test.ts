@@ -21,7 +21,7 @@ const eventsOf = async (daemon: Daemon, ...args: string[]): Promise<EventView[]>
     .map(line => JSON.parse(line) as EventView)
 }
 const identities = (events: readonly EventView[]): string[] => events.map(({ author, seq }) => `${author}/${seq}`)
-/** A daemon that has just started has its events before it knows the others by name. */
+/** Drops `authorName` for comparisons, because a restarted daemon loads its events before it learns peer names. */
 const nameless = ({ authorName: _, ...event }: EventView): Omit<EventView, 'authorName'> => event
 const allHave = (count: number): Promise<unknown> =>
   eventually(`every daemon to have ${count} events`, async () => {

@@ -5,7 +5,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// Sends Zincati's FleetLock requests to three hosts with a budget of one.
+// Sends Zincati's FleetLock requests to a group of three hosts, of which only one may be down at a time.
 
 let box: Sandbox
 let hosts: Daemon[]
@@ -84,7 +84,7 @@ test('grants one reboot lock at a time by default, and holds it until steady-sta
   expect(await held()).toEqual(['n0 reboot'])
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
   expect(await held()).toEqual([])
-  // n1 correctly refuses until it learns that n0 is up again.
+  // Retry, because n1 refuses the reboot lock until it learns that n0 is up again.
   await eventually('the second to be let', async () => (await ask(1, 'pre-reboot')).status === 200)
   expect(await ask(1, 'steady-state')).toEqual({ status: 200 })
 }, 60_000)

@@ -29,7 +29,7 @@ async function bothAlive(): Promise<void> {
   })
 }
 
-/** Complete records only: a script may still be writing. */
+/** Returns the lines that the handlers have written, except a last line that is still incomplete. */
 const lines = (): string[] => (existsSync(seen) ? readFileSync(seen, 'utf8').split('\n').slice(0, -1) : [])
 
 test('a user event runs a remote handler once with its payload, even if the host was offline', async () => {

@@ -72,7 +72,7 @@ test.skipIf(lacks('xz', 'zstd', 'zip'))(
   },
 )
 
-test('an image over the quota is refused at once, and no other image is removed for it', async () => {
+test('rejects an image that exceeds the quota without evicting other images', async () => {
   const before = await first.json('image', 'list')
   const { code, stderr } = await first.ctl(...build(workspace('head -c 40000000 /dev/urandom > big'), 'huge'))
   expect(code).toBe(1)
@@ -90,7 +90,7 @@ test('fails an upload and names the file if it changes after it was scanned', as
   expect((await first.ctl('image', 'inspect', 'moved:v1')).code).toBe(1)
 })
 
-test('a blob has the same chunks in every container image', async () => {
+test('uploads a blob only once when two container images share it', async () => {
   const contentOf = (...seeds: number[]): Content => ({
     kind: 'oci',
     warnings: [],
@@ -129,7 +129,7 @@ async function push(repository: string, layer: Buffer): Promise<void> {
   expect((await fetch(`http://${registry}/v2/${repository}/manifests/v1`, request)).status).toBe(201)
 }
 
-test('the content of an image that was pushed to another member is reused under a new manifest', async () => {
+test('builds a new image from the content of an image that was pushed to another member', async () => {
   await push('team/base', noise(500_000, 7))
   await eventually('the tag to arrive', () => measureStored(context, 'team/base:v1').then(Boolean, () => false))
   const measured = await measureStored(context, 'team/base:v1')

@@ -19,7 +19,7 @@ beforeAll(async () => {
 }, 240_000)
 afterAll(() => box.close())
 
-describe('input past a limit', () => {
+describe('input that exceeds a limit', () => {
   test.each([
     [['deploy'], 'larger than 1 MiB'],
     [['rollout', 'start', '--file'], 'larger than 1 MiB'],
@@ -50,13 +50,13 @@ describe('input past a limit', () => {
     expect(result.stdout).toMatch(/line \d+ is longer than/)
   })
 
-  test('refuses a long --reason before it reads anything', async () => {
+  test('rejects an overlong --reason before reading the deploy file', async () => {
     const result = await daemon.ctl('deploy', file('missing'), '--reason', 'x'.repeat(1_025))
     expectExit(result, 2)
     expect(result.stderr).toContain('at most 1024 characters')
   })
 
-  test('refuses an exclude pattern that does not finish', async () => {
+  test('rejects an exclude pattern that takes too long to match', async () => {
     const source = writeFiles(file('long-names'), { ['a'.repeat(200)]: '1' })
     const app = { name: 'globs', run: { command: 'true' }, exclude: [`${'*a'.repeat(12)}*b`] }
     const result = await deploy(daemon, source, app, '--dry-run')
@@ -114,7 +114,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('has the tag rack')
   })
 
-  test('warns of values that YAML drops from a policy', async () => {
+  test('policy apply warns when part of a value is parsed as a YAML tag', async () => {
     const { stdout } = await daemon.ctl('policy', 'show', '--yaml')
     writeFileSync(file('policy.yaml'), stdout.replace('pushes: members', 'pushes: ! publishers'))
     const result = await daemon.ctl('policy', 'apply', file('policy.yaml'), '--dry-run')
@@ -122,7 +122,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('! is a YAML tag')
   })
 
-  test('deploy warns of values that YAML drops, and --init of flags that it ignores', async () => {
+  test('deploy warns about unintended YAML tags, and about flags that --init ignores', async () => {
     const directory = writeFiles(file('shop'), { a: '1' })
     expect((await daemon.ctl('deploy', directory, '--init', '--version', '2')).stderr).toContain(
       '--version is ignored with --init',
@@ -133,7 +133,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('deploy.yaml:4: ! is a YAML tag')
   })
 
-  test('rollback --sign saves the order instead of undoing a rollout in progress', { timeout: 120_000 }, async () => {
+  test('rollback --sign saves the undo order and leaves the rollout running', { timeout: 120_000 }, async () => {
     const app = (seconds: string) => ({ name: 'shop', run: { command: ['sleep', seconds] } })
     expectExit(await deploy(daemon, file('shop'), app('600')), 0)
     const slow = { ...app('601'), rollout: { minHealthy: '10m' } }
@@ -146,7 +146,7 @@ describe('ignored or adjusted input', () => {
   })
 })
 
-test('deploy names the keys of its file, not flags, when rollout settings conflict', async () => {
+test('deploy reports conflicting rollout settings by their deploy.yaml keys, not by flag names', async () => {
   const app = { name: 'paced', run: { command: 'true' }, rollout: { strategy: 'at-once', maxUnavailable: 1 } }
   const result = await deploy(daemon, file('paced'), app)
   expectExit(result, 2)

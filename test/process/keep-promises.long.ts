@@ -6,9 +6,9 @@ import type { AuditList, HostPromiseView, PromisesView } from '../../protocol/in
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// End-to-end tests of host promises. Anti-entropy repairs lost gossip within 30 s.
+// End-to-end tests of host promises, the conditions that a host checks and repairs.
 
-// What gossip loses comes with the next comparison, within half a minute.
+// The wait timeout allows for lost gossip, which anti-entropy repairs within 30 s.
 const PATIENCE = { seconds: 60 }
 
 let box: Sandbox
@@ -39,7 +39,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-/** The promise as the daemon `on` sees it. */
+/** Returns the named host promise of `host`, as reported by the daemon `on`. */
 async function promise(on: Daemon, name: string): Promise<HostPromiseView | undefined> {
   const { stdout, stderr } = await on.ctl('--format', 'json', 'promises', host.name)
   if (stdout === '') throw new Error(stderr)

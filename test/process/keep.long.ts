@@ -48,7 +48,7 @@ const verify = async (...args: string[]): Promise<{ code: number; logs: AuditVer
 const folderOf = (daemon: Daemon): string => join(daemon.dir, 'audit')
 const newest = (daemon: Daemon): string => join(folderOf(daemon), readdirSync(folderOf(daemon)).sort().at(-1)!)
 
-/** The newest head of this node's log that its peers store. */
+/** Returns the highest sequence number among the signed heads of `node`'s audit log that its peers store. */
 async function keptHead(node: string): Promise<number> {
   const { stdout } = await daemons[0]!.ctl('audit', 'export', node)
   const { fleet, heads } = JSON.parse(stdout.slice(0, stdout.indexOf('\n'))) as AuditPage

@@ -9,12 +9,12 @@ import { createLibp2p } from 'libp2p'
 import { expect, onTestFinished, test } from 'vitest'
 import { sandbox } from '../support/daemons.ts'
 
-/** A DER integer that claims 300 million bytes. */
+/** A malformed DER integer whose header declares a length of 300 million bytes. */
 const CLAIM = Uint8Array.from([0x02, 0x84, 0x11, 0xe1, 0xa3, 0x00, 0x01])
 
 const peakKiB = (pid: number) => Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1])
 
-test.each(['RSA', 'ECDSA'])('a handshake with a malformed %s key costs the daemon less than 5 MB', async type => {
+test.each(['RSA', 'ECDSA'])('a handshake with a malformed %s key adds under 5 MB of daemon memory', async type => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const daemon = await box.start({ name: 'a', init: true })

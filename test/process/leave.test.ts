@@ -8,7 +8,7 @@ test('SIGTERM does not interrupt a graceful leave, and fleetctl leave succeeds',
     const [first, second] = await box.fleet(2)
     const asked = second!.ctl('leave')
     await eventually('leaving', () => second!.log().includes('leaving the fleet'), { everyMs: 5 })
-    // What systemctl stop sends.
+    // Simulate `systemctl stop` in the middle of the leave.
     second!.kill('SIGTERM')
     expect(await second!.exited()).toBe(0)
     expect(await asked).toMatchObject({ code: 0, stdout: 'this node has left the fleet; its daemon is stopping\n' })
@@ -27,7 +27,7 @@ test('leaves gracefully when both the terminal and npm deliver the same Ctrl-C',
   const box = await sandbox()
   try {
     const daemon = await box.start({ name: 'n0', init: true })
-    // Wait until the first signal is handled, or the kernel would merge the two.
+    // Send the second SIGINT only after the first is handled, or the kernel would merge the two signals.
     const again = (line: Buffer): void => {
       if (line.includes('leaving the fleet')) daemon.kill('SIGINT')
     }

@@ -20,7 +20,7 @@ test('an offline device applies a plan from a bundle, and the group converges wh
   await at.inPort()
   await at.reaches(at.shore, 'done')
   await at.shows(at.shore, 'nav:v1')
-  // On a busy machine the ship may briefly mark the voter failed again, and report its local status.
+  // Poll, because on a busy machine `ship` may briefly mark the voter `shore` as failed and report its local status.
   await eventually(
     'both to say the same',
     async () => isDeepStrictEqual(await at.status(at.ship), await at.status(at.shore)),

@@ -149,7 +149,9 @@ describe.skipIf(lacks('root', 'skopeo', ...PODMAN_NEEDS))('podman', () => {
   })
 })
 
-/** A program for Linux on x86-64 that writes a line and ends: an ELF header, one segment, and eight instructions. */
+/**
+ * A minimal x86-64 Linux executable that prints a line and exits: an ELF header, one segment and eight instructions.
+ */
 const HELLO = Buffer.from(
   '7f454c4602010100000000000000000002003e0001000000780040000000000040000000000000000000000000000000000000004000380001' +
     '000000000000000100000005000000000000000000000000004000000000000000400000000000b100000000000000b1000000000000000010' +

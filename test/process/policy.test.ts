@@ -43,7 +43,7 @@ test('a two-operator policy reaches every host, including an offline one, and su
   expect((await first.ctl('policy', 'apply', file)).stdout).toMatch(/^policy 2 is in force here/)
   await eventually('the other to have it', async () => (await policyOf(other)).version === 2)
 
-  // The second operator changes it again through another daemon. The offline host must apply both in order.
+  // The second operator changes the policy again via another daemon. The offline host must apply both changes in order.
   writeFileSync(file, stringify({ ...parse((await other.ctl('policy', 'show', '--yaml')).stdout), threshold: 2 }))
   const kept = join(box.dir, 'policy.signed')
   await other.json('--key', second, 'policy', 'apply', file, '--sign', kept)

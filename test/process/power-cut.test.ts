@@ -21,7 +21,7 @@ test('a fleet whose invites have expired forms again after a power cut', async (
   const daemons = [first]
   const tokens = new Map<Daemon, string>()
   for (const name of ['n1', 'n2', 'n3', 'n4']) {
-    // The invite comes after the start, which can take longer than the invite lasts. So can a join on a busy machine.
+    // Start the daemon first, because startup can outlast the 4 s invite. Retry the join, which can also outlast it.
     const daemon = await box.start({ name })
     await eventually(`${name} to join`, async () => {
       tokens.set(daemon, await invite(first, '4s'))
@@ -34,7 +34,7 @@ test('a fleet whose invites have expired forms again after a power cut', async (
   await Promise.all([...tokens.values()].map(expiryOf))
   for (const daemon of daemons) daemon.kill('SIGKILL')
   await Promise.all(daemons.map(daemon => daemon.exited()))
-  // The first two find each other before the others start.
+  // Restart two daemons first, and let them find each other before the rest start.
   const again = await Promise.all(daemons.slice(0, 2).map(restart))
   await eventually('the first two to see each other', async () => (await seen(again)).every(count => count === 2))
   again.push(...(await Promise.all(daemons.slice(2).map(restart))))

@@ -62,7 +62,7 @@ test('a query returns acks and responses from the members that match its filters
   const filtered = await ask(daemons[1]!, 'echo', '--tag', 'role=d.', '--zone', 'east', '--timeout', '2s')
   expect(names(filtered, 'ack')).toBe('n0 n2')
   expect(names(filtered, 'response')).toBe('n0 n2')
-  // The whole value has to match.
+  // A tag pattern must match the whole value, so a prefix selects no member.
   expect(names(await ask(daemons[1]!, 'echo', '--tag', 'role=d', '--timeout', '1s'), 'ack')).toBe('')
 
   const quiet = await ask(daemons[3]!, 'nobody-knows', '--node', 'n4', '--no-ack', '--timeout', '1s')
@@ -77,7 +77,7 @@ test('round-trips a 64 KiB query payload', async () => {
   expect(tooLarge.code).not.toBe(0)
 }, 60_000)
 
-test('a pattern that cannot be evaluated in linear time is refused at once, and says why', async () => {
+test('rejects a tag pattern that cannot be evaluated in linear time, and gives the reason', async () => {
   const { code, stderr } = await daemons[0]!.ctl('query', 'echo', '--tag', 'role=(a)\\1')
   expect(code).toBe(2)
   expect(stderr).toContain('invalid regular expression')

@@ -24,7 +24,7 @@ async function rollOut(host: Daemon, version: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-test('a single host recovers its ledger, and a new host accepts it after the signer is removed', async () => {
+test('a lone host recovers its ledger, and a new host accepts the recovery after an operator change', async () => {
   let [host] = (await box.fleet(1, () => ({ group: 'web', layers }))) as [Daemon]
   await rollOut(host, 'v1')
   const { targets } = await ledgerAt(host)
@@ -52,7 +52,7 @@ test('a single host recovers its ledger, and a new host accepts it after the sig
     (await host.ctl('policy', 'show', '--yaml')).stdout.replaceAll(policy.operators[0]!, heir.publicKey),
   )
   await host.json('policy', 'apply', file, '--sign', signed, '--key', heirKey)
-  // The last signature is that of the operator who is removed, and who cannot sign the recovery again.
+  // The outgoing operator approves last. Their key is then removed, so it cannot re-sign the ledger recovery.
   await host.json('policy', 'approve', signed)
   expect((await host.ctl('doctor')).stdout).toMatch(/hosts\s+that\s+join\s+cannot\s+follow/)
   await host.json('policy', 'apply', file, '--key', heirKey)

@@ -44,7 +44,7 @@ interface Ended {
   readonly stderr: string
 }
 
-/** Runs a program that is expected to refuse. */
+/** Runs a program that is expected to fail, and returns its exit code and stderr. */
 const run = (program: string, ...args: string[]): Promise<Ended> =>
   new Promise(done =>
     execFile(process.execPath, [program, ...args], { env: { ...process.env, NODE_OPTIONS: '' } }, (error, _, stderr) =>
@@ -95,7 +95,7 @@ test('reports invalid YAML with its file and line', async () => {
 test.skipIf(lacks('root'))(
   '--check-config reports a directory and a port that the user lacks permission for',
   async () => {
-    // Root without its capabilities, since another user may be unable to read the checkout.
+    // Drop root's capabilities instead of switching users, because another user may be unable to read the checkout.
     const restricted = ['--bounding-set=-net_bind_service,-dac_override', process.execPath, FLEETD]
     const locked = join(box.dir, 'locked')
     mkdirSync(locked, { mode: 0o500 })
@@ -125,7 +125,7 @@ test('rejects expired, foreign, forged and truncated invites with a reason', asy
   const stranger = await daemon.ctl('join', formatToken({ ...foreign, bootstrap: [] }))
   expect(stranger.code).toBe(5)
   expect(sentence(stranger)).toMatch(/fleet/)
-  // Claims our fleet but is signed by another key, which the token's policy chain reveals.
+  // Forge an invite with our fleet ID. The token's policy chain shows that its signer is not an operator.
   const invite = sign(INVITE, fleet, Date.now() as Millis, foreign.invite.body, [generateKeyPair()])
   const { chain } = await daemon.json<{ chain: string[] }>('policy', 'show')
   const policies = chain.map(text => Uint8Array.from(Buffer.from(text, 'base64url')))
@@ -247,7 +247,7 @@ test('disconnects a peer that sends garbage instead of a handshake, and keeps ru
     Buffer.alloc(100_000, 0xff),
     Buffer.from('\x13/multistream/1.0.0\n\xff\xff\xff\xff\x0f'),
   ]
-  // In parallel, because an incomplete handshake stays open for LIMITS.admission.
+  // Send in parallel, because the daemon keeps each incomplete handshake open until the LIMITS.admission timeout.
   await Promise.all(
     garbage.map(
       bytes =>

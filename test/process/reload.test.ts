@@ -58,7 +58,7 @@ it('SIGHUP reloads handlers and tags, lists restart-only settings, and rejects a
 
 it('runs garbage collection on SIGUSR2', async () => {
   const daemon = await place.start({ name: 'n2', init: true, within: GAUGED })
-  // Waits for the count of collections to rise.
+  // `gaugesOf` sends SIGUSR2 and waits until the garbage collection count rises.
   const { heap } = await gaugesOf(daemon)
   expect(heap).toBeGreaterThan(1024 * 1024)
 })

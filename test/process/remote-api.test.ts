@@ -76,7 +76,7 @@ const ask = (path: string, headers: Record<string, string>, body?: string): Prom
         method: body === undefined ? 'GET' : 'POST',
         ca: readFileSync(certFile()),
         agent: false,
-        // Independent of the `Host` header, which some tests forge.
+        // Set the TLS server name explicitly, because some tests forge the `Host` header.
         servername: 'localhost',
       },
       answer => {
@@ -182,7 +182,7 @@ test('a stalled TLS handshake does not delay shutdown', async () => {
   const silent = connect(Number(port), hostname)
   silent.on('error', () => undefined)
   await once(silent, 'connect')
-  // Connections are accepted in order, so this response shows that the silent one was accepted.
+  // Connections are accepted in order, so this response proves that the daemon has accepted `silent`.
   expect((await ask('/healthz', bearer(TOKEN))).status).toBe(200)
   const since = performance.now()
   daemon = await daemon.restart()
@@ -205,7 +205,7 @@ test('resets plain HTTP connections, and fleetctl suggests the HTTPS address', a
   expect(plain.stderr).toContain(`use --api ${address}`)
 })
 
-test('fleetctl rejects an untrusted certificate with its fingerprint, and accepts a trusted one', async () => {
+test('fleetctl rejects an untrusted certificate and prints its fingerprint, but accepts a trusted one', async () => {
   const unknown = await fleetctl(['--api', address, '--api-token-file', tokenFile, 'info'])
   expect(unknown.code).toBe(5)
   expect(unknown.stderr).toContain(`pass --api-fingerprint ${info.apiFingerprint}`)
@@ -256,7 +256,7 @@ test('fleetd and fleetctl reject a world-readable token file', async () => {
     'info',
   ])
   expect(asked).toMatchObject({ code: 5, stderr: expect.stringContaining('chmod 600') })
-  // The file may appear later, and systemd does not restart fleetd after exit code 2.
+  // A missing token file must give exit code 1: the file may appear later, and systemd does not retry after code 2.
   const none = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', join(box.dir, 'none'))
   expect(none).toMatchObject({ code: 1, stderr: expect.stringContaining('cannot read the file') })
   const weak = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', secret('weak', 'hunter2'))
@@ -307,7 +307,7 @@ test('reloads a renewed certificate, and keeps the old one if the new file is in
   writeFileSync(certFile(), cert)
 })
 
-// Must run last, because it locks this host out.
+// This test must run last, because it locks 127.0.0.1 out of the TCP API.
 test('locks out an address after repeated wrong tokens, but still serves the Unix socket', async () => {
   const answers: number[] = []
   for (let guess = 0; guess < 12; guess++) answers.push((await ask('/v1/info', bearer(`${TOKEN}${guess}`))).status)

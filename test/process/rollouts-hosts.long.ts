@@ -6,7 +6,7 @@ import type { DriftReportView, MemberView, RolloutStatusView, ServiceInstance } 
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// `fleetctl node` commands on three hosts with a budget of two. All commands go through the first host.
+// Tests `fleetctl node` on three hosts, of which two may be down at once. All commands go through the first host.
 
 let box: Sandbox
 let hosts: Daemon[]

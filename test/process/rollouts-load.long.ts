@@ -8,7 +8,7 @@ import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { steadyClient } from './steady-client.ts'
 
-// The effect of manual and automatic rollbacks on clients. v1 and v2 serve, and v3 returns 500.
+// Tests how manual and automatic rollbacks affect clients. Versions v1 and v2 are healthy, and v3 returns HTTP 500.
 
 const NODES = 4
 const DEADLINE = 5_000
@@ -61,7 +61,7 @@ const reaches = (phase: RolloutStatusView['phase']): Promise<RolloutStatusView> 
     },
     { seconds: 90, everyMs: 50 },
   )
-/** Identifies a host's running program. It changes with each replacement or restart. */
+/** Returns a value that identifies a host's running program, and changes when the program is replaced or restarted. */
 const program = (daemon: Daemon): string => readFileSync(join(daemon.dir, 'layers/app/program.json'), 'utf8')
 
 test('an undo at 200 requests per second fails no request if clients retry once', async () => {
@@ -89,7 +89,7 @@ test('a canary that fails is undone within 10 s of its health deadline, and no o
     reason: expect.stringMatching(`^the canary ${canary!.name} failed: .*answered 500`),
   })
   expect(others).toEqual([])
-  // From the start of the drain until the previous image is healthy again, including the deadline.
+  // The disruption lasts from the drain until the previous image is healthy again, so it includes the health deadline.
   const took = canary!.end - canary!.begin
   expect(took).toBeGreaterThanOrEqual(DEADLINE)
   expect(took).toBeLessThanOrEqual(DEADLINE + 10_000)

@@ -26,13 +26,13 @@ import { eventually } from '../support/wait.ts'
 // Invalid plans, submitted to every node and also broadcast by a rogue member.
 
 let box: Sandbox
-/** Three of group web, and one of group db. */
+/** The unmodified daemons: three in group web and one in group db. */
 let honest: Daemon[]
 let rogue: Daemon
 let fleet: FleetId
 let operator: KeyPair
 let ids: Map<string, NodeId>
-/** The plan that has been carried out, and its generation. */
+/** The signed bytes of a plan that has already been rolled out. */
 let carriedOut: Uint8Array
 let good: Plan
 let watched: ReturnType<typeof disruptions>
@@ -105,7 +105,9 @@ const refusals = (daemon: Daemon): string[] =>
     .filter(({ kind }) => kind === 'plan-refused')
     .map(({ text }) => text)
 
-/** The state that must not change: the ledger, the number of disruptions and each node's program. */
+/**
+ * Captures the state that a rejected plan must not change: the ledger, the disruption count and each node's program.
+ */
 const standing = async (): Promise<unknown> => ({
   ledger: await ledger(),
   down: watched.list().length,
@@ -183,7 +185,7 @@ test.each(CASES)(
       await eventually(
         `${daemon.name} to tell its audit log`,
         () => refusals(daemon).filter(text => reason.test(text)).length > counts.get(daemon)!,
-        // Anti-entropy repairs lost gossip later.
+        // The long timeout allows anti-entropy to repair lost gossip.
         { seconds: 60, seen: () => refusals(daemon) },
       )
     expect(await standing()).toEqual(before)

@@ -5,7 +5,7 @@ import type { AuditList, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Voters that are permanently lost, with real daemons.
+// Tests how real daemons handle the permanent loss of ledger voters.
 
 const GROUP = ['--group', 'web']
 const LAYERS = { app: { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' } }
@@ -17,7 +17,7 @@ interface Electorate {
   /** Daemons that were killed and not restarted. */
   readonly lost: Map<string, Daemon>
   ledger(from?: string): Promise<LedgerView>
-  /** Names of the voters, in order. */
+  /** Returns the sorted names of the voters. */
   voters(from?: string): Promise<string[]>
   lose(name: string): Promise<void>
   start(from: string, version: string, ...flags: string[]): Promise<CtlResult>
@@ -98,7 +98,10 @@ describe('permanent loss of the founding node', () => {
   }, 120_000)
   afterAll(() => all?.box.close())
 
-  /** Expects the ledger within seconds. Waiting for lost voters to time out would take most of a minute. */
+  /**
+   * Asserts that each named host reads the ledger, with these voters, within 15 s. A host that waited for lost voters
+   * to time out would take most of a minute.
+   */
   const answers = async (names: readonly string[], voters: string): Promise<void> => {
     for (const from of names)
       await eventually(`${from} to find the ledger`, async () => (await all.voters(from)).join() === voters, {

@@ -4,7 +4,7 @@ import { mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { NAMES, type Shops, shops } from './shops.ts'
 
-// Slow rollout gates, with real daemons.
+// Tests the time-based rollout gates (soak, maintenance window and analysis) with real daemons.
 
 let shop: Shops
 beforeAll(async () => {

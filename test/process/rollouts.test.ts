@@ -4,7 +4,7 @@ import { mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, type Shops, shops, ZONES } from './shops.ts'
 
-// Strategies and verbs with real daemons. The slower gates are in rollouts.long.ts.
+// Tests rollout strategies and subcommands with real daemons. The slower, time-based tests are in rollouts.long.ts.
 
 let shop: Shops
 beforeAll(async () => {
@@ -72,7 +72,7 @@ test('--dry-run prints the scope, estimated duration and warnings, and submits n
   expect((await shop.status()).generation).toBe(3)
 }, 60_000)
 
-test('a member that was down before the plan was made counts against its budget until it is back', async () => {
+test('a member that failed before the rollout began counts against the budget until it returns', async () => {
   const [, , , last] = shop.daemons
   last!.kill('SIGKILL')
   await eventually('it to be seen as failed', async () => {

@@ -15,7 +15,7 @@ test('three daemons report round-trip times to both probed and unprobed peers', 
     const between = async (...names: string[]): Promise<Rtt> =>
       eventually(`a round trip of ${names.join(' and ')}`, async () => first!.json<Rtt>('rtt', ...names))
     let seen: Rtt[] = []
-    // A node measures only its successors on the rings. Which of the other two those are depends on the random keys.
+    // Try both peers: a node measures only its successors on the probe rings, and those depend on the random node keys.
     const measured = await eventually(
       'a measured one',
       async () => {
@@ -28,7 +28,7 @@ test('three daemons report round-trip times to both probed and unprobed peers', 
     expect(estimated.measured).toBe(false)
     for (const { rttMs } of [measured, estimated]) {
       expect(rttMs).toBeGreaterThan(0)
-      // On loopback: seconds would mean that units are mixed up.
+      // A loopback round trip of a second or more would indicate a unit mix-up.
       expect(rttMs).toBeLessThan(1_000)
     }
     const { members } = await first!.json<{ members: { name: string }[] }>('members', '--sort', 'rtt')

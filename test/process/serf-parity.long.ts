@@ -8,7 +8,8 @@ import { freePort } from '../support/ports.ts'
 import { type SerfResult, serf } from '../support/serf.ts'
 import { eventually } from '../support/wait.ts'
 
-// Two Serf agents and two daemons get the same handlers and commands. What differs here is listed in docs/reference/serf.md.
+// Runs the same handlers and commands on two Serf agents and two fleetd daemons, and compares the results. The known
+// differences are listed in docs/reference/serf.md.
 
 interface Run {
   readonly env: Record<string, string>
@@ -18,7 +19,7 @@ interface Side {
   readonly kind: 'serf' | 'fleetd'
   /** Runs a `serf` command against the node `a` or `b`. */
   on(node: string, ...command: string[]): Promise<SerfResult>
-  /** What `serf join` needs to join `a`. */
+  /** The argument to `serf join` for joining node `a`. */
   readonly target: string
   killB(): void
 }
@@ -44,7 +45,7 @@ let sides: [Side, Side]
 const agents: ChildProcess[] = []
 
 const both = <T>(act: (side: Side) => Promise<T>): Promise<T[]> => Promise.all(sides.map(act))
-/** Does the same on both sides, expects the same result, and returns it. */
+/** Runs `act` against both Serf and fleetd, asserts that the results are equal, and returns the result. */
 async function same<T>(act: (side: Side) => Promise<T>): Promise<T> {
   const [real, ours] = await both(act)
   expect(ours).toEqual(real)
@@ -126,13 +127,13 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     await box?.close()
   })
 
-  test('a node reports its own join, with its tags in the environment and on standard input', async () => {
+  test('runs the member-join handler for the node itself, with its tags in the environment and on stdin', async () => {
     const { env, stdin } = await same(side => ran(side, 'a', 'members', about('a', 'member-join')))
     expect(env).toMatchObject({ SERF_TAG_AWS_ZONE: 'eu-1a', SERF_TAG_K8S_IO_ROLE: 'node', SERF_SELF_ROLE: 'web' })
     expect(stdin).toBe('a\t127.0.0.1\tweb\taws:zone=eu-1a,k8s.io/role=node,note=tab\\there,role=web\n')
   })
 
-  test('user events have the same variables, Lamport times and input, and pass the same filters', async () => {
+  test('user event handlers get the same variables, Lamport times, input and filtering as under Serf', async () => {
     await same(async side => {
       for (const event of [['deploy', 'v1'], ['empty'], ['two words', 'ends\n']])
         await side.on('a', 'event', '-coalesce=false', ...event)
@@ -184,7 +185,7 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     [['-tag', 'k8s.io/role=^$', 'mute'], ['b'], {}],
     [['-node', 'b', '-node', 'unknown', 'mute'], ['b'], {}],
     [['-node', 'unknown', 'mute'], [], {}],
-  ] as const)('query %j gets the same acknowledgements and responses', async ([args, acks, responses]) => {
+  ] as const)('query %j gets the same acks and responses as under Serf', async ([args, acks, responses]) => {
     expect(await same(side => ask(side, ...args))).toEqual({ code: 0, acks, responses })
   })
 
@@ -197,7 +198,7 @@ describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeo
     ['query', '_serf_conflict'],
     ['rtt', 'unknown'],
     ['join', '127.0.0.1:1'],
-  ])('%s %s has the same exit code and lists the same members', async command => {
+  ])('%s %s gives the same exit code and member list as under Serf', async command => {
     await same(async side => {
       const { code, stdout } = await side.on('a', ...command)
       return { code, listed: stdout.match(/^[ab](?= )/gm)?.sort() }

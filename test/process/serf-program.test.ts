@@ -9,7 +9,7 @@ import { freePort } from '../support/ports.ts'
 import { type SerfResult, serf, serfMonitor } from '../support/serf.ts'
 import { eventually } from '../support/wait.ts'
 
-// The serf program, as Debian ships it, against three real daemons.
+// Runs Debian's serf CLI against three real daemons.
 
 let box: Sandbox
 let daemons: Daemon[]

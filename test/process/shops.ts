@@ -11,9 +11,9 @@ export interface Shops {
   readonly box: Sandbox
   readonly daemons: readonly Daemon[]
   readonly first: Daemon
-  /** While this file is there, the node's check fails. */
+  /** Returns the path of a flag file. The node's health check fails while that file exists. */
   sickness(name: string): string
-  /** `rollout start` with this version of the shop. */
+  /** Runs `rollout start` for this version of the `shop` image. */
   start(version: string, ...flags: string[]): Promise<CtlResult>
   /** Like `start`, but detached. It must succeed. */
   started(version: string, ...flags: string[]): Promise<void>
@@ -34,10 +34,10 @@ export const ZONES = [
   ['n2', 'n3'],
 ]
 
-/** `flags` are extra flags for the first daemon. */
+/** Starts the four-daemon test fleet. `flags` are extra flags for the first daemon. */
 export async function shops(flags: readonly string[] = []): Promise<Shops> {
   const box = await sandbox()
-  // The daemons would otherwise outlive the test.
+  // Close the sandbox if setup fails, or the daemons would outlive the test.
   return open(box, flags).catch(async error => {
     await box.close()
     throw error

@@ -5,7 +5,8 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { expectExit, webFleet, writeFiles } from './deploy/fleet.ts'
 
-// Host n1 shuts down and boots, and n0 watches. Programs and hooks write to a journal, and flag files steer them.
+// Host n1 shuts down and boots while n0 observes it. Its program and hooks log their steps to a journal file, and the
+// tests create flag files to make hooks and checks block or fail.
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]
@@ -31,7 +32,7 @@ const forget = (): void => rmSync(file('journal'), { force: true })
 const set = (flag: string): void => writeFileSync(file(flag), '')
 const clear = (flag: string): void => rmSync(file(flag))
 
-/** n1 as n0 sees it. */
+/** Returns n1's entry in n0's member list. */
 async function seen() {
   type Member = { name: string; health: string; reason: string; services: { weight: number }[] }
   const { members } = await hosts[0].json<{ members: Member[] }>('members')
@@ -92,7 +93,7 @@ test('shutdown deregisters services, drains and stops the program; the next star
   const done = shutDown()
   await untilWeight(0)
   await eventually('the drain hook', () => journal().length > 0)
-  // An init system may signal the daemon meanwhile.
+  // A SIGTERM from the init system must not interrupt the shutdown.
   hosts[1]!.kill('SIGTERM')
   expect(journal()).toEqual(['drain'])
   clear('hold')

@@ -7,7 +7,7 @@ export interface Served {
   readonly rate: number
   /** Requests that failed on one host and succeeded on the next. */
   readonly retried: number
-  /** Requests that failed on both hosts, as a user would have seen. */
+  /** The requests that failed on both attempts, and so would be visible to a user. */
   readonly failed: readonly string[]
 }
 

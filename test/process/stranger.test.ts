@@ -30,7 +30,7 @@ const members = async (daemon: Daemon): Promise<string[]> =>
   (await daemon.json<{ members: { name: string }[] }>('members')).members.map(member => member.name).sort()
 
 const knows = (daemon: Daemon): string => daemon.log() + files(daemon.dir)
-/** The contents of all files in a directory. A file that is renamed meanwhile is read under its new name. */
+/** Concatenates all files in a directory. Starts over if a file is renamed during the read. */
 const files = (dir: string): string => {
   try {
     return readdirSync(dir, { recursive: true, encoding: 'utf8' })

@@ -96,5 +96,5 @@ const mib = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`
 const received = async (daemon: Daemon): Promise<number> =>
   (await daemon.json<Peers>('image', 'peers', digest)).peers.reduce((sum, peer) => sum + peer.bytes, 0)
 
-/** Bytes of whole chunks on the disk of a daemon that may be dead. */
+/** Returns the total size of a daemon's intact chunks. Reads the disk directly, so the daemon need not be running. */
 const storedBytes = (daemon: Daemon): number => storedChunks(daemon.dir).good

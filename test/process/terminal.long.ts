@@ -21,7 +21,7 @@ interface Reading {
   readonly args: () => readonly string[]
   /** The required JSON fields. For line-delimited output, the fields of a line. */
   readonly json: readonly string[]
-  /** Its text is a table. */
+  /** The command's text output is a table. */
   readonly table?: true
   /** Terminals get a separate, more detailed view than pipes. */
   readonly view?: true
@@ -51,7 +51,7 @@ const READING: Readonly<Record<string, Reading>> = {
   services: { args: of('services'), json: ['services[0].service', 'services[0].health'], table: true },
   rtt: { args: () => ['rtt', fleet.fixed], json: ['rttMs', 'measured'] },
   info: { args: of('info'), json: ['id', 'name', 'fleet', 'addresses', 'version'] },
-  // One host has failed.
+  // doctor exits with 1 because one host in the test fleet has failed.
   doctor: { args: of('doctor'), json: ['problems', 'warnings', 'findings[0].run', 'good[0].check'], code: 1 },
   version: { args: of('version'), json: ['fleetctl', 'fleetd'] },
   tags: { args: of('tags'), json: ['tags.rack'] },
@@ -141,12 +141,15 @@ async function inTerminal(args: readonly string[], columns: number, env: NodeJS.
 
 const linesOf = (pty: Pty): string[] => pty.text().replaceAll('\r', '').trimEnd().split('\n')
 
-/** Commands and single long words, such as digests, may overflow so that they can be copied whole. */
+/**
+ * Returns the lines wider than `columns`. Commands and single long words, such as digests, are exempt because they must
+ * stay in one piece for copying.
+ */
 const tooWide = (lines: readonly string[], columns: number): string[] =>
   lines.filter(line => fastStringWidth(line) > columns && /\S\s+\S/.test(line) && !isCommand(line))
 const isCommand = (line: string): boolean => /^ +(fleetctl|systemctl|ss|on \S+:) /.test(line)
 
-/** Adjacent columns must be separated by a two-space gutter in every row. */
+/** Reports adjacent table columns that are not separated by a two-space gutter in every row. */
 function unaligned(lines: readonly string[]): string[] {
   const [head = '', ...others] = lines
   const rows = others.filter(line => !/^( {6}[a-z]| {8}\S)/.test(line))
@@ -159,9 +162,9 @@ function unaligned(lines: readonly string[]): string[] {
   })
 }
 
-/** Output that changes between runs. */
+/** Matches output that changes between runs, such as durations and sizes. */
 const PASSING = /\d (ms|[KMGT]iB)|for \d|within|\d+ms$|\d[sm]$|signed head|open link|last at|entries/
-/** Ignores case, because a column header is lowercased when the column wraps below its row. */
+/** Strips whitespace and case for comparisons. A column's header is lowercased when the column wraps below its row. */
 const squeezed = (text: string): string => text.replaceAll(/\s/g, '').toLowerCase()
 /** The parts of the piped output that the terminal does not show in full. */
 const lost = (piped: string, lines: readonly string[]): string[] =>
@@ -174,7 +177,7 @@ const lost = (piped: string, lines: readonly string[]): string[] =>
         .map(part => (/^ {6}[a-z]/.test(line) ? part.replace(COLUMN_NAME, '') : part)),
     )
     .filter(part => part !== '-' && !PASSING.test(part) && !squeezed(lines.join('')).includes(squeezed(part)))
-/** Starts a value that is printed below its row. A wider terminal has the name in the table's head instead. */
+/** Matches the column name before a value that wraps below its row. A wider terminal shows that name in the header. */
 const COLUMN_NAME = /^(kept by|last broken|extra hosts|[a-z]+) /
 
 function at(value: unknown, path: string): unknown {

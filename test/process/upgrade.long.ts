@@ -8,7 +8,8 @@ import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/d
 import { disruptions, mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// `fleetctl upgrade` against daemons that have no configuration but their launcher. The tests build on each other.
+// Tests `fleetctl upgrade` on daemons that run under the launcher with no agent layer configured. The tests run in
+// order.
 
 const LAUNCHER = resolve(import.meta.dirname, '../../dist/fleetd-launcher')
 const GROUPS = ['web', 'web', 'db']
@@ -23,7 +24,7 @@ const members = async (): Promise<MemberView[]> => (await first.json<{ members: 
 const versions = async (): Promise<string[]> => (await members()).map(({ version }) => version)
 const upgrade = (...args: string[]): Promise<CtlResult> =>
   first.ctl('upgrade', '--min-healthy', '200ms', '--deadline', '30s', ...args)
-/** Each start of the app adds a line. */
+/** Returns the pids of all app processes started so far, one for each start. */
 const starts = (): string[] => readFileSync(join(box.dir, 'starts'), 'utf8').trim().split('\n')
 
 function packageOf(version: string, daemon?: string): string {

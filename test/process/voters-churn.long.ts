@@ -89,7 +89,7 @@ test(
 )
 
 test(
-  'a host that joins after quorum loss reports it first, with a working recovery command',
+  'a host that joins after quorum loss reports the loss on the first line, with a recovery command',
   async () => {
     const hosts = await box.fleet(3, () => HOST)
     await votersBecome(hosts[2]!, 3)
@@ -117,7 +117,7 @@ test(
 )
 
 test(
-  'among 0.1 voters, a current daemon replaces a failed voter and transfers its own vote',
+  'among fleetd 0.1 voters, a current daemon replaces a failed voter and hands over its vote on leave',
   async () => {
     await buildOldRelease()
     const old = { ...HOST, program: OLD_FLEETD }

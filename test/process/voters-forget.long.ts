@@ -24,7 +24,7 @@ async function problemsOfVoters(host: Daemon): Promise<(string | null)[]> {
   return groups[0]!.voters.map(({ problem }) => problem)
 }
 
-/** Makes every write of the host's ledger state fail. Returns a function that ends this. */
+/** Makes every write of the host's ledger state fail. Returns a function that allows writes again. */
 function blockWrites(host: Daemon): () => void {
   const temporary = join(host.dir, 'state/ledger/web~new')
   mkdirSync(join(temporary, 'full'), { recursive: true })
@@ -32,7 +32,7 @@ function blockWrites(host: Daemon): () => void {
 }
 
 test.each(['deleted', 'restored from a snapshot'])(
-  'no second host is drained after the state of a voter was %s',
+  "still enforces the drain budget after a voter's state was %s",
   async loss => {
     const hosts = await box.fleet(3, () => ({ group: 'web', flags: ['--voter-timeout', '1h'] }))
     let [a, b, c] = hosts as [Daemon, Daemon, Daemon]
@@ -41,7 +41,8 @@ test.each(['deleted', 'restored from a snapshot'])(
     const { epoch } = await ledgerAt(a)
     const [state, snapshot] = [join(b.dir, 'state'), join(box.dir, 'snapshot')]
     cpSync(state, snapshot, { recursive: true })
-    // This voter must miss the permit. If it were stopped it would use up the budget, and if it left, lose its vote.
+    // Block writes so that voter `c` never stores the permit. Stopping `c` instead would use up the budget, and making
+    // it leave would remove it from the voters.
     const unblockWrites = blockWrites(c)
     expect(await a.ctl('node', 'drain', 'n0', '--reason', 'new disk')).toMatchObject({ code: 0 })
     await terminate(b, c)

@@ -4,16 +4,19 @@ import type { MembersResult, RolloutStatusView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-/** A voter on shore and a ship that applies plans locally. Of the images nav:v1 to v3, v3 is never healthy. */
+/**
+ * A two-host test fleet: `shore` is the ledger's voter, and `ship` goes offline and applies plans locally. The images
+ * are nav:v1 to nav:v3, and v3 never becomes healthy.
+ */
 export interface Voyage {
   readonly box: Sandbox
   shore: Daemon
   ship: Daemon
-  /** `rollout start --coordination local`, on shore. */
+  /** Runs `rollout start --coordination local` on the shore host. */
   plan(version: string, ...flags: string[]): Promise<CtlResult>
   /** Isolates the ship, and returns a bundle with this version and a plan that the ship has not seen. */
   atSea(version: string): Promise<string>
-  /** Brings the shore host back. */
+  /** Restarts the shore host, so that the ship can reconnect. */
   inPort(): Promise<void>
   status(daemon: Daemon): Promise<RolloutStatusView>
   reaches(daemon: Daemon, phase: RolloutStatusView['phase']): Promise<RolloutStatusView>

@@ -23,7 +23,10 @@ async function cutUp(content: Buffer, sizes: readonly number[]): Promise<{ lengt
   return { lengths: all.map(({ byteLength }) => byteLength), digest: sha256(Buffer.concat(all)) }
 }
 
-/** Every release uses these boundaries. Changing them would break deduplication and change image digests. */
+/**
+ * The expected chunk lengths of CONTENT in every fleetd release. A change would break deduplication and change image
+ * digests.
+ */
 const GOLDEN = [
   97524, 71869, 107719, 84011, 76136, 63241, 90346, 107435, 66269, 34070, 66662, 112670, 50291, 66614, 24728, 71772,
   67499, 70489, 68121, 69733, 262144, 262144, 213972, 92065, 71869, 107719, 22888,

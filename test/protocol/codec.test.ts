@@ -25,7 +25,7 @@ const { value: plain } = fc.letrec<{ value: unknown }>(tie => ({
     fc.boolean(),
     fc.integer(),
     fc.maxSafeInteger(),
-    // Minus zero comes back as zero, like any whole number in its shortest form.
+    // Exclude -0, which is encoded as the integer 0 and so does not round-trip.
     fc.double({ noNaN: true }).filter(value => !Object.is(value, -0)),
     fc.string({ unit: 'grapheme' }),
     fc.uint8Array({ maxLength: 300 }),
@@ -240,7 +240,7 @@ describe('extension types', () => {
     })
     try {
       const message = hex(`dc00c8 d4724092a161a1620102 ${'400102'.repeat(199)}`)
-      // msgpackr alone does compile code, which shows that our validation is what prevents it.
+      // Control case: plain msgpackr compiles code for this message, so only our validation prevents that.
       new Packr({ useRecords: false }).decode(message)
       expect(compiled).toBeGreaterThan(0)
       compiled = 0

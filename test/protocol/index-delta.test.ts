@@ -28,6 +28,6 @@ test.each([
   ['ends within a step', '000000000000000200'],
   ['ends within an entry', 'ffffffff0000000200'],
   ['has an empty step', '00000000000000000000000000000002'],
-])('a delta that %s is refused', (_, hex) => {
+])('rejects a chunk index delta that %s', (_, hex) => {
   expect(() => applyIndexDelta(Buffer.from(hex, 'hex'), refsOf([1, 2]), 2)).toThrow(/does not fit its base/)
 })

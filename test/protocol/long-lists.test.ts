@@ -15,7 +15,7 @@ test.each([
   ['too few elements', [0xdd, 0xff, 0xff, 0xff, 0xff, 1]],
   ['trailing bytes', [0x91, 1, 2]],
   ['an extension type', [0x91, 0xd4, 0, 0]],
-])('decoding by element rejects %s', (_, bytes) => {
+])('decodeList rejects %s', (_, bytes) => {
   expect(() => [...decodeList(new Uint8Array(bytes))]).toThrow(expect.objectContaining({ code: 'corrupt' }))
 })
 

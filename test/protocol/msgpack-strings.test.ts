@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { encode } from '../../protocol/index.ts'
 import { extractStrings } from '../../protocol/msgpack-strings.ts'
 
-test.each([0, 1, 31, 32, 255, 256, 65_535, 65_536])('a string of %i characters is read unchanged', length => {
+test.each([0, 1, 31, 32, 255, 256, 65_535, 65_536])('decodes a string of %i characters unchanged', length => {
   for (const character of ['a', 'é', '\ufeff', '🚢']) {
     const text = character.repeat(length)
     const bytes = Uint8Array.from(encode([text, 'next']))

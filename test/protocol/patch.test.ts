@@ -59,6 +59,6 @@ test.each([
   ['too much output', [[-60, -60], new Uint8Array(120)]],
   ['a string as a step', [['0'], new Uint8Array(100)]],
   ['steps that are not a list', [{ length: 1 }, new Uint8Array(100)]],
-])('a patch with %s is refused', (_, patch) => {
+])('rejects a patch with %s', (_, patch) => {
   expect(() => applyPatch(encode(patch), [], 100)).toThrow(/patch/)
 })

@@ -20,7 +20,7 @@ const invite = (tags: Record<string, string>) =>
 const signedBody = (bytes: Uint8Array): unknown =>
   (decode((decode(bytes, LIMITS.record) as Uint8Array[])[0]!, LIMITS.record) as unknown[])[3]
 
-test('round-trips tag keys that 0.1 rejects through the extendedTags field', () => {
+test('uses the extendedTags field to round-trip tag keys that fleetd 0.1 rejects', () => {
   const tags = { role: 'web', 'aws:zone': 'a', 'k8s.io/role': 'node' }
   const { bytes, body } = invite(tags)
   expect(signedBody(bytes)).toEqual({

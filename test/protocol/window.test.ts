@@ -53,15 +53,15 @@ describe('maintenance windows', () => {
   test("follows daylight saving time in the window's time zone", () => {
     expect(open('0 2 * * */1h/Europe/Berlin', '2026-01-10T01:30:00Z', '2026-07-10T01:30:00Z')).toEqual([true, false])
     expect(open('0 2 * * */1h/Europe/Berlin', '2026-01-10T00:30:00Z', '2026-07-10T00:30:00Z')).toEqual([false, true])
-    // The two weeks of March in which New York has summer time and Berlin has not.
+    // New York switches to summer time between these two dates, weeks before Berlin does.
     expect(open('0 22 * * */1h/America/New_York', '2026-03-07T03:30:00Z', '2026-03-11T02:30:00Z')).toEqual([true, true])
   })
 
   test('opens once, for the full duration, when DST skips or repeats the start time', () => {
-    // 02:30 does not exist in Berlin on 29 March 2026: it opens at 03:00 summer time, 01:00 UTC.
+    // 02:30 does not exist in Berlin on 29 March 2026, so the window opens at 03:00 summer time (01:00 UTC).
     const spring = ['2026-03-29T00:59:59Z', '2026-03-29T01:00:00Z', '2026-03-29T02:59:59Z', '2026-03-29T03:00:00Z']
     expect(open('30 2 * * */2h/Europe/Berlin', ...spring)).toEqual([false, true, true, false])
-    // 02:30 comes twice on 25 October 2026, at 00:30 and 01:30 UTC: the first counts.
+    // 02:30 occurs twice on 25 October 2026, at 00:30 and 01:30 UTC. The window opens only the first time.
     const autumn = ['2026-10-25T00:29:59Z', '2026-10-25T00:30:00Z', '2026-10-25T01:29:59Z', '2026-10-25T01:30:00Z']
     expect(open('30 2 * * */1h/Europe/Berlin', ...autumn)).toEqual([false, true, true, false])
   })

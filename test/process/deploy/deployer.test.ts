@@ -27,7 +27,10 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     rmSync(checkout, { recursive: true, force: true })
   })
 
-  /** An empty file system hides the daemons' directories and keys, and the checkout lies at the decoy's path. */
+  /**
+   * Runs fleetctl as a CI runner. A tmpfs hides the daemons' directories and keys, and the runner's checkout is copied
+   * to the path at which the daemons see the decoy app.
+   */
   function runner(...args: string[]): Promise<CtlResult> {
     const script = 'mount -t tmpfs tmpfs "$HOME" && cp -r "$0" "$HOME/app" && cd "$HOME/app" && exec "$@"'
     const env = {
@@ -65,7 +68,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     await runsEverywhere('shop:1')
   }, 120_000)
 
-  test("reads its app's logs, which show its own files", async () => {
+  test("reads the app's logs, which show that the runner's files were deployed and not the decoy", async () => {
     const logs = await succeeds('logs', 'shop')
     expect(logs.match(/first from the runner/g)).toHaveLength(2)
     expect(logs).not.toContain('decoy')
@@ -90,7 +93,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     expect(code).toBeGreaterThan(0)
   })
 
-  test('reports the permission to request for another app or secret', async () => {
+  test('names the missing permission when a deploy uses an app or secret that is not granted', async () => {
     const file = join(writeApp(checkout, 'billing', 'not ours'), 'deploy.yaml')
     expect((await runner('deploy')).stderr).toMatch(/may only deploy shop to web.*--add-deployer/)
     writeApp(checkout, 'shop', 'curious')

@@ -1,4 +1,4 @@
-// The quick cases with a real Docker engine. engines.long.ts has the others, for every engine.
+// Quick tests against a real Docker engine. engines.long.ts runs the slower tests against every container engine.
 import { describe, expect, test } from 'vitest'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
 import { lacks } from '../../support/needs.ts'
@@ -16,7 +16,7 @@ describe.skipIf(lacks(...DOCKER_NEEDS))('Docker with userns-remap', { timeout: 1
     expect(result.stderr).not.toContain('has no run.checks')
   })
 
-  test('a rollback from a root image sends its STOPSIGNAL, and lets the user write to the volume', async () => {
+  test('a rollback from a root to a non-root image honours STOPSIGNAL and keeps the volume writable', async () => {
     const healthy = { Healthcheck: { Test: ['CMD', 'test', '-e', '/tmp/started'] } }
     const run = { writable: ['tmp'] }
     const script = 'id -u >>/state/log; touch /tmp/started'

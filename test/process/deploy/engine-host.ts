@@ -13,7 +13,7 @@ import { deploy, PATIENT, webFleet } from './fleet.ts'
 export type EngineKind = 'podman' | "podman's socket" | 'docker' | 'docker with userns-remap'
 
 export interface ContainerRelease {
-  /** The image's command, which by default waits for SIGTERM afterwards. */
+  /** The shell script that the container runs. Unless it exits, the container then waits for SIGTERM. */
   readonly script?: string
   readonly files?: Files
   readonly config?: object
@@ -24,12 +24,12 @@ export interface ContainerRelease {
 }
 
 interface RunningEngine {
-  /** Put before the daemon's command. */
+  /** A command prefix that makes the daemon use this engine. */
   readonly within: readonly string[]
   close(): Promise<void>
 }
 
-/** As under the Debian package. */
+/** Starts podman's API service on a socket, which is how fleetd's Debian package uses podman. */
 async function startPodmanService(socket: string): Promise<RunningEngine> {
   const closePodman = await privatePodman({ hasNetwork: false })
   const service = spawn('podman', ['system', 'service', '--time=0', `unix://${socket}`], {
@@ -50,12 +50,12 @@ async function startEngine(kind: EngineKind, dir: string): Promise<RunningEngine
   if (kind === 'podman') return { within: [], close: await privatePodman({ hasNetwork: false }) }
   if (kind === "podman's socket") return startPodmanService(join(dir, 'podman.sock'))
   const docker = await startDocker({ remapsUsers: kind !== 'docker' })
-  // The daemon prefers a podman that works.
+  // Break podman's configuration, because the daemon would otherwise prefer podman to Docker.
   await writeFiles(dir, { 'broken.conf': '[' })
   return { within: [...docker.within, `CONTAINERS_CONF=${join(dir, 'broken.conf')}`], close: docker.close }
 }
 
-/** A fleet of one host with this engine, for the tests of a `describe`. Each app has the volume `state:/state`. */
+/** Sets up a one-host fleet with the given engine for a `describe` block. Each app gets the volume `state:/state`. */
 export function useEngineHost(kind: EngineKind) {
   let box: Sandbox
   let host: Daemon

@@ -39,7 +39,10 @@ const inCheckout = (env: NodeJS.ProcessEnv, args: string[]): Promise<CtlResult> 
     ),
   )
 
-/** Both talk to the staging host, which therefore has the releases of both groups. */
+/**
+ * Runs fleetctl as the operator. Like `productionPipeline`, it talks to the staging host, so that host stores the
+ * releases of both groups.
+ */
 const operator = (...args: string[]): Promise<CtlResult> =>
   inCheckout({ FLEETCTL_KEY: box.operatorKey, FLEETCTL_API: `unix:${fleet.daemons[STAGING]!.socket}` }, args)
 const productionPipeline = (...args: string[]): Promise<CtlResult> =>
@@ -121,7 +124,7 @@ test('deploys a rotated secret under the same version, and rolls each group back
   await expectRunning(STAGING, 'one debug test-token')
 })
 
-test("name:version resolves to the group's release in a plan, and to its files as a source", async () => {
+test("name:version selects the target group's release in a rollout, and works as a fleet:// source", async () => {
   const [staging, production] = await Promise.all([targetIn('--env', 'staging'), targetIn('--group', 'web')])
   const plan = (group: string): Promise<string> =>
     outputOf(

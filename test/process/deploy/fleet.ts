@@ -10,7 +10,7 @@ import { eventually } from '../../support/wait.ts'
 /** Each host has a loopback address of its own, so that one release can use the same port on all. */
 export const addressOf = (index: number): string => `127.0.0.${index + 1}`
 
-/** Hosts n0, n1, ... of group web, which all know each other. */
+/** Starts hosts n0, n1, ... in group web, and waits until n0 sees them all as alive. */
 export async function webFleet(box: Sandbox, count: number, more = (_index: number): Partial<DaemonOptions> => ({})) {
   const ports = await Promise.all(Array.from({ length: count }, freePort))
   const hosts = await box.fleet(count, index => ({
@@ -40,10 +40,10 @@ export function writeFiles(directory: string, files: Record<string, string>): st
 /** A good release gets a deadline long enough for a busy machine. A broken one gets a short deadline. */
 export const PATIENT = { minHealthy: '200ms', deadline: '60s' }
 export const IMPATIENT = { minHealthy: '1s', deadline: '2s' }
-/** For a broken release whose interpreter must get far enough to print its error. */
+/** Rollout settings that give a broken release enough time to start its interpreter and print an error. */
 export const LONG_ENOUGH_TO_FAIL = { ...IMPATIENT, deadline: '6s' }
 
-/** Writes the directory's deploy.yaml, and deploys it. */
+/** Writes deploy.yaml into the directory, and runs `fleetctl deploy` on that directory. */
 export function deploy(through: Daemon, directory: string, file: object, ...flags: string[]) {
   writeFiles(directory, { 'deploy.yaml': stringify({ source: '.', rollout: PATIENT, ...file }) })
   return through.ctl('deploy', directory, ...flags)

@@ -23,7 +23,7 @@ server.listen(PORT, FLEET_ADDRESS)
 process.on('SIGTERM', () => server.close())
 `
 
-/** One request, never repeated. Resolves with its body, or with what went wrong. */
+/** Sends one request without retries. Resolves with the response body or a description of the failure. */
 const request = (port: number) =>
   new Promise<string>(resolve => {
     get({ host: '127.0.0.1', port, agent: false }, async response => {
@@ -32,7 +32,7 @@ const request = (port: number) =>
     }).on('error', error => resolve(`failed: ${error.message}`))
   })
 
-/** Sends at a steady rate, whether or not the earlier requests were answered. */
+/** Sends requests at a fixed rate without waiting for responses. Returns a function that stops the load. */
 function startLoad(port: number) {
   const requests: Promise<string>[] = []
   const began = performance.now()

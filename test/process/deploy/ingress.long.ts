@@ -13,13 +13,18 @@ import { freePort } from '../../support/ports.ts'
 import { addressOf, deploy, expectExit, httpCheck, LONG_ENOUGH_TO_FAIL, untilAlive, writeFiles } from './fleet.ts'
 
 const PER_SECOND = 100
-/** Enough for an outage of ten seconds. Without a limit, a busy machine answers late, opens more, and gets busier. */
+/**
+ * The maximum number of client connections, enough for a ten-second outage. Without a limit, slow responses on a busy
+ * machine would make the client open more connections and add to the load.
+ */
 const CONNECTIONS = 10 * PER_SECOND
 const SOON = { timeout: 90_000, interval: 200 }
-/** It leads to the first host only, so the certificate authority sends every challenge there. */
+/** This domain resolves only to the first host, so the certificate authority sends every ACME challenge there. */
 const DOMAIN = 'n0.node.fleet'
 
-/** Echoes the body and records it. It closes the connection of /crash without an answer. */
+/**
+ * An HTTP server that echoes request bodies and records POSTs. On /crash it drops the connection without a response.
+ */
 const SERVER = `
 const { VERSION, PORT, FLEET_ADDRESS, FLEET_DATA } = process.env
 if (VERSION === 'exits') process.exit(1)
@@ -41,7 +46,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
   let agent: Agent
   let ports: Record<'app' | 'http' | 'https', number>
 
-  /** One request, never repeated. Resolves with its body, or with what went wrong. */
+  /** Sends one request without retries. Resolves with the response body or a description of the failure. */
   const send = (method: string, body = '', { host = 0, path = '/' } = {}) =>
     new Promise<string>(resolve => {
       const target = { host: addressOf(host), port: ports.https, servername: DOMAIN, headers: { host: DOMAIN } }
@@ -74,7 +79,8 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const DNS = `127.0.0.1:${await freePort()}`
     first = await box.start({ name: 'n0', group: 'prod', init: true, flags: ['--dns', DNS] })
     pebble = await startPebble(box.dir, DNS, ports.http)
-    // Each request that the ingress holds needs a connection, and `ca` would make a context for each.
+    // Share one TLS context. Each pending request needs its own connection, and the `ca` option would build a new
+    // context for every connection.
     const secureContext = createSecureContext({ ca: pebble.root })
     agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS, maxFreeSockets: CONNECTIONS, secureContext })
     const listen = { BIND: '${FLEET_ADDRESS}', HTTP_PORT: ports.http, HTTPS_PORT: ports.https }
@@ -103,7 +109,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const bodyOf = (index: number): string => (index % 2 === 0 ? '' : `post-${index}`)
     const began = performance.now()
     const load = setInterval(() => {
-      // Read once: a slow machine would otherwise never leave the loop to take the answers.
+      // Read the clock outside the loop, or a slow machine would keep sending and never process the responses.
       const due = ((performance.now() - began) / 1000) * PER_SECOND
       while (sent.length < due) sent.push(send(sent.length % 2 === 0 ? 'GET' : 'POST', bodyOf(sent.length)))
     }, 10)
@@ -133,7 +139,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     await expect.poll(() => send('GET', '', { host: 1 }), SOON).toBe('v2 ')
   })
 
-  test("a service of the same name in another group gets a warning, and none of this group's requests", async () => {
+  test('warns about a service of the same name in another group, and routes no requests to it', async () => {
     await addHost(2, 'staging')
     const staged = await release('staging', { group: 'staging' })
     expectExit(staged, 0)

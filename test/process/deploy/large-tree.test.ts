@@ -16,7 +16,7 @@ beforeAll(async () => {
 }, 90_000)
 afterAll(() => box?.close())
 
-/** A tree that is uploaded while it is read and unpacked while it arrives. Its check compares every byte. */
+/** Creates an app large enough that reading, uploading and unpacking overlap. Its health check verifies every byte. */
 function largeApp(name: string): { directory: string; file: object } {
   const parts = Array.from({ length: 120 }, () => randomBytes(200_000))
   const sums = parts.map((bytes, at) => `${sha256(bytes)}  part-${at}\n`).join('')
@@ -33,7 +33,7 @@ test('a dry run of a large tree uploads nothing, and a first deploy arrives inta
   const { directory, file } = largeApp('shop')
   expectExit(await deploy(builder, directory, file, '--dry-run'), 0)
   expect(packs()).toEqual([])
-  // A file that the build cache knows would not be read, and so not be uploaded early.
+  // Use new files: files in the build cache are not read again, so they would not exercise uploading during the read.
   const other = largeApp('blog')
   expectExit(await deploy(builder, other.directory, other.file), 0)
   expect(packs()).not.toEqual([])

@@ -56,7 +56,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))(
       return fleetctl([...target, 'deploy', box.dir, ...flags], { ...docker.env, ...env })
     }
 
-    /** The first line of JSON. Output of the build would break it. */
+    /** Parses the first line of stdout as the JSON deploy summary. Fails if build output has leaked into stdout. */
     function summaryOf(result: Awaited<ReturnType<typeof deploy>>): { changed: boolean; image: { digest: string } } {
       expectExit(result, 0)
       return JSON.parse(result.stdout.split('\n')[0]!)

@@ -8,7 +8,7 @@ import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daem
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 
-/** Prints what it is asked to, and answers with its version. */
+/** An HTTP server that prints each request path to stdout and responds with its version. */
 const SERVER = `
 const version = require('fs').readFileSync('version', 'utf8')
 require('http').createServer((request, response) => {
@@ -66,7 +66,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
       [1, '\x1b[31mthree\x1b[0m\x07'],
     ] as const) {
       await say(host, `${text}\n`)
-      // Lines within one interval of the index share a time, so each is read before the next is written.
+      // Read the log after each write, because lines within one interval of the log's time index share a timestamp.
       await logs('--tail', '1')
     }
     const { code, stdout, stderr } = await logs()
@@ -88,7 +88,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
     expect((await logs('--since', since, '-t')).stdout).toBe(`n1 | ${since} three\\x07\n`)
   })
 
-  it('rejects an app, group or host that does not match', async () => {
+  it('rejects a group without the app, a host in another group and an invalid --since', async () => {
     expect((await logs('--group', 'ops')).stderr).toContain('no host of group ops has app app')
     expect((await logs('--node', 'n2')).stderr).toContain('n2 is in group ops, not in web')
     expect((await logs('--since', 'soon')).code).toBe(2)

@@ -5,10 +5,12 @@ import type { Route } from '../../../protocol/index.ts'
 import type { Daemon } from '../../support/daemons.ts'
 import { fetchFrom } from '../../support/http.ts'
 
-/** Text or bytes in which a secret might be, by where they came from. */
+/** The content to search for leaked secrets, keyed by its origin (such as a file, process or API route). */
 export type Places = Map<string, string | Buffer>
 
-/** The value as it is, and inside base64 at each alignment. */
+/**
+ * Returns the strings that reveal a value: its plain text, and its base64 form at each of the three byte alignments.
+ */
 function formsOf(value: string): string[] {
   const inner = [0, 1, 2].map(skipped => Buffer.from(value.slice(skipped)).toString('base64').slice(0, -4))
   return [value, ...inner]
@@ -17,7 +19,7 @@ function formsOf(value: string): string[] {
 export const placesWith = (values: readonly string[], places: Places): string[] =>
   [...places].filter(([, content]) => values.flatMap(formsOf).some(form => content.includes(form))).map(([at]) => at)
 
-/** Files and processes come and go while they are read. */
+/** Reads a file, or returns an empty buffer if the file or its process has disappeared during the search. */
 function readIfThere(path: string): Buffer {
   try {
     return statSync(path).isFile() ? readFileSync(path) : Buffer.alloc(0)
@@ -27,7 +29,7 @@ function readIfThere(path: string): Buffer {
   }
 }
 
-/** Every file in a daemon's data directory, as `NAME/PATH`. */
+/** Reads every file in a daemon's data directory, keyed by `DAEMON_NAME/PATH`. */
 export const filesOf = ({ name, dir }: Daemon): Places =>
   new Map(
     readdirSync(dir, { recursive: true, encoding: 'utf8' }).map(path => [
@@ -36,7 +38,7 @@ export const filesOf = ({ name, dir }: Daemon): Places =>
     ]),
   )
 
-/** The check of S3: the files that hold a value on hosts that no operator admitted. */
+/** Lists the files that contain a secret value on `strangers`, the hosts that no operator has allowed to hold it. */
 export const heldByStrangers = (values: readonly string[], strangers: readonly Daemon[]): string[] =>
   strangers.flatMap(daemon => placesWith(values, filesOf(daemon)))
 
@@ -47,7 +49,7 @@ export const processList = (): Places =>
       .map(pid => [`process ${pid}`, readIfThere(`/proc/${pid}/cmdline`)]),
   )
 
-/** The answer of every GET route that is no stream, for each combination of these parameters. */
+/** Fetches every non-streaming GET route with each combination of `params`, and returns the response bodies. */
 export async function apiAnswers(daemon: Daemon, params: Record<string, readonly string[]>): Promise<Places> {
   const expand = (path: string): string[] => {
     const name = /:(\w+)/.exec(path)?.[1]

@@ -18,7 +18,7 @@ import {
 } from './fleet.ts'
 import { apiAnswers, filesOf, heldByStrangers, type Places, placesWith, processList } from './secret-search.ts'
 
-// One fleet goes through these tests in order. The hosts with the tag role=app run the app.
+// These tests share one fleet and run in order. The app runs on the hosts tagged role=app.
 
 const VALUES = ['first', 'second'].map(name => `${name}-${randomBytes(12).toString('hex')}`) as [string, string]
 const SLOW = { timeout: 120_000 }
@@ -37,9 +37,9 @@ let box: Sandbox
 let port: number
 let founder: Daemon
 let invited: Daemon
-/** In group db. Every command goes through its API. */
+/** A host in group db, outside the app's group. The tests deploy through its API. */
 let outsider: Daemon
-/** Says that it is in group web, with an invite that names no group. */
+/** A host that claims to be in group web, although its invite is not bound to that group. */
 let claimer: Daemon
 let late: Daemon
 const printed: CtlResult[] = []
@@ -182,7 +182,7 @@ test('a host starts the program with its secret while no peer is reachable', SLO
     daemon.kill('SIGKILL')
     await daemon.exited()
   }
-  // As a power cut would: the program outlives a daemon that is killed.
+  // Kill the program too, to simulate a power cut. Killing only the daemon leaves the program running.
   process.kill(Number(await bodyAt(1, port, '/pid')), 'SIGKILL')
   await eventually('the program to end', () => bodyAt(1, port).then(() => false, Boolean))
   await invited.restart()

@@ -29,7 +29,7 @@ test.skipIf(lacks('root'))(
     expect(statSync(inSlot('current', 'lib/same')).ino).toBe(statSync(inSlot('previous', 'lib/same')).ino)
     expect([text('previous', 'var/log'), text('current', 'var/log')]).toEqual(['written\n', 'written\n'])
 
-    // Root needs no hotfix to write to a sealed file.
+    // Root can write to the read-only file without starting a hotfix.
     appendFileSync(inSlot('current', 'lib/same'), ', edited')
     expectExit(await host.ctl('rollback', 'shop'), 0)
     expect([text('current', 'version'), text('current', 'lib/same')]).toEqual(['v1', 'same'])

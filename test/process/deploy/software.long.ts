@@ -8,7 +8,7 @@ import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { addressOf, bodyAt, deploy, expectExit, httpCheck, LONG_ENOUGH_TO_FAIL, webFleet, writeFiles } from './fleet.ts'
 
-// Software that this project did not write, on hosts with no layers in their configuration.
+// Deploys third-party software to hosts that have no layers in their configuration.
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]
@@ -22,15 +22,18 @@ type Version = 'v1' | 'v2' | 'broken'
 const sh = (cwd: string, script: string) => execFileSync('/bin/sh', ['-ec', script], { cwd, encoding: 'utf8' })
 
 interface App {
-  /** Writes this version into the directory, and returns its part of deploy.yaml. */
+  /** Writes the app's files for `version` into the directory, and returns the app-specific keys of deploy.yaml. */
   build(directory: string, version: Version, port: number): object
-  /** What the broken version says before it fails. */
+  /** The error text that a deploy of the broken version must print. */
   complaint: string
   answer?(host: number, port: number): Promise<string> | string
   afterFirst?(port: number): void | Promise<void>
 }
 
-/** Deploys it, upgrades it, sees a broken version rolled back, and scans for drift twice. Returns its port. */
+/**
+ * Deploys and upgrades an app, checks that a broken version is rolled back, and scans for drift twice. Returns the
+ * app's port.
+ */
 async function goesThroughItsLife(name: string, { build, complaint, answer = bodyAt, afterFirst }: App) {
   const port = await freePort()
   const directory = writeFiles(join(box.dir, 'apps', name), {})
@@ -141,7 +144,7 @@ make_server(os.environ["FLEET_ADDRESS"], ${port}, app).serve_forever()
   },
 )
 
-/** Copies a package of this checkout, and all that it needs, as npm would install it. */
+/** Copies an npm package and its dependencies from this checkout, in the layout of `npm install`. */
 function install(name: string, into: string, from = resolve(import.meta.dirname, '../../..')): void {
   const nested = join(from, 'node_modules', name)
   const source = existsSync(nested) ? nested : resolve(import.meta.dirname, '../../../node_modules', name)
@@ -168,7 +171,7 @@ test('an Express app runs with its node_modules', { timeout: 180_000 }, async ()
   })
 })
 
-test.skipIf(lacks('root', '/usr/bin/busybox'))('busybox runs as one binary', { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', '/usr/bin/busybox'))('deploys a lone busybox binary', { timeout: 120_000 }, async () => {
   await goesThroughItsLife('busybox', {
     complaint: 'applet not found',
     build(_directory, version, port) {
@@ -183,7 +186,7 @@ test.skipIf(lacks('root', '/usr/bin/busybox'))('busybox runs as one binary', { t
 test.skipIf(lacks('root', '/usr/bin/busybox', 'zip')).each([
   ['site.tar.gz', 'tar -czf ../site.tar.gz .'],
   ['site.zip', 'zip -qr ../site.zip .'],
-])('a release in %s is unpacked', { timeout: 120_000 }, async (source, pack) => {
+])('unpacks and runs a release from the archive %s', { timeout: 120_000 }, async (source, pack) => {
   await goesThroughItsLife(source, {
     complaint: "can't change directory to 'www'",
     build(directory, version, port) {

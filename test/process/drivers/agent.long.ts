@@ -7,7 +7,7 @@ import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../../suppor
 import { disruptions, mostAtOnce } from '../../support/disruptions.ts'
 import { eventually } from '../../support/wait.ts'
 
-// Five daemons that replace themselves.
+// Tests the `agent` driver with five daemons that upgrade themselves.
 
 const LAUNCHER = resolve(import.meta.dirname, '../../../dist/fleetd-launcher')
 const COUNT = 5

@@ -16,7 +16,7 @@ WorkingDirectory=/srv/shop/current
 RestartSec=100ms
 Restart=always
 `
-/** A second fleetd, separate from the packaged one, that may control systemd. */
+/** The systemd unit of a second fleetd which, unlike the packaged fleetd, is allowed to control systemd. */
 const AGENT = `[Service]
 ExecStart=/usr/bin/fleetd --data-dir /var/lib/agent --name n0 --init --operator-key /root/operator.key --web off --no-mdns --config /root/agent.yaml --api unix:/run/agent.sock
 KillMode=process

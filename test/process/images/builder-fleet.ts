@@ -6,7 +6,7 @@ import { untilAlive, writeFiles } from '../deploy/fleet.ts'
 
 export const SLOW = ['--upload-limit', '64KiB']
 
-/** Hosts n0 and n1 of group web, and `builder`, which builds their images and runs nothing. */
+/** Starts hosts n0 and n1 in group web, and a host `builder` that builds their images but runs no app. */
 export async function builderFleet(box: Sandbox, flags: string[]) {
   const layers = { app: { driver: 'process', command: ['sleep', '3600'] } }
   const [n0, n1] = (await box.fleet(2, () => ({ group: 'web', layers }))) as [Daemon, Daemon]

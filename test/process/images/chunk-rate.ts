@@ -1,5 +1,5 @@
-// Measures the chunk traffic at a host's interface. Probes and gossip have no limit and come in bursts, so only the
-// bulk connections count, which are the ones that use TLS.
+// Measures chunk traffic at a host's network interface. Only the bulk connections, recognised by their use of TLS, are
+// counted, because probes and gossip are bursty and not rate-limited.
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import type { Host } from '../../support/netns.ts'
@@ -9,9 +9,9 @@ const STARTS_TLS_RECORD = 'tcp[(tcp[12] >> 4) * 4 : 4] & 0xffffff00 = 0x17030300
 const PACKET = /^(?<seconds>[\d.]+) .*? length (?<bytes>\d+): (?<flow>\S+ > \S+):/gm
 const STEP_MS = 100
 
-/** In bytes per second, with headers. */
+/** A transfer rate in bytes per second, including packet headers. */
 export interface Rate {
-  /** In the busiest second. */
+  /** The peak rate over a one-second window. */
   readonly most: number
   readonly mean: number
 }
@@ -30,7 +30,7 @@ function packetsIn(capture: Buffer, filter: string): { at: number; bytes: number
   }))
 }
 
-/** The rate while `during` runs. It is called once the capture has started. */
+/** Starts a packet capture, calls `during`, and returns the rate of chunk traffic while that call ran. */
 export async function chunkRate(host: Host, direction: 'in' | 'out', during: () => Promise<unknown>): Promise<Rate> {
   const flags = ['-i', 'eth0', '-Q', direction, '-s', '128', '--immediate-mode', '-U', '-w', '-']
   const [program, ...args] = [...host.within, 'tcpdump', ...flags, 'tcp']

@@ -30,7 +30,8 @@ const [SOURCE, PACKED] = [text(2048 * KIB, 1), noise(1024 * KIB, 2)]
 test.concurrent.for([
   { name: 'patch', before: SOURCE, after: edited(SOURCE, 20_000) },
   {
-    // Incompressible content gets no patch, so the edit travels by hints and the added text compressed.
+    // Incompressible content gets no whole-image patch. The edit is sent as per-chunk deltas, and the appended text as
+    // compressed chunks.
     name: 'chunks',
     before: PACKED,
     after: Buffer.concat([
@@ -39,7 +40,7 @@ test.concurrent.for([
       text(200 * KIB, 3),
     ]),
   },
-])('image diff reports the bytes that a peer then receives as $name', async ({ name, before, after }) => {
+])('image diff predicts the bytes that a peer downloads ($name transfer)', async ({ name, before, after }) => {
   const [old, next] = await Promise.all([
     build(sender, name, '1', before),
     build(sender, name, '2', after),

@@ -83,7 +83,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     const fetching = fetchImage(receiver, image)
     for (const part of [0, 0.2, 0.4]) {
       await toHold(receiver, image, part)
-      // The transfer must not end meanwhile: nothing needs the complete image, so it would be collected too.
+      // Slow the link so that the transfer outlasts the gc. Once complete, the unused image would be collected too.
       site.hosts[1]!.rateBothWays('eth0', '1mbit')
       for (const at of [0, 1]) await site.daemons[at]!.json('image', 'gc', '--all')
       const { held, chunks } = (await heldOf(receiver, image))!
@@ -107,7 +107,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer under disk faults and garb
     await toHold(receiver, image, 0.6)
     for (const at of [0, 1]) {
       const { bytes } = await site.daemons[at]!.json<{ bytes: number }>('image', 'rm', 'goes:1')
-      // Frees its own 2 MiB and the chunk at the boundary with the shared content.
+      // The removal frees only the image's unique 2 MiB and the chunk that borders on the shared content.
       expect(bytes).toBeGreaterThanOrEqual(2 * 2 ** 20 - 256 * 1024)
       expect(bytes).toBeLessThan(3 * 2 ** 20)
     }

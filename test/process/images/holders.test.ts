@@ -34,7 +34,7 @@ test('a rollout survives the death of the host that built its image, because a c
   await fleet.untilDone()
 }, 90_000)
 
-test("status, explain and doctor report an image's dead sole holder; a rebuild resumes the rollout", async () => {
+test("reports that an image's only holder has failed, and resumes the rollout after a rebuild", async () => {
   await fleet.restartBuilder(SLOW)
   fleet.source('v2', 4_000_000)
   const { digest } = await build(fleet.builder(), 'v2')

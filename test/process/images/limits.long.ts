@@ -79,7 +79,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer bandwidth limits', () => {
       expect(held).toBeLessThan(chunks)
       await far
     })
-    // One sender is ten times slower and must not hold up the other.
+    // Expect the sum of both senders' limits: the sender that is ten times slower must not hold up the faster one.
     expectWithin(rate, 400 * KIB + 40_000)
   }, 600_000)
 

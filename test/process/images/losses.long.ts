@@ -104,7 +104,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
   }, 900_000)
 
   test('completes after a partition heals when each side holds half of the image', async () => {
-    // Cut where a chunk ends, so that the chunks of the halves are those of the whole.
+    // Split at a chunk boundary, so that the two halves consist of the same chunks as the whole image.
     const content = noise(MIB)
     let half = 0
     while (half < SIZE / 2) half += cut(content.subarray(half, half + CHUNK.max))
@@ -114,7 +114,7 @@ describe.skipIf(lacks(...NAMESPACES))('image transfer from a seed to four receiv
     const wanted = [left, left, right, right]
     for (const { code } of await Promise.all(receivers().map((daemon, at) => fetchImage(daemon, wanted[at]!))))
       expect(code).toBe(0)
-    // Both sides get the manifest, and the seed dies before it has sent many chunks.
+    // Slow the seed, so that both partitions get the manifest but only a few chunks before the seed is killed.
     site.hosts[0]!.rateBothWays('eth0', '2mbit')
     site.part([1, 2], [3, 4])
     const fetches = receivers().map(daemon => fetchImage(daemon, whole))

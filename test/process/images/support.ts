@@ -14,7 +14,7 @@ export const RATE = '32mbit'
 export interface Site {
   readonly box: Sandbox
   readonly hosts: readonly Host[]
-  /** The running daemons. A test that restarts one must update this list. */
+  /** The running daemons. A test that restarts a daemon must update this list. */
   readonly daemons: Daemon[]
   /** Builds an image of kind `file` on a daemon, and returns its digest. */
   build(at: number, name: string, content: Uint8Array): Promise<string>
@@ -125,7 +125,7 @@ export function toHold(daemon: Daemon, image: string, part: number, seconds = 12
 export const verify = async (daemon: Daemon, image: string): Promise<number> =>
   (await daemon.ctl('--timeout', '120s', 'image', 'verify', image)).code
 
-/** Bytes received from peers since the daemon started. */
+/** Returns how many bytes of an image the daemon has received from peers since it started. */
 export async function receivedOf(daemon: Daemon, image: string): Promise<number> {
   const { peers } = await daemon.json<{ peers: { bytes: number }[] }>('--timeout', '60s', 'image', 'peers', image)
   return peers.reduce((sum, { bytes }) => sum + bytes, 0)

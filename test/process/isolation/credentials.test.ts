@@ -9,7 +9,7 @@ import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 const pem = (): string => generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
 
-describe.skipIf(lacks('root'))('credentials in a source', () => {
+describe.skipIf(lacks('root'))("credentials among an app's source files", () => {
   let box: Sandbox
   let host: Daemon
   beforeAll(async () => {

@@ -8,7 +8,7 @@ import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
-/** The user of another app. */
+/** The user nobody, which stands in for another app on the same host. */
 const NOBODY = { uid: 65534, gid: 65534 }
 
 describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_000 }, () => {

@@ -6,7 +6,10 @@ import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
-/** Writes the descriptors that a child of the calling shell inherits. Number 3 is the directory that `ls` reads. */
+/**
+ * Returns a shell command that lists its inherited file descriptors in `file`. Descriptor 3 is not inherited: `ls`
+ * opens it to read the directory.
+ */
 const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
 
 describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', { timeout: 90_000 }, () => {
@@ -33,7 +36,7 @@ describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', 
   }, 120_000)
   afterAll(() => box.close())
 
-  it('a program inherits only its standard streams and its run marker', async () => {
+  it('a program inherits only its standard streams and descriptor 47, which identifies its run', async () => {
     expect(await descriptorsIn(join(host.dir, 'data/app/program'))).toEqual([0, 1, 2, 3, 47])
   })
 

@@ -11,7 +11,7 @@ import { deploy, expectExit, IMPATIENT, webFleet, writeFiles } from '../deploy/f
 const NOBODY = { uid: 65534, gid: 65534 }
 const SECRET = 'only root may read this'
 
-describe.skipIf(lacks('root'))("a root daemon and links in an app's directories", { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))('a root daemon with links that an app has planted', { timeout: 90_000 }, () => {
   let box: Sandbox
   let host: Daemon
   /** A directory that only root can enter. */
@@ -46,7 +46,7 @@ describe.skipIf(lacks('root'))("a root daemon and links in an app's directories"
   }, 120_000)
   afterAll(() => box.close())
 
-  it("keeps root's files out of the evidence when a directory was replaced with a link", async () => {
+  it("omits root's files from drift evidence when an app replaces a directory with a symlink", async () => {
     await deployWithPrivateFiles('swapped')
     asApp(`chmod u+w . inner; rm -r inner; ln -s ${vault} inner; echo mine >added`, join(slotOf('swapped'), 'private'))
     expect(await evidenceAfterScan('swapped')).toMatchObject({
@@ -57,8 +57,8 @@ describe.skipIf(lacks('root'))("a root daemon and links in an app's directories"
     expect(readFileSync(join(vault, 'key'), 'utf8')).toBe(SECRET)
   })
 
-  // Without fs.protected_hardlinks, the app could make these links itself.
-  it("keeps a hard link to root's file out of the evidence", async () => {
+  // The test creates hard links as root. With fs.protected_hardlinks off, the app could create them itself.
+  it('omits the content of a hard-linked root-owned file from drift evidence', async () => {
     await deployWithPrivateFiles('linked')
     linkSync(join(vault, 'linked'), join(slotOf('linked'), 'private/added'))
     expect(await evidenceAfterScan('linked')).toEqual({ 'private/added': 'extra ' })

@@ -8,7 +8,7 @@ import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 const FILE_LIMIT = 16 * 1024 * 1024
-/** 200 MiB, in lines of 1 KiB that begin with their number. */
+/** The number of lines that FLOOD prints. Each is 1 KiB and starts with its line number, for 200 MiB in total. */
 const LINES = 200 * 1024
 const FLOOD = `awk 'BEGIN { for (i = 1; i <= ${LINES}; i++) printf "%-1023d\\n", i }'`
 /** Runs each script that appears in FLEET_DATA, and then deletes it. */
@@ -21,7 +21,7 @@ describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program"
   const start = async (name: string): Promise<void> =>
     expectExit(await deploy(host, writeFiles(join(box.dir, name), {}), { name, run: { command: PROGRAM } }), 0)
 
-  /** Returns the greatest size that a log file was seen to have meanwhile. */
+  /** Runs a shell script inside the app, and returns the largest log file size observed while the script ran. */
   async function runInApp(app: string, script: string): Promise<number> {
     const file = join(host.dir, 'data', app, 'script')
     const sizeOf = (name: string): number =>
@@ -62,7 +62,7 @@ describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program"
     expect(numbers.every((number, index) => number === lost + index + 1)).toBe(true)
   })
 
-  it('a program cannot grow or erase its log through the file', async () => {
+  it('a program cannot grow or erase its log by accessing the log file directly', async () => {
     await start('direct')
     const log = join(host.dir, 'layers/direct/app.log')
     const script = `echo first; head -c 20M /dev/zero >>${log}; truncate -s 1G /dev/stdout; echo last >/dev/stderr`

@@ -51,7 +51,7 @@ test.each([
   ['(?!web).*', 'n1'],
   ['(.)\\1+', 'n1'],
   ['.*(?<=green)', 'n0'],
-])('selects hosts by %s, and warns that hosts cannot evaluate it', async (pattern, name) => {
+])('selects hosts by the pattern %s, and warns that hosts cannot evaluate it themselves', async (pattern, name) => {
   const { names, select, warnings } = await draft(`role=${pattern}`)
   expect({ names, select }).toEqual({ names: [name], select: undefined })
   expect(warnings).toContain('hosts cannot evaluate --select')
@@ -73,7 +73,7 @@ test.each([
   expect(await memberNames('--tag', select)).toEqual(names)
 })
 
-test('refuses a pattern that needs backtracking and does not finish', { timeout: 90_000 }, async () => {
+test('rejects a pattern whose backtracking takes too long', { timeout: 90_000 }, async () => {
   const select = `role=(?!db)${NESTED}`
   for (const result of await Promise.all([
     start('--select', select, '--dry-run', '--timeout', '60s'),

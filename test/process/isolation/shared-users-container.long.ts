@@ -11,7 +11,7 @@ const APP_UID = '1234'
 const SOURCE = 'oci-archive:image.tar'
 
 test.skipIf(lacks('root', ...PODMAN_NEEDS))(
-  'deploy warns about a program that has the uid of a container with secrets or unpinned volumes',
+  "deploy warns if a program shares a container's uid and can read its secrets or redirect its volumes",
   async () => {
     const closePodman = await privatePodman({ hasNetwork: false })
     const box = await sandbox()
@@ -47,7 +47,8 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['/anonymous'] } }), 0)
     expect(pinsOf(box.dir)).toEqual([])
 
-    // As in a container that was given the host's engine, which would not see the daemon's mounts.
+    // Simulate a daemon in a container that mounts the host's engine socket. That engine cannot see the daemon's
+    // mounts.
     const socket = join(box.dir, 'docker.sock')
     const mountSocket = `touch ${socket} && mount --bind ${socket} ${socket} && exec "$@"`
     expectExit(await host.ctl('undeploy', 'boxed'), 0)

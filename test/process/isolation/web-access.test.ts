@@ -9,11 +9,11 @@ import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, IMPATIENT, untilAlive, writeFiles } from '../deploy/fleet.ts'
 
-// The app runs in group web. The page is served by a host of another group. The tests run in order.
+// The app runs in group web, and a host in another group serves the web UI. The tests run in order.
 
 const ROOT = 0
 const NOBODY = 65_534
-/** Part of the app's output, its `env`, its check's output and an event's payload. */
+/** A marker for private data. It appears in the app's output, its `env`, its check's output and an event's payload. */
 const PRIVATE = 'hunter2'
 
 describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () => {

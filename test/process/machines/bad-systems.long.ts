@@ -47,7 +47,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
         expectExit(await rollOut('good'), 0)
-        // A drain keeps the permit from the repair, so that the fallback can be seen.
+        // Drain the host so that the automatic repair cannot get a permit before the test observes the fallback.
         expectExit(await ops.ctl('node', 'drain', 'm0', '--reason', 'test'), 0)
         await machine.reset('a')
         await expect.poll(async () => (await ops.ctl('doctor')).stdout, POLL).toMatch(/m0.*os:good|os:good.*m0/s)
@@ -76,7 +76,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       expectExit(await rollOut('good'), 0)
     }))
 
-  test('does not leave the fleet on the SIGTERM of its reboot, despite leave_on_terminate', ({ expect }) =>
+  test("stays in the fleet when a rollout's reboot sends SIGTERM, despite leave_on_terminate", ({ expect }) =>
     withMachine('serf', async ({ machines: [machine], rollOut }) => {
       const before = machine.daemon
       expectExit(await rollOut('good'), 0)

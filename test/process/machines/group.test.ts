@@ -23,7 +23,7 @@ describe.skipIf(lacks(...MOUNTS)).concurrent('a group of machines', () => {
             .toContain('does not select this node')
         expect(machines.map(({ boots }) => boots.length)).toEqual([1, 2, 1, 1, 1].slice(0, count))
 
-        // The app allows two of five hosts down, or one of two, and so holds the system back.
+        // The app's disruption budget (two of five hosts, or one of two) also limits the system rollout.
         const budget = count > 2 ? 2 : 1
         expectExit(await fleet.start('v1', '--deadline', '90s', '--max-unavailable', `${Math.min(3, count - 1)}`), 0)
         expect(machines.map(({ boots }) => boots)).toEqual(Array(count).fill(['installed', 'v1']))

@@ -14,8 +14,9 @@ import { expectExit, untilAlive } from '../deploy/fleet.ts'
 // Real daemons on simulated machines. A boot is a new set of namespaces with its own boot id and kernel command line.
 
 /**
- * `script` is an `exec` layer as release 0.2 had them, which cannot tell what has booted. `serf` is like `commands`,
- * with Serf's `leave_on_terminate` and a reboot that stops the daemon cleanly.
+ * Selects how the machine's system layer is configured. `script` is an `exec` layer in the style of release 0.2, which
+ * cannot identify the booted image. `serf` is like `commands`, with Serf's `leave_on_terminate` and a reboot that stops
+ * the daemon cleanly.
  */
 export type Kind = 'systemd-boot' | 'commands' | 'serf' | 'exec' | 'script'
 
@@ -46,7 +47,7 @@ export class PretendMachine {
   readonly boots: string[] = []
   readonly disk: PretendDisk
   daemon!: Daemon
-  /** From the reboot until the next daemon is ready. */
+  /** True from the start of a reboot until the new daemon is ready. */
   isDown = true
   private isOff = false
   private life: Promise<void> | undefined
@@ -78,7 +79,7 @@ export class PretendMachine {
     this.life.catch(() => undefined)
   }
 
-  /** Cuts the power. `slot` simulates a choice in the boot menu. */
+  /** Power-cycles the machine and waits for it to boot. `slot` simulates a choice in the boot menu. */
   async reset(slot?: Slot): Promise<void> {
     const before = this.boots.length
     this.byHand = slot
@@ -95,7 +96,9 @@ export class PretendMachine {
     await this.life
   }
 
-  /** `unshare` does not forward signals. */
+  /**
+   * Returns the pid of the daemon inside `unshare`. Signals must go to this pid, as `unshare` does not forward them.
+   */
   private innerPid(): number {
     const { pid } = this.daemon.process
     return Number(readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'))
@@ -138,7 +141,7 @@ export class PretendMachine {
   }
 }
 
-/** An operator's daemon in a group of its own, and machines m0, m1, ... of group web that run the app `shop`. */
+/** Starts an operator's daemon in group ops, and machines m0, m1, ... in group web that run the app `shop`. */
 export async function machineFleet(kind: Kind, count: number) {
   const box = await sandbox()
   const ops = await box.start({ name: 'ops', group: 'ops', init: true })
@@ -167,14 +170,14 @@ export async function machineFleet(kind: Kind, count: number) {
         '300ms',
         ...flags,
       ),
-    /** A bad image gets a short deadline. */
+    /** Builds and rolls out a system image. Faults that only show as a timeout get a short deadline. */
     async rollOut(name: string, fault?: Fault, ...flags: string[]) {
       await fleet.build(name, fault)
       const isSlowToFail = fault === 'no-network' || fault === 'breaks-app' || fault === 'unhealthy'
       return fleet.start(name, '--deadline', isSlowToFail ? '8s' : '90s', ...flags)
     },
     status: (): Promise<RolloutStatusView> => getJson(ops, '/v1/rollouts/web?app=os'),
-    // The global `expect.poll` throws once another concurrent test has ended.
+    // Uses `vi.waitFor`, because the global `expect.poll` throws once another concurrent test has ended.
     until: (status: object) =>
       vi.waitFor(async () => expect(await fleet.status()).toMatchObject(status), { ...POLL, timeout: 120_000 }),
     async close() {

@@ -41,7 +41,7 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
   await isToldWhy(c, leaked.token, /revoked this node's invite/)
   await c.json('join', await invite(a))
 
-  // b has been down since before a restarted, so a knows its id but not its name.
+  // Host `b` has been down since before `a` restarted, so `a` can list it only by ID, not by name.
   expect((await a.ctl('invites', 'revoke', once.token)).stdout).toContain(`keep their access: ${id}`)
   await b.restart()
   await lists(a, 'a:alive', 'b:alive', 'c:alive')
@@ -76,7 +76,7 @@ test('doctor reports a single-use invite that two partitioned members both accep
 }, 240_000)
 
 test(
-  'lists and revokes 0.1 invites, and warns about 0.1 daemons without disrupting them',
+  'lists and revokes invites from fleetd 0.1, and warns about 0.1 daemons without disrupting them',
   async () => {
     await buildOldRelease()
     const box = await newSandbox()

@@ -24,7 +24,7 @@ test('a rebuilt host takes over its name in commands, and its old ID fires no fa
     })
   }
 
-  // The old host fails before its successor joins, and after.
+  // Cover both orders: `first` fails before its replacement joins, and `second` fails after its replacement joins.
   const first = await build('first')
   await lists(lb, 'lb:alive', 'web:alive')
   await eventually('the join', () => told().includes('member-join web'))
@@ -38,7 +38,7 @@ test('a rebuilt host takes over its name in commands, and its old ID fires no fa
   await stop(second, 'SIGKILL')
   await lists(lb, 'lb:alive', 'web:alive', 'web:failed', 'web:failed')
 
-  // A restarted daemon learns all three anew.
+  // Restart lb, so that it has to rediscover all three members named web.
   await stop(lb, 'SIGTERM')
   const restartedAt = told().length
   lb = await lb.restart()

@@ -22,7 +22,7 @@ test('a member that left returns after its invite expired, even to members that 
   b = await b.restart()
   await lists(a, 'a:alive', 'b:alive')
 
-  // Now the only member that b has met is replaced while b is away.
+  // While `b` is away, replace `a`, the only member that has met it, with the new member `c`.
   await stop(b, 'SIGINT')
   await lists(a, 'a:alive')
   a = await a.restart()

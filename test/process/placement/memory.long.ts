@@ -4,7 +4,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { fleetWithDns, SOON, type TestApp, testApp } from './support.ts'
 
-// Three hosts, each of which holds one of the two apps. Each test continues where the one before it ended.
+// Each of the three hosts has enough memory for only one of the two apps. The tests share state and run in order.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox

@@ -132,7 +132,7 @@ test('a database follows its tag to another host, and its DNS name resolves to o
   expect(dataOn(1)).toBe('row\n')
 })
 
-test('a replica with data stops when no host matches, and status says why', async () => {
+test('a pinned replica stops when no host matches its placement, and status gives the reason', async () => {
   const pinned = await testApp(box, hosts, 'pinned')
   expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
   await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
@@ -156,7 +156,7 @@ test("a host that changes its group stops the old group's app, keeps its data an
   expect(dataOn(2)).toBe('row\n')
 })
 
-test("a purge deletes the data of a replica that has moved, and none outside the app's group", async () => {
+test("--purge deletes the data that a moved replica left behind, but only on hosts in the app's group", async () => {
   await ctl('undeploy', 'database', '--purge')
   expect(() => dataOn(1)).toThrow(/ENOENT/)
   expect(dataOn(2)).toBe('row\n')

@@ -18,7 +18,7 @@ exec postgres -h "$FLEET_ADDRESS" -k ''
 `
 
 test.skipIf(lacks(POSTGRESQL, 'psql'))(
-  'PostgreSQL with one replica stays with its data when its host is drained or dies',
+  'a single PostgreSQL replica does not move away from its data when its host is drained or dies',
   async () => {
     const box = await sandbox()
     onTestFinished(() => box.close())
@@ -49,7 +49,8 @@ test.skipIf(lacks(POSTGRESQL, 'psql'))(
     await expect.poll(listed, SOON).toEqual([])
     expectExit(await hosts[0].ctl('node', 'undrain', `n${home}`), 0)
 
-    // A worker with the default failover shares the host. Once that has moved, the database would have moved too.
+    // Run a worker with the default failover on the same host. When the worker has moved, enough time has passed to
+    // show that the database does not fail over.
     const worker = await testApp(box, hosts, 'worker')
     expectExit(await worker.deploy({ placement: { replicas: 1, hosts: [`n${home}`] } }), 0)
     expectExit(await worker.deploy({ placement: { replicas: 1, hosts: names } }), 0)

@@ -10,11 +10,11 @@ import { bodyAt, deploy, httpCheck, webFleet, writeFiles } from '../deploy/fleet
 
 export const SOON = { timeout: 40_000, interval: 100 }
 
-/** Hosts n0, n1, ... The tests observe the fleet through n0, which serves DNS. */
+/** Starts hosts n0, n1, ... The tests observe the fleet through n0, which serves DNS. */
 export const fleetWithDns = (box: Sandbox, count: number): Promise<[Daemon, ...Daemon[]]> =>
   webFleet(box, count, index => (index === 0 ? { flags: ['--dns', '127.0.0.1:0'] } : {}))
 
-/** The indexes of the hosts that DNS gives for a service. */
+/** Resolves a service in DNS, and returns the indexes of its hosts. */
 export async function inDns(through: Daemon, service: string): Promise<number[]> {
   const resolver = new Resolver()
   resolver.setServers([/DNS is served on (127\.0\.0\.1:\d+)/.exec(through.log())![1]!])
@@ -30,7 +30,7 @@ export async function appView(through: Daemon, app: string): Promise<AppView> {
   return (JSON.parse(body) as { apps: AppView[] }).apps[0]!
 }
 
-/** Answers with its app's name, or with its pid. It does not listen while the file HOLD exists. */
+/** An HTTP server that returns its app's name, or its pid on /pid. It delays listening while the file $HOLD exists. */
 const SERVER = `
 const { FLEET_ADDRESS, FLEET_LAYER, HOLD, PORT } = process.env
 const server = require('node:http').createServer(({ url }, reply) => reply.end(url === '/pid' ? String(process.pid) : FLEET_LAYER))
@@ -59,7 +59,7 @@ export async function testApp(box: Sandbox, hosts: [Daemon, ...Daemon[]], name: 
     ...{ port, hold, run, answering },
     deploy: (more: object) => deploy(hosts[0], directory, { name, group: 'web', run, ...more }),
     pidOn: async (host: number): Promise<number> => Number(await bodyAt(host, port, '/pid')),
-    /** Waits until exactly `count` hosts answer, and DNS gives the same ones. Returns them. */
+    /** Waits until exactly `count` hosts serve the app and DNS lists the same hosts. Returns their indexes. */
     async settlesOn(count: number): Promise<number[]> {
       let found: number[] = []
       const look = async (): Promise<object> => {
@@ -70,7 +70,7 @@ export async function testApp(box: Sandbox, hosts: [Daemon, ...Daemon[]], name: 
       await expect.poll(look, SOON).toEqual({ answering: count, isAsInDns: true })
       return found
     },
-    /** Looks the service up and calls it, with no retry, for as long as `work` runs. Returns the failures. */
+    /** Repeatedly resolves and calls the service, without retries, while `work` runs. Returns the failures. */
     async failuresDuring(work: () => Promise<void>): Promise<string[]> {
       const failures: string[] = []
       let isOver = false

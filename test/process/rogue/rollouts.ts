@@ -10,7 +10,7 @@ import { open, PLAN, type Plan, type Statement } from '../../../protocol/index.t
 // Named exports override those of `export *`.
 export * from '../../../daemon/rollout/operator/rollouts.ts'
 
-/** Milliseconds. */
+/** The timeout for a ledger proposal, in milliseconds. */
 const PATIENCE = 2_000
 
 /**

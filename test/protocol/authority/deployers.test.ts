@@ -74,7 +74,7 @@ describe("a deployer's plan", () => {
   })
 })
 
-describe("a deployer's order", () => {
+describe('a rollout order signed by a deployer', () => {
   test.each(['pause', 'resume', 'promote', 'abort', 'undo'] as const)(
     'a deployer may %s only rollouts of its own app',
     verb => {
@@ -133,7 +133,7 @@ describe('release authorisation on a host', () => {
   ])('refuses %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
 })
 
-describe('members too old for deployer grants', () => {
+describe('deployer grants when some members run a fleetd that is too old for them', () => {
   const members = [
     { name: 'new', status: 'alive', features: ['releases'] },
     { name: 'old', status: 'failed' },

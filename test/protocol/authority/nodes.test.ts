@@ -20,7 +20,7 @@ import { at, fleet, HOUR, NOW, node, record, refusal, signedRecord, thrown } fro
 
 const unauthorized = (message?: RegExp): object => refusal('unauthorized', message)
 
-describe('a record', () => {
+describe('a node record', () => {
   it("accepts a self-signed record with the node's own certificate", () => {
     const home = fleet()
     const member = node(home)

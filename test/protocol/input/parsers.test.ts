@@ -60,7 +60,7 @@ test.each([
   ['12B', 12],
   ['12', 12],
   ...['', 'M', '4iB', '1,5G', '-1G', '99999T'].map((text): [string, undefined] => [text, undefined]),
-])('the size %j is %s bytes', (text, bytes) => expect(parseSize(text)).toBe(bytes))
+])('parses the size %j as %s bytes', (text, bytes) => expect(parseSize(text)).toBe(bytes))
 
 test.each([
   ['Seed.example', { host: 'seed.example', port: 1 }],
@@ -69,7 +69,7 @@ test.each([
   ['[fd00::1]', { host: 'fd00::1', port: 1 }],
   ['fd00::7946', { host: 'fd00::7946', port: 1 }],
   ...['', '80', 'a:', '::1:7946', '[a]:1', 'a:65536'].map((text): [string, undefined] => [text, undefined]),
-])('parses the address %j with defaults as %j', (text, endpoint) => {
+])('parses the address %j as %j, given a default host and port', (text, endpoint) => {
   expect(parseEndpoint(text, { host: '0.0.0.0', port: 1 })).toEqual(endpoint)
 })
 

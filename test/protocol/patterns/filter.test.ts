@@ -4,7 +4,7 @@ import { compileFilter, filterInTurns } from '../../../protocol/patterns/index.t
 const matching = async (pattern: string, values: string[]): Promise<readonly string[]> =>
   (await compileFilter<string>([[pattern, value => value]]))(values)
 
-test('matches a list of names that is too long for RE2', async () => {
+test('matches an alternation of 300 names, although the pattern is too long for RE2', async () => {
   const names = Array.from({ length: 300 }, (_, at) => `web-${at}`)
   expect(await matching(names.join('|'), ['web-7', 'web-300', 'web-299'])).toEqual(['web-7', 'web-299'])
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type FileEntry, Warnings, withoutKeys } from '../../../protocol/tree/index.ts'
 
-/** Searches files of these sizes, and returns them with the number of reads so far. */
+/** Runs the private key scan over fake files of the given sizes. Returns the files and a live count of reads. */
 async function searched(sizes: number[]) {
   const reads = { count: 0 }
   const read = (into: Uint8Array, position: number) => {
@@ -19,14 +19,14 @@ async function searched(sizes: number[]) {
   return { reads, files: (await withoutKeys(files, {}, new Warnings(), new AbortController().signal)) as FileEntry[] }
 }
 
-test('a file that was searched for keys is not read again', async () => {
+test('serves a file from memory after scanning it for private keys', async () => {
   const { files, reads } = await searched([100])
   const into = new Uint8Array(3)
   files[0]!.read(into, 10)
   expect({ into: [...into], reads: reads.count }).toEqual({ into: [11, 12, 13], reads: 1 })
 })
 
-test('at most 64 MiB of searched files stay in memory', async () => {
+test('caches at most 64 MiB of the files that were scanned for private keys', async () => {
   const { files, reads } = await searched(Array(8_200).fill(8_192))
   reads.count = 0
   for (const file of files) file.read(new Uint8Array(1), 0)

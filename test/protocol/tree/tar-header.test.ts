@@ -3,7 +3,7 @@ import { pack } from 'tar-stream'
 import { expect, test } from 'vitest'
 import { encodeHeader, headerBytes, type TarHeader } from '../../../protocol/tree/tar-header.ts'
 
-/** The header bytes from tar-stream, which earlier releases used to write images. */
+/** Encodes a header with tar-stream, the library that earlier releases used to write images. */
 async function expected({ type, name, linkname, mode, size, mtimeSeconds }: TarHeader): Promise<Buffer> {
   const tar = pack()
   const header = { type: type as 'file', name, linkname, mode, size, mtime: new Date(mtimeSeconds * 1000) }

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { LIMITS, type Millis, sha256 } from '../../../protocol/index.ts'
 import { NO_HEADS, type StoredHead, takeHead } from '../../../rollout/index.ts'
 
-/** Entry `seq` of one of two logs that diverge at entry `from`. */
+/** Builds the head at entry `seq` of the audit log named `log`, which diverges from log `a` at entry `from`. */
 const head = (seq: number, log = 'a', from = 0, epoch = 1): StoredHead => ({
   seq,
   epoch,

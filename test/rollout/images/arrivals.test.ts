@@ -37,7 +37,7 @@ const unpack = (arrivals: Arrivals, until: AbortSignal = signal, source: ImageSt
   unpackImage(source, image.digest, slot, { signal: until, arrivals })
 const unpacked = (): Buffer => (existsSync(join(slot, 'image')) ? readFileSync(join(slot, 'image')) : Buffer.alloc(0))
 
-/** Unpacks until only the last chunk is missing. */
+/** Starts unpacking, delivers all chunks but the last, and waits until some data has been written. */
 async function nearlyUnpacked(until: AbortSignal = signal): Promise<{ arrivals: Arrivals; done: Promise<void> }> {
   const arrivals = new Arrivals(store, image)
   const done = unpack(arrivals, until)
@@ -54,13 +54,13 @@ test('unpacks the start of an image before its end has arrived', async () => {
   expect(unpacked().equals(CONTENT)).toBe(true)
 })
 
-test('fails when the download ends without a chunk', async () => {
+test('fails to unpack if the download ends while a chunk is still missing', async () => {
   const { arrivals, done } = await nearlyUnpacked()
   arrivals.end()
   await expect(done).rejects.toMatchObject({ code: 'not-found' })
 })
 
-test('stops waiting when it is aborted', async () => {
+test('stops waiting for chunks when the unpack is aborted', async () => {
   const abort = new AbortController()
   const { done } = await nearlyUnpacked(abort.signal)
   abort.abort()
@@ -78,11 +78,11 @@ test('refuses a chunk that was damaged on disk after it arrived', async () => {
   await expect(unpack(arrivals)).rejects.toMatchObject({ code: 'corrupt' })
 })
 
-test('still hashes the chunks that were stored before the download', async () => {
+test('verifies the digests of chunks that were stored before the download began', async () => {
   await receive(image.index.slice(0, 1))
   const arrivals = new Arrivals(store, image)
   await receive(image.index.slice(1), arrivals)
-  // Changes the first chunk after its checksum was compared.
+  // Corrupt the first chunk after the store has verified its checksum, so that only the digest check can notice.
   const readMany: ImageStore['readMany'] = async (chunks, into) => {
     const found = await store.readMany(chunks, into)
     if (chunks[0]!.digest === image.index[0]!.digest) found[0]![0]! ^= 1

@@ -1,13 +1,15 @@
 import type { BundleSource } from '../../../rollout/index.ts'
 
 export interface MemorySource extends BundleSource {
-  /** Bytes that were read. */
+  /** The total number of bytes read so far. */
   readonly given: number
   /** The size of the largest read. */
   readonly largest: number
 }
 
-/** An in-memory bundle. Its size is known like a file's, or unknown like a stream's. */
+/**
+ * Creates an in-memory bundle source. With `sizeKnown` it reports its size like a file; otherwise it acts as a stream.
+ */
 export function memorySource(bytes: Uint8Array, sizeKnown = true): MemorySource {
   let at = 0
   let given = 0

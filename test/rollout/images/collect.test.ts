@@ -7,7 +7,7 @@ const digestOf = (name: string): Digest => sha256(Buffer.from(name))
 const NOW = millis(1_000_000_000)
 const HOUR = 3_600_000
 
-/** Few distinct chunks, so that images often share them. */
+/** Generates store states from a small pool of chunks, so that images often share chunks. */
 const states = fc
   .record({
     sizes: fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1, maxLength: 24 }),
@@ -43,7 +43,7 @@ const states = fc
   })
 const options = fc.record({ room: fc.nat(300), all: fc.boolean() })
 
-test('never collects a root, a chunk of a retained image or a chunk held by a build', () => {
+test('never collects a GC root image, a chunk of a retained image or a chunk held by a build', () => {
   fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
@@ -80,7 +80,7 @@ test('garbage collection frees enough space or all that it can, and is idempoten
       const every = decideCollection(after, { all: true, room: wanted.room })
       const recent = new Set(after.images.filter(({ usedAt }) => usedAt + 60_000 > NOW).map(({ digest }) => digest))
       if (!fits && !wanted.all) {
-        // Every remaining collectable chunk belongs to a recently used image.
+        // If space is still short, every remaining collectable chunk must belong to a recently used image.
         const old = decideCollection(
           { ...after, roots: { has: image => state.roots.has(image) || recent.has(image) } },
           { all: true },
@@ -124,7 +124,7 @@ test('evicts the least recently used images first, and only as many as needed', 
   expect(decideCollection(state({ images, chunks, free: 50, minFree: 100 })).images).toEqual([digestOf('older')])
 })
 
-test('keeps an image whose removal frees nothing, and frees shared chunks with their last image', () => {
+test('keeps an image whose removal frees nothing, and frees shared chunks once no image uses them', () => {
   const images = [imageOf('twin', 10, 'a', 'b'), imageOf('root', 9, 'a', 'b'), imageOf('alone', 8, 'c')]
   const wanted = state({ images, chunks: of100('a', 'b', 'c'), roots: new Set([digestOf('root')]), quota: 250 })
   expect(decideCollection(wanted)).toEqual({ images: [digestOf('alone')], chunks: [digestOf('c')], bytes: 100 })

@@ -45,7 +45,7 @@ describe('drift detection', () => {
 
   it('detects a changed byte in a file with the same size, mode and mtime', async () => {
     const file = join(slot, 'lib/deep/data')
-    // Whole seconds, which utimes can restore exactly.
+    // Round the mtime down to whole seconds, which utimes can restore exactly.
     const mtimeSeconds = Math.floor(statSync(file).mtimeMs / 1000)
     utimesSync(file, mtimeSeconds, mtimeSeconds)
     expect(await found()).toEqual([])

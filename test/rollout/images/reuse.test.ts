@@ -47,7 +47,7 @@ async function imageWith(files: Files, prepare?: (source: string) => void): Prom
   return (await buildImage(store, request, { signal })).digest
 }
 
-/** Unpacks and seals an image, and checks the slot against it. */
+/** Unpacks an image into a new slot, seals the slot, and asserts that it has no drift. */
 async function slotOf(image: Digest, donor?: Donor): Promise<string> {
   const slot = join(disk.dir, `slot-${count++}`)
   fs.mkdirSync(slot)
@@ -77,7 +77,7 @@ test('hard-links only unchanged files outside writable paths', async () => {
   expect(names.filter(name => inode(old, name) === inode(slot, name))).toEqual(['lib/same', 'big'])
 })
 
-test('a file that was edited in the old slot is written again', async () => {
+test('does not reuse a file that was edited in the old slot', async () => {
   const image = await imageWith({ config: 'right' })
   const old = await slotOf(image)
   const sealedAt = Date.now()
@@ -133,7 +133,7 @@ test('a sparse file stays sparse, also when it is copied for a hotfix', async ()
   expect(usage().blocks * 512).toBeLessThan(20_000)
 })
 
-test('names with line feeds and long link targets are unpacked as they are', async () => {
+test('preserves file names with line feeds and long symlink targets when unpacking', async () => {
   const name = `é\n12 path=x\n${'n'.repeat(150)}`
   const target = 't/'.repeat(300)
   const slot = await slotOf(await imageWith({ [name]: 'x' }, source => fs.symlinkSync(target, join(source, 'link'))))

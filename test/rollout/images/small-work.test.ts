@@ -32,7 +32,7 @@ function writeFiles(directory: string, count: number, bytes = 1): string {
   return directory
 }
 
-/** Takes an image through a slot's life, and counts the jobs that would each have started a thread. */
+/** Unpacks, seals and drift-checks an image, and counts the worker thread jobs that each step requests. */
 async function jobsFor(files: number, bytes: number): Promise<Record<string, number>> {
   const store = await openStore(join(disk.dir, 'store'), memoryMetadata())
   const path = writeFiles(join(disk.dir, 'source'), files, bytes)
@@ -48,15 +48,15 @@ async function jobsFor(files: number, bytes: number): Promise<Record<string, num
   return { unpack: calls(unpackJob), seal: calls(sealJob), drift: calls(driftJob) }
 }
 
-test('a small image starts no thread', async () => {
+test('unpacks, seals and drift-checks a small image without worker threads', async () => {
   expect(await jobsFor(20, 100_000)).toEqual({ unpack: 0, seal: 0, drift: 0 })
 })
 
-test('a large image is read in threads', async () => {
+test('unpacks and drift-checks a large image in worker threads', async () => {
   expect(await jobsFor(1, 5_000_000)).toEqual({ unpack: 1, seal: 0, drift: 1 })
 })
 
-test('a slot with many entries is walked in threads', async () => {
+test('seals and drift-checks a slot with many entries in worker threads', async () => {
   expect(await jobsFor(FEW_ENTRIES, 1)).toEqual({ unpack: 0, seal: 2, drift: 1 })
 })
 

@@ -121,7 +121,7 @@ test('evicts an unused image at the quota, and rejects writes if all images are 
   expect((await isWhole(store, b.digest)) && (await isWhole(store, c.digest))).toBe(true)
 })
 
-test('rejects writes below --min-free, and accepts them once space is available', async () => {
+test('rejects writes while free space is below --min-free, and accepts them once space is available', async () => {
   const store = await openStore(box.dir, memoryMetadata())
   let free = 50 * KIB
   const limits = () => ({ quota: { share: 0.5 }, minFree: { share: 0.1 } })
@@ -164,7 +164,8 @@ test('a crash during GC leaves retained images intact, and the next GC finishes 
   const limits = { quota: 0, free: 0, minFree: 0, now: millis(Date.now() + 3_600_000) }
   const collection = decideCollection({ ...store.state(), roots: new Set([stays.digest]), ...limits }, { all: true })
   expect(collection.images).toHaveLength(3)
-  // Disk operations in order: metadata first, then packs (covered in detail in packs/crashes.test.ts).
+  // Replay the GC's disk operations in order (metadata, then packs), and simulate a crash after each step.
+  // packs/crashes.test.ts covers crashes within the packs in detail.
   const before = new Map(metadata.values)
   await cp(join(box.dir, 'packs'), join(box.dir, 'saved/packs'), { recursive: true })
   await store.remove(collection)

@@ -39,7 +39,7 @@ export async function scratch(): Promise<Scratch> {
   return { dir, close: () => rm(dir, { recursive: true, force: true }) }
 }
 
-/** The same bytes for the same seed. */
+/** Generates pseudo-random bytes that are reproducible from `seed`. */
 export function noise(size: number, seed: number): Buffer {
   const random = seededRandom(seed)
   const bytes = Buffer.alloc(size)

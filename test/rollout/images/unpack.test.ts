@@ -43,7 +43,7 @@ async function unpack(bytes: Uint8Array): Promise<string> {
   await unpackTree(pieces(), slot, signal)
   return slot
 }
-/** A snapshot of everything outside the slots. A recursive readdir would follow a slot's symlink to `/`. */
+/** Snapshots the files outside the slots. Avoids a recursive readdir, which would follow a slot's symlink to `/`. */
 async function outside(): Promise<unknown> {
   const beside = (await readdir(box.dir)).filter(name => !name.startsWith('slot-')).sort()
   const within = await readdir(join(box.dir, 'outside'))

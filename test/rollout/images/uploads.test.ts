@@ -44,7 +44,7 @@ test.each([
   ['a truncated chunk', record(1).subarray(0, 100), /does not match its digest/],
   ['a position outside the index', record(2, CHUNKS[0]), /not in the upload's index/],
   ['a truncated position field', Buffer.alloc(2), /not in the upload's index/],
-])('a batch with %s stores nothing', async (_, bad, message) => {
+])('rejects a batch with %s and stores none of its chunks', async (_, bad, message) => {
   await expect(put(await started(), Buffer.concat([record(0), bad]))).rejects.toThrow(message)
   expect(store.bytes()).toBe(0)
 })
@@ -67,7 +67,7 @@ test('rejects an index with the wrong length for a stored chunk', async () => {
   await expect(verified).rejects.toThrow('the upload is incomplete')
 })
 
-test('chunks are safe from collection until the upload has been idle for too long', async () => {
+test("protects an upload's chunks from garbage collection until its idle timeout", async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
   const id = await started()
   vi.advanceTimersByTime(UPLOAD_LIMITS.idleMs - 1)

@@ -23,7 +23,7 @@ function hostOf(ledger = group().roll('v1'), state: Partial<JobHost> = {}, seed 
   const host = { image: image('v1'), isInService: true, jobs: { report: HOURLY }, delayOf: () => 0, ...state }
   const self = {
     ledger,
-    /** Whether the voters' answers arrive. They commit the proposal either way. */
+    /** Whether the host receives the voters' replies. The voters commit the proposal either way. */
     hears: true,
     started: [] as Extract<JobEffect, { type: 'start' }>['run'][],
     step(now: number, input: JobInput = { type: 'situation', app: ledger.app(), host }): void {
@@ -79,7 +79,7 @@ test('starts a run whose claim reply was lost, once a quorum confirms the claim'
   expect(host.hours()).toEqual([0])
 })
 
-test('a claim from before a restart is reported as lost, and not started', () => {
+test('reports a run that was claimed before a restart as lost instead of starting it', () => {
   const before = hostOf()
   before.hears = false
   before.step(FIRST)

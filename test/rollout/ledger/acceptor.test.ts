@@ -28,7 +28,7 @@ const context: VoterContext = {
 const ballot = (round: number, node = other): Ballot => ({ round, node })
 const p = plan()
 const start: LedgerAction = { type: 'start', plan: p, now: NOW }
-/** Well-formed, and larger than a ledger may be. */
+/** A well-formed ledger value that exceeds the size limit. */
 const huge: LedgerValue = {
   ...applied(first, start),
   permits: Array.from({ length: FORMAT === 'legacy' ? 1_000 : 3_000 }, (_, token) => ({
@@ -154,7 +154,7 @@ describe('transition validation', () => {
       type: 'illegal',
       reason: expect.stringContaining("this voter's clock"),
     })
-    // Other voters may have accepted it under the previous policy, so a rewrite is not validated again.
+    // Rewriting an unchanged value skips plan validation, as other voters may have accepted it under an earlier policy.
     const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })
@@ -174,7 +174,7 @@ describe('epochs', () => {
   const closed = applied(applied(first, start), { type: 'reconfigure', voters: NODES.slice(0, 5) })
   const second = successor(closed)
 
-  test('replies not-installed to prepares and reads before an install', () => {
+  test('replies not-installed to prepares and reads until an epoch is installed', () => {
     const one = voter()
     expect(one.ask(prepare(ballot(1)))).toEqual({ type: 'not-installed' })
     expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({ type: 'not-installed' })
@@ -196,7 +196,7 @@ describe('epochs', () => {
     expect(one.state()).toBe(before)
   })
 
-  test('rejects an install for an epoch that does not list it as a voter', () => {
+  test('refuses to install an epoch that does not list this node as a voter', () => {
     const elsewhere = { ...second, voters: NODES.slice(1, 4) }
     expect(installed().ask({ type: 'install', group: 'web', first: elsewhere })).toMatchObject({ type: 'illegal' })
   })

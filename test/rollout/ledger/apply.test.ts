@@ -41,7 +41,7 @@ describe('reboot permits', () => {
   const over = plan({ roster: [a], maxUnavailable: 2 })
   const done = (of = over): LedgerValue => applied(first, start(of), grant(a), release(a, 1))
 
-  test("uses the last plan's budget, or 1 if there is no plan or it was at-once", () => {
+  test("limits reboots to the last plan's budget, or to 1 if there is no plan or it was at-once", () => {
     const fresh = attempt(first, reboot(a)) as LedgerValue
     expect(attempt(fresh, reboot(b))).toMatchObject({ refused: 'budget' })
     const two = applied(done(), reboot(b), reboot(c))
@@ -69,12 +69,12 @@ describe('reboot permits', () => {
   })
 })
 
-test('writing off a permit holder rolls back if it is a canary, and skips it otherwise', () => {
+test('writing off a canary that holds a permit triggers a rollback; other written-off hosts are skipped', () => {
   const roster = [a, b, c]
   const ran = ledgerWith({ app: image('v1') })
   const canary = plan({ roster, canary: 1, previous: image('v1'), maxFailed: 2 })
   const lost = applied(ran, start(canary), grant(a), writeOff(a))
-  // The old format's reducer is frozen.
+  // Only the legacy ledger format denies the image here, because its reducer must not change.
   const denied = FORMAT === 'legacy' ? [image('v2')] : []
   expect(view(lost)).toMatchObject({ phase: 'rolled-back', denied, targets: { app: image('v1') } })
   expect(view(applied(ran, start(canary), writeOff(a))).phase).toBe('rolling')
@@ -132,7 +132,7 @@ describe('drain permits', () => {
     expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
   })
 
-  test('a host that fails a late catch-up gets no further permit, and the rollout stays done', () => {
+  test('a host that fails to catch up after a rollout gets no further permit, and the rollout stays done', () => {
     const strict = plan({ roster, maxUnavailable: 2, maxFailed: 1, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(strict))
     const one = applied(begun, drain(c), grant(a), release(a, 2), grant(b), release(b, 3), release(c, 1))
@@ -143,7 +143,7 @@ describe('drain permits', () => {
   test.each([
     [1, 'phase'],
     [2, 'allowed'],
-  ])('a late host may catch up only below the failure limit (one failure, maxFailed %i)', (maxFailed, outcome) => {
+  ])('lets a skipped host catch up only below the failure limit (one failure, maxFailed %i)', (maxFailed, outcome) => {
     const limited = plan({ roster, maxUnavailable: 3, maxFailed, previous: image('v1') })
     const begun = applied(ledgerWith({ app: image('v1') }), start(limited))
     const done = applied(begun, drain(b), drain(c), grant(a), release(a, 3), release(b, 1), release(c, 2))
@@ -152,7 +152,7 @@ describe('drain permits', () => {
   })
 })
 
-describe('start', () => {
+describe('starting a rollout', () => {
   test('starts a rollout with every host pending', () => {
     const p = plan()
     const value = applied(first, start(p))
@@ -231,7 +231,7 @@ describe('reinstall permits', () => {
   })
 })
 
-describe('grant', () => {
+describe('granting a permit', () => {
   const p = plan()
   const rolling = applied(first, start(p))
 
@@ -285,7 +285,7 @@ describe('grant', () => {
   })
 })
 
-describe('release', () => {
+describe('releasing a permit', () => {
   const p = plan({ previous: image('v1'), maxFailed: 2 })
   const ran = ledgerWith({ app: image('v1') })
   const rolling = applied(ran, start(p))
@@ -335,7 +335,7 @@ describe('release', () => {
         refused: 'denied',
         reason: expect.stringMatching(/failure limit.*abort it/),
       })
-    // Even a value forced into the rolling phase grants no permit.
+    // Even if the ledger is forced back into the rolling phase, the failure limit still blocks new permits.
     const forced: LedgerValue = withRollout(failed, { phase: 'rolling', wave: 1, resumeTo: null })
     expect(refused(forced, grant(b))).toBe('denied')
     expect(view(applied(failed, order('abort'))).phase).toBe('aborted')

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { admit, genesis, installedIn } from '../../../rollout/index.ts'
 import { NODES } from './fixtures.ts'
 
-test("a member's accept for an epoch that is about to be installed does not reach the acceptor", () => {
+test("replies not-installed to a non-voter's accept for an epoch that is not installed yet", () => {
   const first = genesis('web', NODES.slice(0, 3))
   const node = NODES[5]!
   const value = { ...first, epoch: 2 }

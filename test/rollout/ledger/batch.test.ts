@@ -43,7 +43,10 @@ const release = (at: number, token: number): LedgerAction => ({
   now: NOW,
 })
 
-/** Three real voters behind the wire format. `rounds` lists the requests that the first one got. */
+/**
+ * Creates a ledger of three real voters whose requests pass through the wire encoding. `rounds` lists the types of the
+ * requests that the first voter received.
+ */
 function register(first: LedgerValue, { isOld = false, votersNow = NOW } = {}) {
   const states = new Map(VOTERS.map(node => [node, installedIn(first, null)]))
   const rounds: string[] = []
@@ -92,7 +95,7 @@ test('runs both Paxos phases for every write if voters do not promise the next b
   expect(rounds).toEqual(['read', 'prepare', 'accept', 'read', 'prepare', 'accept'])
 })
 
-test("a prepared ballot does not overwrite another voter's write", async () => {
+test("a proposer that skips the prepare phase does not overwrite another proposer's write", async () => {
   const { clientAt } = register(started())
   const [a, b] = [clientAt(0), clientAt(1)]
   await a.propose(grant(0), signal)
@@ -129,7 +132,7 @@ test('an action that the voters reject does not fail the others of its batch', a
   expect(outcomes.map(({ type }) => type)).toEqual(['committed', 'no-quorum', 'committed'])
 })
 
-test('a caller that gives up does not cancel the rest of its batch', async () => {
+test('cancelling one proposal does not cancel the rest of its batch', async () => {
   const impatient = new AbortController()
   const { clientAt } = register(started())
   const client = clientAt(0)
@@ -164,7 +167,7 @@ test('a retried batch omits the action of a cancelled caller', async () => {
   expect(holders(await third)).toEqual([0, 2])
 })
 
-test('a batch that needs a missing plan is split at once', async () => {
+test('splits a batch without retrying it when some of its actions need a missing plan', async () => {
   const { clientAt, rounds } = register(started())
   const client = clientAt(0, () => undefined)
   const done = new AbortController()
@@ -205,7 +208,7 @@ test('a batch fits in one message when every request lists 400 hosts that are do
   expect(encodeRequest({ type: 'accept', change, plan: null } as never).byteLength).toBeLessThan(512 * 1024)
 })
 
-test('delays a change notice while several hosts hold permits, unless the phase changes', () => {
+test('delays announcing a ledger change while several hosts hold permits, unless the phase changes', () => {
   const one = applied(started(), grant(0))
   const three = applied(one, grant(1), grant(2))
   expect(noticeDelayMs(ledgerWith({}, 'per-app'), started())).toBe(0)
@@ -218,12 +221,12 @@ const withPermits = (count: number) => {
   return { ...one, permits: Array.from({ length: count }, (_, token) => ({ ...one.permits[0]!, token })) }
 }
 
-test('sends a change notice immediately once a quarter of the permits are released', () => {
+test('announces a ledger change immediately once a quarter of the permits are released', () => {
   expect(noticeDelayMs(withPermits(12), withPermits(10))).toBeGreaterThan(0)
   expect(noticeDelayMs(withPermits(12), withPermits(9))).toBe(0)
 })
 
-test('shortens the change notice delay as more permits are released', () => {
+test('announces a ledger change sooner as more permits are released', () => {
   expect(noticeDelayMs(withPermits(1_000), withPermits(990))).toBe(8_000)
   expect(noticeDelayMs(withPermits(1_000), withPermits(950))).toBe(8_000 / 3)
 })
@@ -233,7 +236,7 @@ const withBudget = (permits: number, app: object = {}) => {
   return { ...value, apps: value.apps.map(each => ({ ...each, budget: { hosts: 20, perZone: null }, ...app })) }
 }
 
-test('delays change notices while most of a large budget is unused', () => {
+test('delays announcing ledger changes while most of a large disruption budget is unused', () => {
   expect(noticeDelayMs(withBudget(0), withBudget(1))).toBe(5_700)
   expect(noticeDelayMs(withBudget(2), withBudget(1))).toBe(5_700)
 })
@@ -244,7 +247,7 @@ test('the start and the end of a pre-deploy command are announced at once', () =
   expect(noticeDelayMs(withRun(null), withRun({ at: NOW }))).toBe(0)
 })
 
-test('a rollout to one host at a time announces each permit at once', () => {
+test('announces each permit immediately when a rollout updates one host at a time', () => {
   const app = { budget: { hosts: 1, perZone: null } }
   expect(noticeDelayMs(withBudget(0, app), withBudget(1, app))).toBe(0)
 })
@@ -256,13 +259,13 @@ test.each([
   expect(noticeDelayMs(withBudget(2, app), withBudget(1, app))).toBe(0)
 })
 
-test('delays a write until it has one request for every three held permits', () => {
+test('delays a write until its batch has one request for every three held permits', () => {
   const waitOf = (requests: number, permits: number) =>
     lingerMs(Array(requests).fill({ action: grant(0) }), requests, withPermits(permits))
   expect([waitOf(1, 3), waitOf(3, 12), waitOf(4, 12), waitOf(31, 300), waitOf(32, 300)]).toEqual([0, 720, 0, 1_200, 0])
 })
 
-test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('permits for %o do not delay an app', other => {
+test.each([{ app: 'other' }, { app: undefined, kind: 'drain' }])('unrelated permits (%o) add no delay', other => {
   const all = withPermits(21)
   const permits = all.permits.map((permit, at) => (at === 0 ? permit : { ...permit, ...other }))
   const [during, after] = [permits, permits.slice(1)].map(held => ({ ...all, permits: held }) as LedgerValue)

@@ -23,7 +23,9 @@ const ledger = (...permits: Permit[]): DrainInput => ({
 })
 const ORDER: DrainInput = { type: 'drain', reason: 'new disk', by: 'ab' }
 
-/** A host whose disk writes complete immediately. Its other effects are returned as a list. */
+/**
+ * Drives a drain state machine whose disk writes complete at once. Each step returns the types of its other effects.
+ */
 function host(intent: DrainIntent | null = null) {
   const machine = createDrain({ node, intent, random: seededRandom(1) })
   let now = NOW as number
@@ -87,7 +89,7 @@ test('releases the permit after a timeout if the undrained host stays unhealthy'
   expect(disk()).toMatchObject({ act: 'release', failure: 'back in service but still unhealthy: layer app: refused' })
 })
 
-test('retries a busy drain hook, and undrains after a failed one unless already drained', () => {
+test('retries a busy drain hook; a failed hook undrains the host unless the drain had already completed', () => {
   const { give, view, disk, later } = host()
   give(ORDER)
   give({ type: 'granted', permit: permit(7) })

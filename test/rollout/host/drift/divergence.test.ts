@@ -15,7 +15,10 @@ import { inFormat, labels, ledgerWith } from '../../ledger/formats.ts'
 const [v1, v2, v3] = [image('v1'), image('v2'), image('v3')] as [Digest, Digest, Digest]
 const NO_BITS = new Uint8Array(1)
 
-/** A ledger whose generations are all done, except that the last is in `phase`. Only the last node is on a roster. */
+/**
+ * Builds an app's ledger state with one generation per plan. The last generation is in `phase` and the others are done.
+ * By default, each roster has only NODES[6].
+ */
 function groupOf(phase: AppState['phase'], ...bodies: Partial<Plan>[]): AppState {
   const plans = bodies.map((body, at) => plan({ generation: at + 1, roster: [NODES[6]!], ...body }))
   const history = plans.map(({ id, body: { generation, layer, image } }) => ({
@@ -35,7 +38,9 @@ const to = (of: Digest, more: Partial<Plan> = {}): Partial<Plan> => ({ image: of
 const DONE = groupOf('done', to(v1), to(v2))
 const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${at}`, status, features: ['converge'] })
 
-/** The convergence state of a live host that only plans with an empty `select` match. */
+/**
+ * Computes the convergence state of a live host that runs `digest`. Only plans with an empty `select` match this host.
+ */
 function convergence(value: AppState, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
   const status = { digest, state: 'waiting' } as const
   return convergenceOf({ now: NOW, value, plans: knownPlans, host: labels, member: memberAt(0), status, ...more })
@@ -64,7 +69,7 @@ describe('convergenceOf', () => {
     })
   })
 
-  test('reports a host as held for a fleetd 0.1 plan, an outdated daemon or a write-off', () => {
+  test('reports a host as held back if its plan is from 0.1, its daemon is too old or it is written off', () => {
     expect(convergence(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
       state: 'held',
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,
@@ -82,7 +87,7 @@ describe('convergenceOf', () => {
     )
   })
 
-  test('reports a host as unselected if the active rollout also excludes it', () => {
+  test('reports a host as unselected if neither the last completed plan nor the active plan selects it', () => {
     const others = { select: [['role', 'db']] } satisfies Partial<Plan>
     expect(convergence(groupOf('done', to(v1), to(v2, others)), v1)?.state).toBe('unselected')
     expect(convergence(groupOf('rolling', to(v1), to(v2, others), to(v3, others)), v1)?.state).toBe('unselected')
@@ -102,7 +107,7 @@ describe('divergenceOf', () => {
       digests.map((digest, at) => runs(group, at, digest)),
     ).stragglers.map(({ name }) => name)
 
-  test('lists the members that are off target, each with a timestamp and a reason', () => {
+  test('lists the members that do not run the target image, each with a timestamp and a reason', () => {
     const hosts = [v2, v2, v2, v1].map((digest, at) => runs(DONE, at, digest))
     const value = { ...DONE, progressAt: NOW }
     const app = divergenceOf(value, [...hosts, runs(DONE, 4, v1, 'failed'), runs(DONE, 5, null)])
@@ -119,11 +124,11 @@ describe('divergenceOf', () => {
     ])
   })
 
-  test.each(['rolling', 'paused', 'reversing'] as const)('both images are accepted while a rollout is %s', phase => {
+  test.each(['rolling', 'paused', 'reversing'] as const)('allows the old or new image while a rollout is %s', phase => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3, v1)).toEqual(['n2'])
   })
 
-  test.each(['rolled-back', 'aborted'] as const)('the image of a rollout that is %s is not accepted', phase => {
+  test.each(['rolled-back', 'aborted'] as const)('treats the new image as divergent once its rollout is %s', phase => {
     expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
   })
 

@@ -13,7 +13,7 @@ import {
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE
-/** At the beginning of an hour. */
+/** The start time of the virtual clock, aligned to a full hour. */
 const BEGIN = 480_000 * HOUR
 const RULES: PromiseRules = { ttl: undefined, repair: { attempts: 3, backoff: 10_000 }, replace: false }
 
@@ -21,11 +21,11 @@ interface Given {
   readonly rules?: PromiseRules
   readonly memory?: PromiseMemory | undefined
   readonly begin?: number
-  /** How long a repair takes, and whether it helps. */
+  /** The duration of each simulated repair, and whether the repair makes the check pass. */
   readonly repair?: { readonly takes: number; readonly helps: boolean }
 }
 
-/** A host promise on a virtual clock that fires its timers and completes its repairs. */
+/** Runs a host promise's state machine on a virtual clock, firing its timers and completing its repairs. */
 function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, helps: false } }: Given = {}) {
   let now = begin
   let wakeAt = Number.POSITIVE_INFINITY
@@ -157,7 +157,7 @@ test('cancels repairs and suspends uptime accounting during a replacement', () =
   expect(it.vitals()).toMatchObject({ state: 'suspended', reason: 'layer app is being replaced', kept: 1000 })
   expect(it.when('repair')).toEqual([60])
   it.step({ type: 'suspended', reason: null })
-  // Earlier check results were for the replaced program.
+  // The state is unknown again, because the earlier check results were for the replaced program.
   expect(it.vitals().state).toBe('unknown')
   expect(it.when('repair')).toHaveLength(1)
   it.seen('failing')
@@ -229,7 +229,7 @@ test('computes 24-hour uptime from observed time only, and never rounds up to 10
   it.pass(HOUR)
   expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
   expect(it.vitals().kept).toBeLessThanOrEqual(910)
-  // The host sleeps with a broken promise.
+  // The host sleeps while the promise is broken. This unobserved time must not lower the uptime.
   it.sleep(8 * HOUR)
   it.seen('passing')
   it.pass(10 * MINUTE)

@@ -48,7 +48,10 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
 
 /** Runs a script of operations and crashes. Throws if an acknowledged chunk is lost or a read returns wrong data. */
 async function live(script: readonly Step[], random: Random, first: LossyDisk): Promise<void> {
-  /** `here`: acknowledged. `unknown`: a put or removal was interrupted. */
+  /**
+   * The expected state of each chunk. `here` means that its put was acknowledged, and `unknown` that a put or removal
+   * was interrupted.
+   */
   const model = new Map<number, 'here' | 'gone' | 'unknown'>()
   let opened = await openOn(first)
 
@@ -90,7 +93,7 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
             if (isPut) for (const at of run) model.set(at, 'here')
           }),
         )
-        // Check only after all batches settle: a chunk of a rejected batch may also be in another.
+        // Check only after all batches settle, because another batch may have stored a chunk of a rejected batch.
         for (const at of step.runs.flat())
           if (model.get(at) === 'unknown' && opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
         return
@@ -106,7 +109,7 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
       default:
     }
   }
-  /** Removals are not durable, so a removed chunk may reappear after a crash. */
+  /** Simulates a crash and reopens the store. Removals are not durable, so a removed chunk may reappear. */
   const reopen = async (of: 'process' | 'host'): Promise<void> => {
     opened = await openOn(opened.disk.crash(of, random))
     for (const at of CHUNKS.keys()) if (model.get(at) !== 'here') model.set(at, 'unknown')

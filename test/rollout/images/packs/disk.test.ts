@@ -26,7 +26,10 @@ afterEach(() => void vi.mocked(open).mockReset())
 afterAll(() => place.close())
 
 const length = fc.oneof(fc.nat(3 * BLOCK), fc.constantFrom(BLOCK - 1, BLOCK, 2 * BLOCK))
-/** `back` is the offset from the end of the file, since a record overwrites the previous end marker. */
+/**
+ * Generates a write or truncation `back` bytes before the end of the file. Real packs also write before the end, since
+ * each record overwrites the previous end marker.
+ */
 const change = fc.record({
   how: fc.constantFrom('writeCold', 'writeCold', 'write', 'truncate'),
   back: fc.oneof(fc.nat(8), length),

@@ -2,7 +2,7 @@ import type { Random } from '../../../../protocol/index.ts'
 import { BLOCK } from '../../../../rollout/images/packs/direct-io.ts'
 import type { Disk, DiskFile } from '../../../../rollout/images/packs/disk.ts'
 
-/** The disk operations that a test can fail. */
+/** The disk operations into which a test can inject a failure. */
 export type Call = 'create' | 'write' | 'truncate' | 'sync' | 'remove'
 
 /**
@@ -13,7 +13,8 @@ export interface LossyDisk extends Disk {
   /** Returns the directory after a process or host crash. The old instance can no longer modify it. */
   crash(of: 'process' | 'host', random: Random): LossyDisk
   /**
-   * Called before each change. An error fails the call, after a partial write if it is a write. `halt` stops all I/O.
+   * A fault injection hook, called before each change. Returning an error fails the operation (a write is still partly
+   * applied). Returning `halt` stops all further I/O.
    */
   onCall: (call: Call) => Error | 'halt' | undefined
   files(): ReadonlyMap<string, Buffer>
@@ -29,7 +30,7 @@ interface Content {
 
 const never = new Promise<never>(() => undefined)
 
-/** With `syncs: false`, syncing has no effect. */
+/** Creates a LossyDisk. With `syncs: false`, sync calls succeed but make nothing durable. */
 export function lossyDisk(
   { syncs = true }: { syncs?: boolean } = {},
   names = new Map<string, Content>(),
@@ -70,7 +71,7 @@ export function lossyDisk(
       change(content, bytes => Buffer.from(bytes.subarray(0, size)))
     },
     async sync() {
-      // A sync does not cover concurrent writes.
+      // Snapshot the content first, because writes made during the sync do not become durable.
       const [bytes, changes] = [Buffer.from(content.bytes), content.pending.length]
       const error = await allowed('sync')
       if (error !== undefined) throw error
@@ -132,14 +133,14 @@ function overwrite(bytes: Buffer, written: Uint8Array, position: number): Buffer
   return after
 }
 
-/** The synced content plus a random subset of the unsynced sectors. */
+/** Returns a file's content after a host crash: the synced bytes plus a random subset of the unsynced sectors. */
 function survived({ synced, bytes, pending }: Content, random: Random): Buffer {
   if (pending.length === 0) return synced
   const SECTOR = 512
   const size = [synced.byteLength, bytes.byteLength, random.int(bytes.byteLength + 1)][random.int(3)]!
   const left = Buffer.alloc(Math.max(size, synced.byteLength))
   synced.copy(left)
-  // After an unsynced truncation, the surviving file is longer than the cached one.
+  // Keep each unsynced sector with 50% probability. After an unsynced truncation, `left` is longer than `bytes`.
   for (let at = 0; at < left.byteLength; at += SECTOR)
     if (random.int(2) === 0) bytes.subarray(at, at + SECTOR).copy(left, at)
   return left

@@ -70,7 +70,7 @@ test('a wrong checksum from a peer loses no chunk, is not forwarded and hides no
   expect(await packs.read(rotten.digest)).toBe('damaged')
 })
 
-test('deletes chunks from disk only after the prerequisite removal has finished', async () => {
+test('deletes chunks from disk only after the promise passed to remove() has resolved', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   let gone!: () => void
@@ -178,7 +178,8 @@ test('permanently drops corrupt chunks found by a read or by compaction', async 
 test("does not mistake chunk content for the pack's index table", async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs, CHUNKS.slice(0, 4))
-  // Any client that can push could upload this: a table that puts every chunk at offset 0.
+  // Craft a chunk that looks like an index table with every chunk at offset 0. Any client with push access could upload
+  // it.
   const table = encodeTable(CHUNKS.slice(0, 4).map(({ digest }) => ({ digest, offset: 0, length: 10 })))
   const crafted = verifyChunk(sha256(table), table)!
   await packs.put([crafted])
@@ -191,7 +192,7 @@ test('does not mistake a torn write over the zero padding for the index table', 
   const { disk, packs } = await openOn(lossyDisk())
   await packs.put(CHUNKS.slice(0, 3), true)
   const [pack] = [...disk.files().values()] as [Buffer]
-  // The block has reached the disk, and the new size of the file has not.
+  // Simulate a torn write: the data block reached the disk, but the new file size did not.
   pack.set(encodeTable([]), pack.byteLength - TRAILER)
   const { packs: again } = await openOn(disk.crash('process', seededRandom(1)))
   expect(await Promise.all([0, 1, 2].map(at => given(again, at)))).toEqual(['right', 'right', 'right'])
@@ -226,7 +227,7 @@ test('opens despite an unreadable sector, and keeps the other chunks', async () 
   await packs.close()
   const [name, bytes] = [...disk.files()][0]!
   const after = disk.crash('process', seededRandom(1))
-  // The end of the first file, where its table is.
+  // The unreadable offset is near the end of the first pack, where its index table is stored.
   const bad = bytes.byteLength - 20
   const again = await openOn({
     ...after,

@@ -12,7 +12,7 @@ export const CHUNKS: readonly VerifiedChunk[] = Array.from({ length: 12 }, (_, a
 })
 export const digestOf = (at: number): Digest => CHUNKS[at]!.digest
 
-/** Reads a chunk and classifies the result. */
+/** Reads CHUNKS[at] and reports whether its content is right, wrong or missing (undefined). */
 export async function given(packs: Packs, at: number): Promise<'right' | 'wrong' | undefined> {
   const bytes = await packs.read(digestOf(at))
   if (bytes === undefined) return undefined

@@ -72,7 +72,7 @@ test('omits content that is unrelated to the base, unless a full patch is reques
   expect((await whole.apply()).equals(after)).toBe(true)
 })
 
-test.each([1, 255, 256, 65_791, 65_792])('content of %i bytes passes the check of the frame header', async size => {
+test.each([1, 255, 256, 65_791, 65_792])('accepts the zstd frame header for %i bytes of content', async size => {
   const after = noise(size, 6)
   expect((await (await patchOf(new Uint8Array(), after, false)).apply()).equals(after)).toBe(true)
 })
@@ -83,7 +83,7 @@ test('treats a base that starts with the zstd dictionary magic as raw content', 
   expect((await (await patchOf(before, after)).apply()).equals(after)).toBe(true)
 })
 
-test('an invalid window stores nothing', async () => {
+test('rejects an invalid patch window without storing any chunk', async () => {
   const before = noise(128 * KIB, 8)
   const { windows, apply, receiver } = await patchOf(before, edited(before))
   const good = windows[0]!

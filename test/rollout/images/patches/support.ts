@@ -1,9 +1,9 @@
 import { noise } from '../support.ts'
 
-/** Text that compresses to about half, and shares nothing with that of another seed. */
+/** Generates text that compresses to about half its size. Texts with different seeds have no content in common. */
 export const text = (size: number, seed: number): Buffer => Buffer.from(noise(size / 2, seed).toString('hex'))
 
-/** A copy with one byte changed in every `step`, so that no chunk and hardly any piece of a chunk stays the same. */
+/** Copies `content` and overwrites one byte every `step` bytes, so that every chunk and most of its pieces change. */
 export function edited(content: Uint8Array, step = 1500): Buffer {
   const copy = Buffer.from(content)
   for (let at = 0; at < copy.length; at += step) copy[at] = 0x21

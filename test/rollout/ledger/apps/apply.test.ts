@@ -16,7 +16,7 @@ import { grant, group, placedOn } from '../group.ts'
 const [a, b, c] = NODES as [NodeId, NodeId, NodeId]
 const DB = { layer: 'db' }
 
-describe('two apps', () => {
+describe("two apps in one group's ledger", () => {
   const rolling = () => group().roll('v1').roll('db1', DB).start('v2').start('db2', DB)
 
   test('two apps roll out concurrently, even on one host, each within its own budget', () => {
@@ -53,7 +53,7 @@ describe('two apps', () => {
     ])
   })
 
-  test("all apps share the policy's cap on hosts with permits", () => {
+  test("the policy's limit on hosts that hold permits applies across all apps", () => {
     const { value } = rolling().act(grant(a, { app: 'app', cap: 1 }))
     expect([a, b].map(node => refused(value, grant(node, { app: 'db', cap: 1 })))).toEqual(['allowed', 'budget'])
     expect(refused(value, grant(b, { app: 'db', cap: 2 }))).toBe('allowed')
@@ -128,7 +128,7 @@ describe('OS rollouts', () => {
   })
 })
 
-test('a request without an app is refused with advice to upgrade', () => {
+test('rejects a permit request that names no app, and advises an upgrade', () => {
   expect(apply(group().start('v1').value, grant(a), knownPlans)).toMatchObject({
     reason: expect.stringContaining('upgrade'),
   })
@@ -142,7 +142,7 @@ test('a host may reinstall layers that have had no rollout, one at a time', () =
   expect(refused(value, grant(b, { converge: 'base' }))).toBe('budget')
 })
 
-test('onFailure: stop ends a failed first rollout, and a later one still rolls back', () => {
+test("onFailure: stop aborts an app's failed first rollout, but later failed rollouts still roll back", () => {
   const ledger = group().start('v1', { onFailure: 'stop' }).step(a, 'rolledback')
   expect(ledger.app()).toMatchObject({ phase: 'aborted', stopped: true, target: null, denied: [image('v1')] })
   ledger.roll('v2').start('v3', { onFailure: 'stop' }).step(a, 'rolledback')
@@ -161,7 +161,7 @@ describe('placement', () => {
     ).toEqual([b])
   })
 
-  test('counts an incoming host against the budget when drained, but not when unhealthy', () => {
+  test("counts a replica's new host against the budget when it is drained, but not when it is unhealthy", () => {
     const moving = () => group().roll('v1', placedOn(a)).start('v2', placedOn(b, c)).step(b)
     const drain = (node: NodeId) => grant(node, { drain: true, apps: ['app'] })
     const ledger = moving().act(drain(b))
@@ -185,7 +185,7 @@ describe('placement', () => {
     })
   })
 
-  test("restores an undeployed app's placement for a plan without one from an older fleetctl", () => {
+  test("restores an undeployed app's placement when an older fleetctl redeploys it with no placement", () => {
     const ledger = group().roll('v1', placedOn(a)).roll('app:undeployed').roll('v1')
     expect(ledger.app()).toMatchObject({ placement: { replicas: 1 }, assignment: [a] })
   })
@@ -232,7 +232,7 @@ test('a recovery that truncates history keeps the completed releases', () => {
   expect(history.slice(0, 2)).toMatchObject([{ version: 'v1' }, { version: 'v2' }])
 })
 
-describe('a move to another host', () => {
+describe('moving a replica to another host', () => {
   const moving = (rest = {}) =>
     group()
       .roll('v1', placedOn(a))
@@ -254,7 +254,7 @@ describe('a move to another host', () => {
   })
 })
 
-test('a failover that was decided before a replica was pinned is refused', () => {
+test('rejects a pending failover if the replica has since been pinned to its host', () => {
   const placement = placedOn(a).placement!
   const ledger = group()
     .roll('v1', placedOn(a))

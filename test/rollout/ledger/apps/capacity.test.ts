@@ -32,7 +32,7 @@ test('evicts old undeployed apps, and marks them as removed until they are redep
   expect(ledger.app('app-0')).toMatchObject({ isRemoved: false, phase: 'done' })
 })
 
-test('the host of an undeployed database is remembered while other apps come and go', () => {
+test('remembers the host of an undeployed pinned app while other apps are deployed and undeployed', () => {
   const placement = { ...placedOn(node).placement!, failover: null }
   const ledger = group()
     .roll('v1', { ...placedOn(node), placement })
@@ -68,7 +68,7 @@ test('a full ledger accepts an undeploy, which frees space', () => {
   expect(ledger.app('new').phase).toBe('done')
 })
 
-test('a quarter of 4,096 hosts can hold permits', () => {
+test('the ledger has room for 1,024 permits in a group of 4,096 hosts', () => {
   const roster = Array.from({ length: 4_096 }, (_, at) => host(at))
   const ledger = group().start('v1', { roster, maxUnavailable: 1_024 })
   const [permit] = ledger.act(grant(roster[0]!, { zone: 'eu-central-1a' })).value.permits
@@ -78,7 +78,7 @@ test('a quarter of 4,096 hosts can hold permits', () => {
   expect(decodeValue(encodeValue(ledger.value)).permits).toHaveLength(1_024)
 })
 
-test('denials and write-offs that overflow their lists still apply', () => {
+test('still enforces old image denials and host write-offs after their lists overflow', () => {
   const ledger = group().roll('v1')
   for (let at = 0; at < 70; at++) ledger.start(`bad ${at}`).step(node, 'rolledback')
   for (let at = 0; at < 260; at++) ledger.act({ type: 'write-off', node: host(at), reason: 'gone' })

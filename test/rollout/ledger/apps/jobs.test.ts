@@ -27,7 +27,7 @@ const claim = (node: NodeId, due: number, job = 'report') =>
 const finish = (node: NodeId, due: number, job = 'report', code: number | null = 0) =>
   ({ ...claim(node, due, job), type: 'finish', outcome: code === null ? 'lost' : 'exited', code }) as const
 
-/** Claims and finishes a run at a time when every clock shows its due time. */
+/** Claims and finishes a job run with the clock set to `due`. Returns 'ran', or the refusal code. */
 function runAt(ledger: Group, due: number, job?: string): string {
   for (const action of [claim(a, due, job), finish(a, due, job)]) {
     const result = apply(ledger.value, { ...action, now: due as never }, knownPlans)
@@ -37,7 +37,9 @@ function runAt(ledger: Group, due: number, job?: string): string {
   return 'ran'
 }
 
-/** How many runs a voter marks as lost after seeing host b in this state for `ms`. */
+/**
+ * Counts the runs that a voter marks as lost after it has seen host `b` in the state `member` for `ms` milliseconds.
+ */
 function lostAfter({ value }: Group, member: { status: string; group?: string }, ms: number): number {
   const find = (node: NodeId) => (node === b ? member : { status: 'alive' })
   const first = watchRuns(new Map(), value, find, 0)!
@@ -182,7 +184,7 @@ describe('pre-deploy commands', () => {
     expect(app.target?.image).not.toBe(image('v2'))
   })
 
-  test('a 0.2 ledger rejects a plan with a pre-deploy command', () => {
+  test('a ledger in the fleetd 0.2 format rejects a plan with a pre-deploy command', () => {
     expect(() => group('legacy').start('v1', { preDeploy: true })).toThrow(/upgraded/)
   })
 })

@@ -29,7 +29,7 @@ const SHAPES: Partial<Plan>[] = [
 ]
 const pick = <T>(random: Random, from: readonly T[]): T => from[random.int(from.length)]!
 
-/** An action for one app. Most are steps of hosts, so that rollouts come to an end. */
+/** Generates a random ledger action for one app. Most actions advance a host's update, so that rollouts can finish. */
 function anyAction(random: Random, ledger: Group, app: string, shapes: Partial<Plan>[], second: number): LedgerAction {
   const { generation, wave, permits, terms, phase, placement, assignment } = ledger.app(app)
   const [node, now, reason] = [pick(random, HOSTS), later(second * 1_000), 'because']
@@ -119,7 +119,10 @@ function outcomeOf(ledger: Group): object {
   }
 }
 
-/** The per-app reducer stops waiting sooner: for a host once it is drained, and for a stand-in's own roster entry. */
+/**
+ * Reports whether the legacy and per-app reducers intentionally disagree on this action. The per-app reducer stops
+ * waiting sooner for a drained host, and for the roster entry of a written-off host that was standing in for another.
+ */
 function differsByDesign(ledger: Group, action: LedgerAction): boolean {
   if (action.type === 'write-off')
     return ledger.value.permits.some(({ node, seat }) => node === action.node && seat !== undefined)
@@ -128,7 +131,7 @@ function differsByDesign(ledger: Group, action: LedgerAction): boolean {
   return !isRefusal(next) && (view(next).phase !== ledger.app().phase || view(next).wave !== ledger.app().wave)
 }
 
-test('with one app, both reducers agree on phases, progress, permits and targets', () => {
+test('with one app, the legacy and per-app reducers agree on phases, progress, permits and targets', () => {
   for (let seed = 1; seed <= 60; seed++) {
     const random = seededRandom(seed)
     const [old, current] = [group('legacy').start('v0'), group('per-app').start('v0')]
