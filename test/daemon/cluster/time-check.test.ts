@@ -6,7 +6,10 @@ import { encode, millis, type NodeId } from '../../../protocol/index.ts'
 const HOUR = 3_600_000
 const TODAY = 1_800_000_000_000
 
-/** A host whose clock went back by `lead` to TODAY. Each peer answers with a trusted time, with nonsense, or not at all. */
+/**
+ * Runs a time check on a host whose wall clock was set back by `lead` ms to TODAY. `answers` has each peer's reply: a
+ * trusted time, an invalid string, or undefined for a failed request.
+ */
 async function compare(lead: number, answers: readonly (number | string | undefined)[]) {
   let time = TODAY + lead
   let requests = 0
@@ -35,7 +38,7 @@ test.each([
   ['the neighbours are far behind', [TODAY - HOUR, TODAY - HOUR], 2 * HOUR],
   ['only half agree', [TODAY, TODAY + 2 * HOUR], 2 * HOUR],
   ['one agrees and the others give no time', [TODAY, undefined, 'noon'], 2 * HOUR],
-])('corrects a trusted time two hours ahead only if most peers agree: %s', async (_, answers, lead) => {
+])('corrects a trusted clock that is two hours ahead only if most peers agree: %s', async (_, answers, lead) => {
   expect((await compare(2 * HOUR, answers)).lead).toBe(lead)
 })
 

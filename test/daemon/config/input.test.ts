@@ -148,7 +148,7 @@ describe('--check-config', () => {
   const token = file('good.token', Buffer.from(`\ufeff${'a'.repeat(32)}\r\n`, 'utf16le'))
   const junk = file('junk.pem', 'junk')
 
-  test('accepts a good token file, and ignores one that the daemon would not read', async () => {
+  test('accepts a valid token file, and ignores an invalid token file that the daemon would not read', async () => {
     expect(await check(...api, token)).toEqual([])
     expect(await check('--api-token-file', junk)).toEqual([])
   })
@@ -183,7 +183,7 @@ describe('--check-config', () => {
     expect(await check(...join, '--group', 'db')).toEqual([expect.stringContaining('web')])
   })
 
-  test('refuses an expired invite only until the host has joined', async () => {
+  test('rejects an expired invite unless the host has already joined', async () => {
     const node = '12D3KooWCFt4uGyqM1ZXJFDrnvMaX5cZ7gZADXNUiDvPR4WpvGLT' as NodeId
     const invite = formatToken({ ...createFleetGenesis(generateKeyPair(), node, millis(1)), bootstrap: [] })
     expect(await check('--join', invite)).toEqual([expect.stringContaining('the invite expired')])

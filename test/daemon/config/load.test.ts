@@ -214,7 +214,7 @@ describe('configuration sources', () => {
     expect((await load(['--config', file('f.yaml', 'mdns: false'), '--mdns'])).mdns).toBe(true)
   })
 
-  it('reads the files of FLEETD_CONFIG unless --config names others', async () => {
+  it('reads the config files listed in FLEETD_CONFIG unless --config is given', async () => {
     const env = { FLEETD_CONFIG: `${file('a.yaml', 'name: a\nzone: a')},${file('b.yaml', 'name: b')}` }
     expect(await load([], env)).toMatchObject({ name: 'b', zone: 'a' })
     expect(await load(['--config', file('c.yaml', 'name: c')], env)).toMatchObject({ name: 'c', zone: 'default' })

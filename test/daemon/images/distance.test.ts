@@ -14,7 +14,7 @@ test.each([
   ['hosts behind two NATs', 'remote', hidden(), hidden(), true],
   ['hosts behind two NATs in two zones', 'remote', hidden('a'), hidden('b'), true],
   ['hosts that were given the same zone', 'near', open('a'), hidden('a'), false],
-])('classifies %s as %s', (_, distance, one, other, isRelayed) => {
+])('classifies the distance between %s as %s', (_, distance, one, other, isRelayed) => {
   expect(distanceBetween(one, other, isRelayed)).toBe(distance)
   expect(distanceBetween(other, one, isRelayed)).toBe(distance)
 })

@@ -31,21 +31,21 @@ test('estimates zero bytes for identical content', async () => {
   expect(await estimateTransfer(await upgradeOf(V1, V1))).toEqual({ bytes: 0, fastLink: { minBytes: 0, maxBytes: 0 } })
 })
 
-test('assumes a patch for a small change only on a constrained link', async () => {
+test('estimates a small change as a patch on a constrained link, but as whole chunks on a fast link', async () => {
   const small = V1.subarray(0, 100 * KIB)
   const { bytes, fastLink } = (await estimateTransfer(await upgradeOf(small, edited(small))))!
   expect(bytes).toBeLessThan(2 * KIB)
   expect(fastLink.minBytes).toBeGreaterThan(40 * KIB)
 })
 
-test('an image of another name is not patched, and may cross a fast link uncompressed', async () => {
+test('estimates no patch between differently named images, and up to the raw size on a fast link', async () => {
   const large = text(1200 * KIB, 2)
   const { bytes, fastLink } = (await estimateTransfer(await upgradeOf(large, edited(large), 'other')))!
   expect(bytes / large.length).toBeCloseTo(0.5, 1)
   expect(fastLink).toEqual({ minBytes: bytes, maxBytes: large.length })
 })
 
-test('a large change without a patch is extrapolated from a sample', async () => {
+test('estimates the size of a large, unpatchable change from a sample of its chunks', async () => {
   const upgrade = await upgradeOf(noise(20 * KIB, 1), noise(32 * KIB * KIB, 2))
   const read = store.read
   let reads = 0

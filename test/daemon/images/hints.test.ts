@@ -29,7 +29,7 @@ function host() {
   return { hints, state }
 }
 
-test('hints each neighbour in the group once, unless it has the image or lacks support', () => {
+test('announces an image once to each neighbour in the group that supports hints and lacks the image', () => {
   const { hints, state } = host()
   state.hear(NODES[5]!, encode(IMAGE))
   hints.tell(IMAGE)
@@ -37,7 +37,7 @@ test('hints each neighbour in the group once, unless it has the image or lacks s
   expect(state.told).toEqual([NODES[0]])
 })
 
-test('a hint expires within ten minutes', () => {
+test('forgets within ten minutes that a neighbour announced an image', () => {
   const { hints, state } = host()
   state.hear(NODES[0]!, encode(IMAGE))
   expect(hints.holders(IMAGE)).toEqual([NODES[0]])
@@ -45,7 +45,7 @@ test('a hint expires within ten minutes', () => {
   expect(hints.holders(IMAGE)).toEqual([])
 })
 
-test("keeps only a neighbour's newest hints", () => {
+test('keeps only the newest image announcements from each neighbour', () => {
   const { hints, state } = host()
   for (let at = 0; at < 100; at++) state.hear(NODES[0]!, encode(image(`${at}`)))
   expect([hints.holders(image('0')), hints.holders(image('99'))]).toEqual([[], [NODES[0]]])

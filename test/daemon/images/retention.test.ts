@@ -14,7 +14,10 @@ const spare = sha256(Buffer.from('spare'))
 let retention: Retention | undefined
 afterEach(() => retention?.stop())
 
-/** A store with one unused image, on the real disk. `minFree` is the number of bytes to keep free. */
+/**
+ * Sets up retention for a fake store with one unused image. Free space is measured on the real disk, and `minFree` is
+ * the number of bytes to keep free.
+ */
 function retained(minFree: number): { readonly gone: Digest[]; readonly retention: Retention } {
   const gone: Digest[] = []
   const chunks = new Map([[spare, { length: 1_000 }]])
@@ -40,13 +43,13 @@ function retained(minFree: number): { readonly gone: Digest[]; readonly retentio
   return { gone, retention }
 }
 
-test('evicts unused images to make room for unpacking, then fails with no-space', async () => {
+test('evicts unused images to make room for unpacking, and fails with no-space if that is not enough', async () => {
   const roomy = retained(0)
   await roomy.retention.makeRoomBeside(1_000)
   expect(roomy.gone).toEqual([])
   await roomy.retention.stop()
   const tight = retained(free)
   await expect(tight.retention.makeRoomBeside(2 ** 40)).rejects.toMatchObject({ code: 'no-space' })
-  // The unused image was evicted first.
+  // The unused image was evicted before the call failed.
   expect(tight.gone).toEqual([spare])
 })

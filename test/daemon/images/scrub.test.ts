@@ -50,13 +50,13 @@ afterEach(async () => {
   await box.close()
 })
 
-/** Flips a bit of a chunk on the disk, behind the store's back. */
+/** Corrupts the chunk at index `at` by flipping a bit directly on disk, and returns the chunk's digest. */
 function rot(at: number): Digest {
   const chunk = image.index[at]!.digest
   rotChunk(box.dir, chunk)
   return chunk
 }
-/** A whole pass over the disk. */
+/** Runs the scrubber until it has read every chunk of the image. */
 async function pass(): Promise<void> {
   const before = scrub.stats().read
   while (scrub.stats().read < before + image.index.length) await scrub.next()
@@ -80,7 +80,7 @@ test('detects a flipped bit and refetches only that chunk from a peer', async ()
   expect(await isWhole(store, image.digest)).toBe(true)
 })
 
-test('damage that no peer can repair is reported, withheld, and repaired later', async () => {
+test('reports and stops serving a corrupt chunk that no peer has, and repairs it once a peer does', async () => {
   const chunk = rot(5)
   const kept = peer.get(chunk)!
   peer.delete(chunk)

@@ -6,7 +6,7 @@ import { FLEET, NODES, NOW } from '../../rollout/ledger/fixtures.ts'
 
 const same = (bytes: Buffer) => (other: Uint8Array) => bytes.equals(other)
 
-/** A voter and two nodes, each of which can ask the others. */
+/** Creates a voter and two other nodes that can all fetch announced ledger values from each other. */
 function nodes() {
   const handlers = new Map<NodeId, (from: NodeId, body: Uint8Array) => Promise<Uint8Array>>()
   const fetched: number[] = []
@@ -39,7 +39,7 @@ test('fetches the first ledger value in full and rebuilds later values from delt
   expect(fetched).toHaveLength(1)
 })
 
-test('announces a large change in under 2,000 bytes, and nodes fetch it hop by hop', async () => {
+test('announces a large ledger change in under 2,000 bytes, and each node fetches it from a neighbour', async () => {
   const { near, far, write, fetched } = nodes()
   for (const moreBytes of [0, 1_380, 10_000]) {
     const { bytes, announcement } = write(moreBytes)

@@ -22,7 +22,10 @@ const LOSSES: [string, (disk: Disk, snapshot: Disk) => Disk][] = [
   ['is restored from a snapshot', (_, snapshot) => snapshot],
 ]
 
-/** Drains a while voter c is down, with a fourth member as witness. Then b loses its state. */
+/**
+ * Commits a drain of voter `a` while voter `c` is down, and waits until a non-voter has seen the commit. Then stops
+ * voter `b` and returns its disk as damaged by `lose`.
+ */
 async function loseState(lose: (typeof LOSSES)[number][1]) {
   const [a, b, witness] = [
     await peers.start(1, diskWith(first)),
@@ -37,7 +40,7 @@ async function loseState(lose: (typeof LOSSES)[number][1]) {
   return { a, disk: lose(b.disk, snapshot) }
 }
 
-test.each(LOSSES)('a voter whose file %s abstains until an up-to-date voter returns', async (_, lose) => {
+test.each(LOSSES)('a voter whose ledger file %s abstains until an up-to-date voter returns', async (_, lose) => {
   const { a, disk } = await loseState(lose)
   await a.stop()
   const [b, c] = [await peers.start(2, disk), await peers.start(3, diskWith(first))]
@@ -48,7 +51,7 @@ test.each(LOSSES)('a voter whose file %s abstains until an up-to-date voter retu
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
 })
 
-test.each(LOSSES)('a voter whose file %s restores its state from the other voters', async (_, lose) => {
+test.each(LOSSES)('a voter whose ledger file %s restores its state from the other voters', async (_, lose) => {
   const { a, disk } = await loseState(lose)
   const [c, b] = [await peers.start(3, diskWith(first)), await peers.start(2, disk)]
   await b.groups.read('web', soon())

@@ -24,11 +24,11 @@ const report: LedgerAction = { type: 'unwell', node: ids[3]!, generation: 1, rea
 interface Peer {
   readonly forward: Forward
   readonly network: Network
-  /** The actions that it proposed, for itself or for others. */
+  /** The actions that this peer proposed, for itself or on behalf of other peers. */
   readonly proposed: LedgerAction[]
-  /** How many forwarded proposals it received. */
+  /** Returns the number of forwarded proposals that this peer has received. */
   served: () => number
-  /** The outcome of its proposals. */
+  /** Produces the outcome of each proposal that this peer runs. Tests override it. */
   outcome: () => Promise<ProposerOutcome>
 }
 let hub: MemoryHub
@@ -118,7 +118,7 @@ test('the first voter serializes concurrent forwarded proposals', async () => {
   expect(most).toBe(1)
 })
 
-test('refuses a permit from a recently read value without a quorum round', async () => {
+test('uses a recently read ledger value to refuse a permit without a quorum round', async () => {
   let letGo = (): void => undefined
   const held = new Promise<void>(resolve => {
     letGo = resolve
@@ -138,7 +138,7 @@ test('refuses a permit from a recently read value without a quorum round', async
     'committed',
   ])
   expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'unwell'])
-  // A stale value is not used to refuse.
+  // After 3 s the cached value is too old to justify a refusal, so the request goes to a quorum round.
   clock += 3_000
   expect((await propose(3, grant))?.type).toBe('committed')
 })
@@ -151,7 +151,7 @@ test('runs a quorum round instead of refusing from cache once a newer value is k
 })
 
 test.each([{ drain: true }, { reboot: 'holder' }] as const)(
-  'never refuses a permit for %o from the cache',
+  'never uses the cached ledger value to refuse a permit request with %o',
   async purpose => {
     await propose(1)
     const unavailable = [{ node: ids[1]!, zone: 'z' }]
@@ -203,7 +203,7 @@ test('fails a proposal that is queued too long, without trying another voter', a
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('forwards to a 0.1 voter only the actions that it supports', async () => {
+test('forwards to a voter on fleetd 0.1 only the actions that this version supports', async () => {
   oldReleases.add(ids[0]!)
   const release = { type: 'release', node: ids[3]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   for (const action of [report, release, { type: 'pause', reason: '', now: 1 as Millis } as const])
@@ -219,7 +219,7 @@ test('a voter forwards its own permit release only if the ledger supports batchi
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('a voter abandons a stalled forward in time to release its permit itself', async () => {
+test('a voter gives up on a stalled forwarded request early enough to release its permit directly', async () => {
   const release = { type: 'release', node: ids[2]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   cached = ledgerWith({}, 'per-app')
   peers[0]!.outcome = () => new Promise(() => undefined)

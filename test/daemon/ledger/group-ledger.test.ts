@@ -5,7 +5,7 @@ import { genesis, type LedgerValue } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 
-test("gossips a batch's committed value even if a refusal returned it first", async () => {
+test('gossips a committed value even if a refused proposal in the same batch returned that value first', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(NoticePublisher.prototype, 'publish').mockReturnValue()
   const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
@@ -37,7 +37,7 @@ const rolling = applied(
 )
 const newer = { ...rolling, version: rolling.version + 1 }
 
-/** A non-voter whose neighbours reply to its polls with `answer`. Polls are 2.5 s apart. */
+/** Creates a non-voter that follows the ledger by polling a neighbour every 2.5 s. `answer` produces each reply. */
 function follower(value: LedgerValue, answer: () => Promise<object | undefined> = async () => undefined) {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
@@ -84,7 +84,7 @@ test("reads from the voters when no voter gossip confirms a neighbour's newer va
   expect(asked.at(-1)).toBe('voters')
 })
 
-test('a device that is catching up reads from the voters as soon as a neighbour is ahead', async () => {
+test('a host that is catching up reads from the voters as soon as a neighbour has a newer ledger value', async () => {
   const { ledger, asked } = follower(rolling, async () => ({ value: newer, signer: NODES[4] }))
   await ledger.catchUp(NODES[4])
   await vi.advanceTimersByTimeAsync(10)

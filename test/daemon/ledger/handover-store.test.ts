@@ -24,7 +24,7 @@ async function handOver(from: Peer, to: Peer): Promise<void> {
 const begin = ({ groups, id }: Peer, group: string) =>
   groups.of(group).voter.answer({ type: 'install', group, first: genesis(group, [id]) })
 
-test('a handover moves an uninitialized ledger exactly as a reconfiguration would', async () => {
+test("the founder's handover gives a not yet created ledger the same value as a voter change would", async () => {
   const { founder, heir, third } = await threePeers()
   await handOver(founder, heir)
   const closed = apply(genesis('db', [founder.id]), { type: 'reconfigure', voters: [heir.id] }, () => undefined)
@@ -32,7 +32,7 @@ test('a handover moves an uninitialized ledger exactly as a reconfiguration woul
     expect(await peer.groups.read('db', soon())).toEqual(successor(closed as LedgerValue))
 })
 
-test('a handover leaves existing ledgers with the node that created them', async () => {
+test("a handover of the founder's role does not change the voters of existing ledgers", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.read('a', soon())
   await handOver(founder, heir)
@@ -42,7 +42,7 @@ test('a handover leaves existing ledgers with the node that created them', async
   expect(values.map(value => value?.voters)).toEqual([[founder.id], [heir.id], [third.id]])
 })
 
-test('the founder creates no ledger during or after its handover, even across a restart', async () => {
+test('the founder creates no ledger once it starts handing over its role, even after a restart', async () => {
   const { peers, founder, heir, third } = await threePeers()
   const [, reply] = await Promise.all([founder.handovers.handTo(heir.id, async () => []), begin(founder, 'db')])
   expect(reply).toMatchObject({ type: 'moved', first: { voters: [heir.id] } })
@@ -63,7 +63,7 @@ test('the founder creates no ledger if its handover file is unwritable or corrup
   await expect(begin(await peers.start(0, new Map([['handovers', Uint8Array.of(1)]])), 'db')).rejects.toThrow()
 })
 
-test("a handover that omits an existing ledger does not change that ledger's voters", async () => {
+test("a founder handover that fails to list an existing ledger does not change that ledger's voters", async () => {
   const { founder, heir, third } = await threePeers()
   await founder.groups.propose('web', { type: 'reconfigure', voters: [third.id] }, soon())
   await founder.handovers.handTo(heir.id, async () => [])

@@ -7,7 +7,7 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { soon } from '../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// The founder, whom the policy names as the only first voter, is gone.
+// Tests voter discovery and ledger recovery after losing the founder, the only initial voter that the policy names.
 
 const FOUNDER = ids[0]!
 const closed: LedgerValue = { ...genesis('web', [FOUNDER]), version: 7, generation: 3, successors: ids.slice(1, 4) }
@@ -53,7 +53,7 @@ test('retries voter discovery once the host has neighbours', async () => {
 test('unresponsive neighbours do not delay a read from the voters', async () => {
   const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   for (const at of [3, 4]) (await start(at)).network.serve('ledger-news', () => new Promise(() => undefined))
-  // The voters are not neighbours of each other.
+  // Remove both voters from the neighbour list, so that only the unresponsive members remain as neighbours.
   peers.up.splice(0, 2)
   expect(await one.groups.read('web', AbortSignal.timeout(2_000))).toMatchObject({ epoch: 2, version: 8 })
 })
@@ -95,14 +95,14 @@ test('bases a recovery on the stored state of the only surviving voter', async (
   expect(draft(found)).toMatchObject({ version: 13, generation: 105, lost: [ids[2], ids[3]] })
 })
 
-test('surveys the successor voters when the previous voters are gone', async () => {
+test("queries the next epoch's voters for ledger state when the previous voters are gone", async () => {
   const [one] = [await start(1), await start(2, diskWith(second)), await start(3, diskWith(second))]
   const found = await one.quorum.survey(closed, soon())
   expect(found.newest.epoch).toBe(2)
   expect(() => draft(found)).toThrow(/is not lost/)
 })
 
-test('counts unreachable successor voters as lost', async () => {
+test('counts unreachable voters of the next epoch as lost', async () => {
   const one = await start(1)
   const found = await one.quorum.survey(closed, soon())
   expect([...found.silent.keys()].sort()).toEqual([FOUNDER, ids[2], ids[3]].sort())
@@ -118,7 +118,7 @@ test('refuses to recover from empty state if plans exist for the group', async (
   expect(() => draft(found, plans)).toThrow(/no reachable host has any state of its ledger/)
 })
 
-test('refuses a survey until the host has the recovery that a voter already accepted', async () => {
+test('refuses to prepare a recovery until the host has received the recovery that a voter accepted', async () => {
   const recovery = draftRecovery(second, {
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
@@ -127,13 +127,13 @@ test('refuses a survey until the host has the recovery that a voter already acce
   await expect(survey(stranger)).rejects.toThrow(
     /a recovery .* is signed already.*wait until this host has received it/,
   )
-  // The voter gives the same error when it is surveyed directly.
+  // The same error occurs when the host queries the voter directly, without first asking its neighbours.
   await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/is signed already/)
   stranger.view.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
 
-test('a recovery that would not fit the ledger is refused before it is signed', () => {
+test('rejects a recovery before signing if it would leave the ledger no room for a permit', () => {
   const overflow = { denied: new Uint8Array(62 * 1024), fenced: new Uint8Array() }
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
   const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }

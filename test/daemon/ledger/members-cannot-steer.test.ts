@@ -15,7 +15,8 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { soon } from '../network/support.ts'
 import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// Members 1 to 3 vote. Member 4 holds the only permit of a running rollout, and member 5 is compromised.
+// Tests that a compromised member cannot control a rollout. Members 1 to 3 are the voters, member 4 holds the running
+// rollout's only permit, and member 5 is compromised.
 
 const [HOLDER, ROGUE] = [ids[4]!, ids[5]!]
 const update = plan({ roster: [HOLDER, ROGUE, ids[1]!], maxUnavailable: 1, notAfter: 9e12 as Millis })
@@ -62,7 +63,7 @@ const accept = (value: LedgerValue, action?: LedgerAction): VoterRequest => ({
   change: action === undefined ? null : { from: running, action },
 })
 
-test('voters refuse actions on behalf of another node or without a matching signed order', async () => {
+test('voters refuse actions that are made for another node or lack a matching operator-signed order', async () => {
   const { propose, ledger } = await startFleet()
   const attempts = [
     release,
@@ -88,7 +89,7 @@ test('voters refuse actions on behalf of another node or without a matching sign
   expect(await ledger()).toEqual(running)
 })
 
-test('a member can release its own permit and relay a signed order, but not replay it', async () => {
+test("a member can release its own permit and relay an operator's order, but cannot replay the order", async () => {
   const { propose, holder, ledger } = await startFleet()
   expect(await holder.groups.propose('web', release, soon())).toMatchObject({ value: { permits: [] } })
   const pause = signed('pause')
@@ -98,27 +99,30 @@ test('a member can release its own permit and relay a signed order, but not repl
   expect(await ledger()).toMatchObject({ phase: 'rolling' })
 })
 
-test.each([false, true])('a non-voter cannot write or install a ledger value (posing as 0.1: %s)', async posesAsOld => {
-  const { send, ledger, holder } = await startFleet()
-  if (posesAsOld) peers.old.announced.add(ROGUE)
-  const takeover = { ...running, epoch: 3, voters: [HOLDER, ROGUE, ids[1]!] }
-  const replies = [
-    ...(await send(accept({ ...running, permits: [] }))),
-    ...(await send(accept(apply(running, release, () => update) as LedgerValue, release))),
-    ...(await send(accept(apply(running, abort, () => update) as LedgerValue, abort))),
-    ...(await send({ type: 'prepare', group: 'web', epoch: 2, ballot: { round: 2 ** 53 - 1, node: ROGUE } })),
-    ...(await send({ type: 'install', group: 'web', first: takeover })),
-    ...(await send({ type: 'install', group: 'web', first: takeover }, [holder])),
-  ]
-  expect(replies.filter(({ type }) => type !== 'illegal' && type !== 'rejected')).toEqual([])
-  expect(await ledger()).toEqual(running)
-  expect(holder.disk.size).toBe(0)
-})
+test.each([false, true])(
+  'a non-voter cannot write or install a ledger value (claims to run fleetd 0.1: %s)',
+  async posesAsOld => {
+    const { send, ledger, holder } = await startFleet()
+    if (posesAsOld) peers.old.announced.add(ROGUE)
+    const takeover = { ...running, epoch: 3, voters: [HOLDER, ROGUE, ids[1]!] }
+    const replies = [
+      ...(await send(accept({ ...running, permits: [] }))),
+      ...(await send(accept(apply(running, release, () => update) as LedgerValue, release))),
+      ...(await send(accept(apply(running, abort, () => update) as LedgerValue, abort))),
+      ...(await send({ type: 'prepare', group: 'web', epoch: 2, ballot: { round: 2 ** 53 - 1, node: ROGUE } })),
+      ...(await send({ type: 'install', group: 'web', first: takeover })),
+      ...(await send({ type: 'install', group: 'web', first: takeover }, [holder])),
+    ]
+    expect(replies.filter(({ type }) => type !== 'illegal' && type !== 'rejected')).toEqual([])
+    expect(await ledger()).toEqual(running)
+    expect(holder.disk.size).toBe(0)
+  },
+)
 
 test.each([
   [{}, 'aborted'],
   [{ signedOrders: true }, 'rolling'],
-])('under policy %j, an unsigned abort from a 0.1 host leaves the rollout %s', async (policy, phase) => {
+])('under policy %j, an unsigned abort from a host on fleetd 0.1 leaves the rollout %s', async (policy, phase) => {
   const { send, ledger } = await startFleet(policy)
   peers.old.announced.add(ROGUE)
   peers.old.certified.add(ROGUE)
@@ -145,7 +149,7 @@ test('neither existing nor new hosts trust a ledger value signed by a non-voter'
   expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
 })
 
-test("a follower neither caches nor forwards a non-voter's announcement", async () => {
+test('a host neither caches nor forwards a ledger announcement from a non-voter', async () => {
   const { rogue, holder } = await startFleet()
   await holder.groups.read('web', soon())
   holder.groups.follow('web')

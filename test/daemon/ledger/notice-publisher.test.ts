@@ -37,7 +37,7 @@ test('a voter gossips a value if the proposer gossiped only an older version', (
   expect(gossiped).toEqual([5])
 })
 
-test('further writes by a silent proposer do not postpone the backup gossip', () => {
+test("further writes do not postpone a voter's fallback gossip when the proposer fails to gossip", () => {
   const { gossiped, publisher } = voter()
   for (const version of [5, 6]) {
     publisher.backUp(at(version))
@@ -46,7 +46,7 @@ test('further writes by a silent proposer do not postpone the backup gossip', ()
   expect(gossiped).toEqual([6])
 })
 
-test("another voter's write to a ledger in the old format is gossiped at once", () => {
+test("a voter immediately gossips another voter's write if the ledger has the legacy format", () => {
   const { gossiped, publisher } = voter()
   publisher.backUp({ ...ledgerWith({}, 'legacy'), version: 5 })
   expect(gossiped).toEqual([5])

@@ -22,7 +22,7 @@ const base = { id: baseIdOf(bytes), bytes }
 const value = withPermits(4)
 const refused = (reason: string) => ({ type: 'refused', refusal: { refused: 'budget', reason }, value }) as const
 
-test("encodes each outcome of a batch as a small delta against the host's known value", () => {
+test('encodes each proposal outcome as a small delta against the ledger value that the requester has', () => {
   for (const outcome of [{ type: 'committed', value } as const, refused('full'), refused('zone')]) {
     const answer = encodeAnswer(outcome, base)
     expect(answer.byteLength).toBeLessThan(500)
@@ -30,7 +30,7 @@ test("encodes each outcome of a batch as a small delta against the host's known 
   }
 })
 
-test('encodes an outcome in the 0.2 format when the host names no base value', () => {
+test('encodes the full outcome, as fleetd 0.2 does, when the request gives no base for a delta', () => {
   encodeAnswer({ type: 'committed', value }, base)
   expect(decodeOutcome(encodeAnswer({ type: 'committed', value }, undefined))).toEqual({ type: 'committed', value })
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { mayBePartitioned } from '../../../daemon/ledger/partition.ts'
 import { NODES } from '../../rollout/ledger/fixtures.ts'
 
-/** Each member is "GROUP ZONE STATUS". The second to fourth are the voters of group hq. */
+/** Each member is written as "GROUP ZONE STATUS". The members at indexes 1 to 3 are the voters of group hq. */
 test.each([
   ['a whole group has vanished', ['site z alive', 'hq z failed', 'hq z failed', 'hq z failed'], true],
   ['a whole zone has vanished', ['hq a alive', 'hq a alive', 'hq b failed', 'hq b failed'], true],

@@ -22,7 +22,7 @@ export const now = () => millis(Date.now())
 const keys = Array.from({ length: 6 }, generateKeyPair)
 export const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
 
-/** A voter's disk that holds `value`, accepted in the epoch that began with `first`. */
+/** Builds the files of a voter that has accepted `value`. `first` is the initial ledger value of that epoch. */
 export function diskWith(value: LedgerValue, first = value, round = 1) {
   const ballot = { round, node: ids[0]! }
   return new Map([['ledger/web', encodeState({ first, promised: ballot, accepted: ballot, value, plan: null })]])
@@ -30,14 +30,19 @@ export function diskWith(value: LedgerValue, first = value, round = 1) {
 
 export type Peer = Awaited<ReturnType<ReturnType<typeof ledgerPeers>['start']>>
 
-/** Real ledger components for up to six members of group web, on an in-memory network. The first is the voter. */
+/**
+ * Runs real ledger components for up to six members of group web on an in-memory network. Member 0 is the only initial
+ * voter.
+ */
 export function ledgerPeers(policy = {}) {
   const hub = createMemoryHub()
   const of = fleet(undefined, { groups: { '*': { genesisVoters: [ids[0]] } }, ...policy } as never)
   const up: Network[] = []
   const stops: (() => unknown)[] = []
   const plans = createPlans()
-  /** Members that say that they run fleetd 0.1, and those that joined with it. */
+  /**
+   * `announced` holds the members that claim to run fleetd 0.1, and `certified` those whose certificate is from 0.1.
+   */
   const old = { announced: new Set<NodeId>(), certified: new Set<NodeId>() }
   const isUp = (node: NodeId) => up.some(({ self }) => self === node)
   const find = (id: NodeId) => {
@@ -49,7 +54,7 @@ export function ledgerPeers(policy = {}) {
     }
   }
 
-  /** Starts a member on these files, linked to all running members. */
+  /** Starts member number `at` with `disk` as its files, and connects it to all running members. */
   async function start(at: number, disk = new Map<string, Uint8Array>()) {
     const key = keys[at]!
     const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })

@@ -46,7 +46,7 @@ async function fleetOfTwo() {
     time += 60_000
   }
   const [founder, second] = [await join(0), await join(1)]
-  /** Starts a member that holds a handover to itself, signed with the founder's stolen key. */
+  /** Starts a member that claims the founder's role with a handover signed by the founder's stolen key. */
   async function joinAsThief(at: number): Promise<Member> {
     const thief = await join(at)
     const forged = sign(HANDOVER, fleet.id, now(), { previous: null, heir: thief.id, except: [] }, [founder.key])
@@ -56,7 +56,7 @@ async function fleetOfTwo() {
   return { founder, second, join, joinAsThief, revoke, retire, passMinute }
 }
 
-test("new hosts accept a revoked founder's handover from the only remaining member", async () => {
+test('new hosts accept a handover signed by a since-revoked founder if the only other member sends it', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const fresh = [await join(2), await join(3)]
@@ -64,7 +64,7 @@ test("new hosts accept a revoked founder's handover from the only remaining memb
   for (const { handovers } of fresh) expect(await handovers.firstVoter()).toBe(second.id)
 })
 
-test('the first-voter role passes through a chain of hosts that leave and are revoked', async () => {
+test('the role of initial voter for new ledgers is handed on as each holder leaves and is revoked', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const third = await join(2)
@@ -95,7 +95,7 @@ test("a member with a stolen, revoked key cannot forge the founder's first hando
   for (const { handovers } of [second, fresh]) expect(await handovers.read()).toEqual([])
 })
 
-test('defers a handover chain while another member replies invalidly, and accepts a resend', async () => {
+test('a new host defers a handover while a witness replies invalidly, and accepts it when resent later', async () => {
   const { founder, second, join, retire } = await fleetOfTwo()
   await retire(founder)
   const [broken, fresh] = [await join(2), await join(3)]

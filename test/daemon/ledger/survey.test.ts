@@ -33,7 +33,7 @@ test.each([
   ['it has lost its ledger state, and is the only voter', true],
   ['its ledger state is older than one that other members have, and is the only voter', true],
   ['it disputes the last recovery, which would repeat tokens or generations; recover again on that host', false],
-])('does not count a 0.2 voter as lost when it replies "%s"', async (text, hasLostState) => {
+])('does not count a voter on fleetd 0.2 as lost when it replies "%s"', async (text, hasLostState) => {
   expect(await surveyOf(text)).toEqual({ lost: [], hasLostState })
 })
 
@@ -48,18 +48,18 @@ const expectAbstention = ({ groups }: Peer, abstains: string, phrase: string) =>
     message: expect.stringContaining(phrase),
   })
 
-test('a voter with a corrupt file abstains with a code and a 0.2-compatible message', async () => {
+test('a voter with a corrupt file abstains with an error code and text that fleetd 0.2 recognizes', async () => {
   const voter = await peers.start(0, new Map([['ledger/web', Uint8Array.of(1)]]))
   await expectAbstention(voter, 'lost-state', 'it has lost its ledger state')
 })
 
-test('a voter with a stale file abstains with a code and a 0.2-compatible message', async () => {
+test('a voter with a stale file abstains with an error code and text that fleetd 0.2 recognizes', async () => {
   const voter = await peers.start(0, diskWith(first))
   voter.view.update({ ...first, version: 5 })
   await expectAbstention(voter, 'lost-state', 'its ledger state is older')
 })
 
-test('a voter that disputes a recovery abstains with a code and a 0.2-compatible message', async () => {
+test('a voter that disputes a recovery abstains with an error code and text that fleetd 0.2 recognizes', async () => {
   const voter = await peers.start(0)
   const recovery = draftRecovery(first, {
     voters: [voter.id],

@@ -15,7 +15,10 @@ const succession = { spread() {}, leave() {} }
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-/** The only voter, A, has had its offers accepted by B and C. Its proposal is held up until `resume`. */
+/**
+ * Sets up a pending voter change: B and C have agreed to join the sole voter A, but A's proposal to add them is blocked
+ * until `resume` is called.
+ */
 async function delayedChange(features: readonly string[] = FEATURES) {
   const world = { value: genesis('web', [A]), isCutOff: false, isDiskFull: false }
   const members = [A, B, C].map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features }))
@@ -80,7 +83,7 @@ async function delayedChange(features: readonly string[] = FEATURES) {
     await vi.advanceTimersByTimeAsync(MINUTE_MS)
     return left
   }
-  // The first review of the voters makes the offers.
+  // Advance to A's first periodic check of the voter set, in which A asks B and C to become voters.
   await vi.advanceTimersToNextTimerAsync()
   return { world, resume, restart, leave, request }
 }
@@ -106,20 +109,20 @@ test('a member that becomes a voter while leaving hands off its vote', async () 
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member reports a pending voter offer that it could not withdraw', async () => {
+test('a leaving member reports that it may still become a voter if it cannot withdraw its consent', async () => {
   const { world, leave } = await delayedChange()
   world.isCutOff = true
   expect((await leave(B)).kept).toEqual([{ group: 'web', reason: expect.stringContaining('may still become a voter') }])
 })
 
-test('a member rejects a voter offer that it cannot persist', async () => {
+test('a member rejects an offer to become a voter if it cannot persist the offer', async () => {
   const { world, request } = await delayedChange()
   world.isDiskFull = true
   for (const _attempt of [1, 2])
     await expect(request(B, 'voter-offer', encode(['web', 2]))).rejects.toThrow('disk full')
 })
 
-test('an offer for an epoch that does not exist neither blocks a leave nor hides a real offer', async () => {
+test('a voter offer for a nonexistent epoch neither blocks leaving nor overrides a real offer', async () => {
   const { world, leave, request } = await delayedChange()
   await request(B, 'voter-offer', encode(['web', 999]))
   expect((await leave(B)).kept).toEqual([])
@@ -135,7 +138,7 @@ test('rate-limits voter withdrawals to one epoch change per five seconds', async
   expect(world.value).toMatchObject({ voters: [A], epoch: 3 })
 })
 
-test('a leaving member waits out a pending voter change if all voters run 0.2', async () => {
+test('a leaving member waits for a pending voter change to expire if all voters run fleetd 0.2', async () => {
   const { leave } = await delayedChange(['releases'])
   expect(await leave(B)).toEqual({ kept: [], tookMs: 7_000 })
 })

@@ -20,7 +20,7 @@ function electorate(statuses: readonly Status[], { since = 0, startedAt = 0, fen
   return electorateOf({ directory, isRevoked: node => node === D, ...times }, { group: 'web', voters: [A], fenced })
 }
 
-test('counts a voter as gone if it left, was written off or revoked, but not if it failed', () => {
+test('counts a voter as gone if it has left or was fenced or revoked, but not if it has only failed', () => {
   const { isGone } = electorate(['failed', 'left', 'alive', 'alive'], { fenced: [C] })
   expect([A, B, C, D].map(isGone)).toEqual([false, true, true, true])
 })
@@ -31,7 +31,7 @@ test("measures a voter's absence from its failure or daemon start, whichever is 
   expect(electorate([], { startedAt: 90_000 }).absentMs(A)).toBe(10_000)
 })
 
-/** The offers of A, B and C, which call each other directly. */
+/** Sets up the voter offer service on A, B and C, connected by direct calls. Nodes in `broken` have a full disk. */
 function connected(broken: readonly NodeId[] = []) {
   const clock = { now: NOW }
   const handlers = new Map<NodeId, Parameters<Network['serve']>[1]>()
@@ -59,7 +59,7 @@ function connected(broken: readonly NodeId[] = []) {
   return { b, c, accepted, clock, declined, heirs }
 }
 
-test('a vote is not handed to a member that is leaving or cannot write', async () => {
+test('a leaving voter does not pick a replacement that is also leaving or cannot write to disk', async () => {
   const leaving = connected()
   leaving.b.setLeaving(true)
   expect(await leaving.heirs()).toEqual([C])
@@ -69,7 +69,7 @@ test('a vote is not handed to a member that is leaving or cannot write', async (
   expect([B, C].map(node => neither.declined.get(node)?.answered)).toEqual([true, false])
 })
 
-test('keeps an accepted voter offer until its epoch is superseded', async () => {
+test('remembers an accepted offer to become a voter until the ledger moves to a later epoch', async () => {
   const { c, accepted, clock, heirs } = connected()
   c.setLeaving(true)
   await heirs()

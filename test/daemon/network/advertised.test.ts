@@ -9,7 +9,10 @@ import {
 } from '../../../daemon/network/advertised.ts'
 import { type DefaultRoute, parseDefaultRoutes } from '../../../daemon/network/routes.ts'
 
-/** A host with loopback and these addresses, each as `eth0 10.0.0.1/24`, in the kernel's order. */
+/**
+ * Builds a host network with loopback and the given addresses. Each is written like `eth0 10.0.0.1/24`, and listed in
+ * the order that the kernel would report.
+ */
 function hostWith(lines: readonly string[], routes: readonly DefaultRoute[] = []): HostNetwork {
   const addresses = ['lo 127.0.0.1/8', 'lo ::1/128', ...lines].map(line => {
     const [iface, cidr] = line.split(' ') as [string, string]

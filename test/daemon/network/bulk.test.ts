@@ -34,7 +34,7 @@ async function listening(server: Server): Promise<Server> {
   return server
 }
 
-/** Both ends of a connection. `pieces` receives the data that `other` sends. */
+/** Opens a TLS-PSK connection and returns both ends. `pieces` receives the data written to the server end, `other`. */
 async function connected(): Promise<TlsEndpoint & { readonly other: TLSSocket }> {
   const given = offer()
   const taken: TLSSocket[] = []
@@ -90,7 +90,7 @@ describe('TLS-PSK bulk connections', () => {
       return false
     }, heard)
     other.setNoDelay(true)
-    // Enough data to count as a bulk transfer, then one packet at a time.
+    // Send enough data to count as a bulk transfer, and then slow down to one packet at a time.
     const all = [randomBytes(600_000), ...Array.from({ length: 300 }, () => randomBytes(1_000))]
     for (const part of all) {
       other.write(part)
@@ -115,12 +115,13 @@ describe('TLS-PSK bulk connections', () => {
       () => undefined,
     )
     const part = randomBytes(16 * 1024)
-    // One part at a time, because data that piled up during a pause would look like a fast stream.
+    // Wait for each part to arrive before sending the next, because data that piled up during a pause would look like a
+    // fast stream.
     for (let sent = 1; sent <= 100; sent++) {
       other.write(part)
       while (came < sent * part.byteLength) await nextTurn()
     }
-    // Each pause lasts up to 50 ms. A busy machine may cause a few.
+    // Tolerate a few pauses, of up to 50 ms each, because a busy test machine can make the stream look slow.
     expect(rests.mock.calls.length).toBeLessThan(5)
   })
 
@@ -148,7 +149,7 @@ describe('TLS-PSK bulk connections', () => {
       while (!waits) {
         const sent = from.send(randomBytes(65_000)).then(() => true)
         given += 1
-        // A send still pending after 300 ms is blocked by its reader.
+        // Treat a send that is still pending after 300 ms as blocked by back pressure.
         waits = !(await Promise.race([sent, later(300).then(() => false)]))
       }
       expect(to.receivedBytes).toBeLessThan(1024 * 1024)
@@ -257,13 +258,13 @@ describe('bulk channels between nodes', () => {
     expect(network.self).toBe(nodeIdOf(key.publicKey))
     return { network, admission, channels }
   }
-  /** How many connections this process has to the port that a node listens on. */
+  /** Counts the established TCP connections to the node's listen port. */
   const connectionsTo = (node: Network): Promise<number> =>
     eventually('the sockets to be listed', () => {
       const { port } = /\/tcp\/(?<port>\d+)/.exec(node.addresses()[0]!)!.groups as { port: string }
       const hex = Number(port).toString(16).toUpperCase().padStart(4, '0')
       const lines = readFileSync('/proc/net/tcp', 'utf8').split('\n')
-      // Local address, remote address, state (1: established).
+      // Match the rows whose remote address (column 3) has this port and whose state is 01 (established).
       return {
         count: lines.filter(line => line.trim().split(/\s+/)[2]?.endsWith(`:${hex}`) && / 01 /.test(line)).length,
       }
@@ -286,7 +287,7 @@ describe('bulk channels between nodes', () => {
     await eventually('the connections to be gone', async () => (await connectionsTo(b.network)) === 0)
   })
 
-  /** Expects a released link to stay up while the channel is open, and to close afterwards. */
+  /** Marks the link between `a` and `b` as unneeded, and expects it to stay up only until `channel` closes. */
   async function expectKeptFor(channel: Channel, a: Network, b: Network): Promise<void> {
     a.release(b.self)
     b.release(a.self)
@@ -298,7 +299,7 @@ describe('bulk channels between nodes', () => {
     })
   }
 
-  test('keeps a released link up while a channel is open', async () => {
+  test('keeps a link that is no longer needed open until its channel closes', async () => {
     const [a, b] = [await member(), await member()]
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })
@@ -308,7 +309,7 @@ describe('bulk channels between nodes', () => {
 
   test('falls back to libp2p when TLS connections are blocked', async () => {
     const port = await freePort()
-    // Forwards only connections that start with libp2p's first byte.
+    // This proxy blocks TLS: it forwards only connections whose first byte is 0x13, as in a libp2p handshake.
     const refused: number[] = []
     const middle = await listening(
       createServer(near => {
@@ -339,7 +340,7 @@ describe('bulk channels between nodes', () => {
     await expectKeptFor(channel, a.network, b.network)
   })
 
-  test('extends the handshake timeout when the offer was slow to arrive', async () => {
+  test('extends the TLS handshake timeout when the preceding libp2p exchange was slow', async () => {
     const port = await freePort()
     const delays = { libp2p: 0, tls: 0 }
     const middle = await listening(

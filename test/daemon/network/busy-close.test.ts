@@ -21,7 +21,10 @@ async function member(options: Parameters<typeof libp2pMember>[1] = {}) {
   return made
 }
 
-/** Sends each message in every way to a receiver that has become busy. Returns a function that lists what arrived. */
+/**
+ * Marks the receiver as busy and sends it each message as a link frame, gossip, an RPC reply and a channel frame.
+ * Returns a function that lists the messages received.
+ */
 async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
   const [replies, channelFrames, answers] = [[] as string[], [] as string[], [] as ((body: Uint8Array) => void)[]]
   sender.network.serve('later', () => new Promise(answer => answers.push(answer)))
@@ -40,7 +43,7 @@ async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
     return receiver.events.gossiped.some(({ from }) => from === sender.id)
   })
 
-  // The receiver also writes, which fails once the socket has closed.
+  // Make the receiver write too, so that it hits write errors once the socket has closed.
   const probing = setInterval(() => receiver.network.send(sender.id, bytes('probe')), 10)
   onTestFinished(() => clearInterval(probing))
   load.isBusy = true
@@ -51,7 +54,7 @@ async function sendEverything(sender: Libp2pMember, receiver: Libp2pMember) {
     await channel.send(message)
     await setImmediate()
   }
-  // The last message passes one socket in each round of the event loop: the proxy's, then the neighbour's.
+  // Let the last message cross the proxy's socket and then the neighbour's. Each socket takes one event loop turn.
   for (let round = 0; round < 4; round++) await setImmediate()
   return () => ({
     linkFrames: receiver.events.frames.map(({ text }) => text),

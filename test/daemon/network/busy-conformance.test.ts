@@ -3,7 +3,7 @@ import { vi } from 'vitest'
 import { conforms } from './conformance.ts'
 import { libp2pNetwork } from './fixtures.ts'
 
-// A host of a large fleet whose event loop is always busy, so that every frame waits for a later round.
+// Simulate the always-busy event loop of a host in a large fleet, which defers every frame to a later turn.
 vi.mock('../../../daemon/base/round-budget.ts', () => ({ yieldIfBusy: () => setTimeout(2) }))
 
 conforms({ name: 'libp2p on a busy host', create: libp2pNetwork })

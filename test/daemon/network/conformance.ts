@@ -34,7 +34,7 @@ export function conforms({ name, create }: Implementation): void {
     await Promise.all(running.splice(0).map(network => network.stop()))
   })
 
-  /** A started node; with no fleet, one without credentials. `prepare` registers services. */
+  /** Starts a node, which has no credentials if `fleet` is null. `prepare` registers services before the start. */
   async function member(fleet: string | null = 'fleet-one', prepare: (network: Network) => void = () => {}) {
     const key = generateKeyPair()
     const admission = admissionOf(key, fleet ?? undefined)
@@ -107,7 +107,7 @@ export function conforms({ name, create }: Implementation): void {
       }
     })
 
-    test('delivers frames intact and in order, and reports the sender as heard', async () => {
+    test('delivers frames intact and in order, and emits a `heard` event for the sender', async () => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
       for (let i = 0; i < 200; i++) expect(a.network.send(b.id, bytes(`frame ${i}`))).toBe(true)
@@ -148,7 +148,7 @@ export function conforms({ name, create }: Implementation): void {
     test.each(['disconnects', 'stops'])('delivers frames sent just before the peer %s', async how => {
       const [a, b] = [await member(), await member()]
       await linked(a, b)
-      // A busy host takes longer to read these than the peer waits for an answer to its goodbye.
+      // Send so many frames that a busy receiver is still reading them when the sender's graceful close times out.
       for (let i = 0; i < 1_000; i++) {
         a.network.send(b.id, bytes(`frame ${i}`))
         await new Promise(setImmediate)
@@ -345,7 +345,7 @@ export function conforms({ name, create }: Implementation): void {
       expect(text(await a.network.request(b.id, 'echo', bytes('hello'), { signal: soon() }))).toBe(`${a.id} said hello`)
     })
 
-    test('a request dials on demand without creating a link', async () => {
+    test('a request dials on demand without making the peer an overlay neighbour', async () => {
       const [a, b] = [await member(), await member('fleet-one', withServices)]
       const answer = await a.network.request(b.id, 'echo', bytes('hi'), { signal: soon(), addresses: b.addresses })
       expect(text(answer)).toBe(`${a.id} said hi`)

@@ -18,7 +18,7 @@ afterEach(() => {
   for (const socket of sockets.splice(0)) socket.destroy()
 })
 
-/** Two ends of one TCP connection. */
+/** Opens a loopback TCP connection and returns both sockets. */
 async function wires(): Promise<[Socket, Socket]> {
   const server = createServer().listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -36,7 +36,7 @@ const into = (socket: Socket) => async (source: AsyncIterable<{ subarray(): Uint
 
 type Noise = ReturnType<typeof directNoise>
 
-/** Both ends after the handshake, each using the given Noise implementation. */
+/** Runs a Noise handshake between the two given implementations, and returns both ends of the encrypted connection. */
 async function secured(ours: Noise, theirs: Noise) {
   const protector = rawSocketProtector()
   const end = async (create: Noise, socket: Socket) => {
@@ -102,7 +102,7 @@ test('fails the connection on tampered ciphertext or a TCP reset', async () => {
   await reading
 })
 
-/** Reads the far end, and listens for heartbeats there. */
+/** Opens an encrypted connection, and records the data and heartbeats that arrive at its far end. */
 async function listening() {
   const ends = await secured(directNoise(), directNoise())
   const seen = { beats: 0, pieces: [] as Buffer[] }
@@ -129,7 +129,7 @@ test('consumes a heartbeat at the socket but passes on other messages of the sam
   expect(seen).toEqual({ beats: 2, pieces: [other, other] })
 })
 
-test('ends the connection on a forged message of the size of a heartbeat', async () => {
+test('closes the connection on a forged heartbeat-sized message', async () => {
   const { seen, reading, near } = await listening()
   near.write(Buffer.from([0, 28, ...Buffer.alloc(28)]))
   await expect(reading).rejects.toThrow()

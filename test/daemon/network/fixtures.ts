@@ -10,7 +10,7 @@ export interface Libp2pMember {
   readonly addresses: readonly Address[]
 }
 
-/** A started libp2p network on loopback. The caller stops it. */
+/** Starts a libp2p network on loopback. The caller must stop it. */
 export async function libp2pMember(
   fleet: string | undefined,
   {

@@ -15,7 +15,7 @@ test('allocates non-overlapping buffers of the requested length', () => {
         const frame = memory.take(bytes)
         expect(frame.byteLength).toBe(bytes)
         used.push({ frame: frame.fill(mark), mark })
-        // Returns a subarray, as a decoder would, and does so twice, which must be harmless.
+        // Return a buffer to the pool as a subarray, as a decoder would. Returning it twice must be harmless.
         const [done] = back < used.length ? used.splice(back, 1) : []
         for (let times = 0; times < 2; times++) if (done !== undefined) memory.giveBack(done.frame.subarray(bytes >> 1))
       }

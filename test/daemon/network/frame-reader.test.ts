@@ -10,13 +10,13 @@ const MAX = 300_000
 const framed = (frames: readonly Uint8Array[]): Buffer =>
   Buffer.concat(frames.map(frame => encode.single(frame).subarray()))
 
-/** Feeds the bytes to a reader, split at these offsets. */
+/** Feeds `bytes` to a frame reader in pieces, split at the offsets in `cuts`. */
 function read(bytes: Buffer, cuts: readonly number[], max = MAX) {
   const frames: Uint8Array[] = []
   const reader = createFrameReader(max, unpooledMemory, frame => void frames.push(frame))
   const places = [0, ...cuts.map(cut => cut % (bytes.byteLength + 1)).sort((a, b) => a - b), bytes.byteLength]
   for (const [at, from] of places.slice(0, -1).entries()) {
-    // Pieces share one buffer, as those of a socket do.
+    // Overwrite each piece after the reader has taken it, because a socket reuses its read buffer.
     const piece = Buffer.from(bytes.subarray(from, places[at + 1]!))
     reader.take(piece)
     piece.fill(0xee)

@@ -22,9 +22,9 @@ test('sockets of closed connections are garbage-collected', async () => {
     expect(dialled).toHaveLength(5)
     setFlagsFromString('--expose-gc')
     const collectGarbage: () => void = runInNewContext('gc')
-    // deref() keeps its target alive for the current job, so garbage is collected on a separate timer.
+    // Run the GC on its own timer, because deref() keeps its target alive until the current task ends.
     const collecting = setInterval(collectGarbage, 50)
-    // A variable may still reference the most recent socket.
+    // Allow one socket to survive, because a variable may still reference the most recent socket.
     await eventually('the sockets to be collected', () => dialled.filter(socket => socket.deref()).length <= 1)
     clearInterval(collecting)
   } finally {

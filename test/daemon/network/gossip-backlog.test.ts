@@ -7,16 +7,19 @@ const [NOISY, QUIET] = [NODES[0]!, NODES[1]!]
 test.each([
   [10, 4_096],
   [256 * 1024, 16],
-])('caps a flood of %i-byte messages at %i queued without affecting other peers', async (bytes, kept) => {
-  const admit = createGossipBacklog()
-  const useUpTurn = () => {
-    for (const until = performance.now() + 9; performance.now() < until; );
-    return true
-  }
-  await new Promise(setImmediate)
-  void admit(QUIET, 10, useUpTurn)
-  const flood = Array.from({ length: 5_000 }, () => admit(NOISY, bytes, () => true))
-  expect(await admit(QUIET, bytes, () => true)).toBe(true)
-  expect((await Promise.all(flood)).filter(Boolean)).toHaveLength(kept)
-  expect(await admit(NOISY, bytes, () => true)).toBe(true)
-})
+])(
+  'limits a peer that floods %i-byte messages to %i queued messages, without affecting other peers',
+  async (bytes, kept) => {
+    const admit = createGossipBacklog()
+    const useUpTurn = () => {
+      for (const until = performance.now() + 9; performance.now() < until; );
+      return true
+    }
+    await new Promise(setImmediate)
+    void admit(QUIET, 10, useUpTurn)
+    const flood = Array.from({ length: 5_000 }, () => admit(NOISY, bytes, () => true))
+    expect(await admit(QUIET, bytes, () => true)).toBe(true)
+    expect((await Promise.all(flood)).filter(Boolean)).toHaveLength(kept)
+    expect(await admit(NOISY, bytes, () => true)).toBe(true)
+  },
+)

@@ -9,7 +9,7 @@ import { silentLogger } from '../../../daemon/network/silent-logger.ts'
 const peers = await Promise.all([0, 1, 2, 3].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
 const names = peers.map(String)
 let pubsub: GossipSub
-/** What the node has sent, such as "message 7 to 2". A message has one byte, which is also its id. */
+/** A log of the node's sends, such as "message 7 to 2" (to peer 2). Each message is one byte, which is also its id. */
 let sent: string[]
 
 function connect(peer: number) {
@@ -49,14 +49,14 @@ async function receive(byte: number, senders: number[], topic = 'deltas') {
 const heartbeat = () => pubsub.dispatchEvent(new CustomEvent('gossipsub:heartbeat'))
 const taken = (kind: string) => sent.splice(0).filter(line => line.includes(kind))
 
-describe('choking senders of duplicates', () => {
+describe('choking: asking neighbours that send duplicates to send only message ids', () => {
   test('chokes senders of duplicates until two neighbours remain unchoked', async () => {
     await receive(7, [0, 1, 2, 3])
     heartbeat()
     expect(taken('choke')).toEqual(['choke 1', 'choke 2'])
   })
 
-  test('does not choke for other topics or peers outside the mesh', async () => {
+  test('does not choke a peer that is outside the mesh or sends duplicates on another topic', async () => {
     pubsub.mesh.get('deltas').delete(names[1])
     await receive(7, [0, 1])
     await receive(8, [0, 2], 'other')
@@ -69,7 +69,7 @@ describe('choking senders of duplicates', () => {
     expect(taken('unchoke')).toEqual(['unchoke 2'])
   })
 
-  test('unchokes a neighbour when it loses an unchoked one', async () => {
+  test('unchokes a neighbour when another, unchoked neighbour disconnects', async () => {
     await receive(7, [0, 1, 2])
     pubsub.removePeer(peers[0])
     heartbeat()
@@ -85,7 +85,7 @@ describe('choking senders of duplicates', () => {
   })
 })
 
-describe('sending to a choking neighbour', () => {
+describe('sending to a neighbour that has choked this node', () => {
   beforeEach(() => pubsub.handleReceivedSubscription(peers[3], CHOKE_TOPIC, true))
 
   test('sends only message ids to the neighbour, on the second heartbeat', async () => {
@@ -120,7 +120,7 @@ describe('sending to a choking neighbour', () => {
     expect(taken('to 3')).toEqual(['message 7 to 3'])
   })
 
-  test('does not keep a message that is sent on the choke topic', async () => {
+  test('does not cache a message received on the choke control topic', async () => {
     await receive(7, [0], CHOKE_TOPIC)
     expect(pubsub.mcache.size).toBe(0)
   })

@@ -16,7 +16,7 @@ interface Internals {
 const peers = await Promise.all([0, 1, 2].map(async () => peerIdFromPrivateKey(await generateKeyPair('Ed25519'))))
 let pubsub: GossipSub
 let internals: Internals
-/** The neighbour's number and the message's one byte. */
+/** The forwarded messages, each as [index of the receiving peer, one-byte payload]. */
 let sent: [number, number][]
 
 beforeEach(async () => {
@@ -41,7 +41,7 @@ afterEach(() => pubsub.stop())
 const receive = (from: number, topic: string, byte: number) =>
   internals.handleReceivedMessage(peers[from]!, { topic, data: Uint8Array.of(byte) })
 
-test('skips a neighbour that sends the same message during the forwarding delay', async () => {
+test('does not forward a message to a neighbour that sent a copy during the forwarding delay', async () => {
   await receive(0, 'held', 7)
   await receive(0, 'held', 8)
   await receive(1, 'held', 7)
@@ -61,7 +61,7 @@ test('forwards a message that arrives after the previous batch was flushed', asy
   expect(sent).toHaveLength(4)
 })
 
-test('forwards the messages of other topics at once', async () => {
+test('forwards a message immediately if its topic has no forwarding delay', async () => {
   await receive(0, 'other', 7)
   expect(sent).toEqual([
     [1, 7],

@@ -42,7 +42,7 @@ test('runs one heartbeat a minute while idle, and none after stop', async () => 
   expect(await beatsIn(300)).toBe(0)
 })
 
-test('resumes heartbeats within a second of a message, until it leaves the cache', async () => {
+test('resumes heartbeats within a second of a publish, and continues while the message is cached', async () => {
   await pubsub.publish('topic', Uint8Array.of(1))
   expect(await beatsIn(1)).toBe(1)
   expect(await beatsIn(30)).toBe(pubsub.opts.mcacheLength - 1)

@@ -11,7 +11,7 @@ interface Reader {
   handleReceivedRpc(peer: unknown, rpc: RPC): Promise<void>
 }
 const made = vi.hoisted(() => ({ reader: undefined as unknown }))
-// The daemon does not expose its gossipsub instance, so take it from a function that receives it.
+// Capture the gossipsub instance, which the daemon does not expose, by mocking a function that receives it.
 vi.mock('../../../daemon/network/latecomers.ts', () => ({
   announceToNewMeshPeers() {},
   announceToNewSubscribers(pubsub: unknown) {
@@ -31,7 +31,7 @@ afterAll(async () => {
   await node.libp2p.stop()
 })
 
-/** How many of the frames get past the decoder of the daemon's gossipsub. */
+/** Feeds the frames to the daemon's gossipsub, and returns how many its decoder accepts. */
 async function accepted(...frames: Uint8Array[]): Promise<number> {
   const reader = made.reader as Reader
   const handle = vi.fn(async () => {})
@@ -43,7 +43,7 @@ async function accepted(...frames: Uint8Array[]): Promise<number> {
 const times = <T>(count: number, item: T): T[] => new Array(count).fill(item)
 const control = (parts: Partial<RPC.ControlMessage>) =>
   RPC.encode({ control: { ihave: [], iwant: [], graft: [], prune: [], idontwant: [], ...parts } })
-/** Ids in two lists, each of which is within the limit. */
+/** Splits `count` message ids over two lists, so that only their total can exceed the limit. */
 const ids = (count: number) => [count - 1, 1].map(some => ({ messageIDs: times(some, Uint8Array.of(1)) }))
 
 const FRAMES: Record<keyof typeof DECODE_LIMITS, (count: number) => Uint8Array> = {
@@ -56,11 +56,14 @@ const FRAMES: Record<keyof typeof DECODE_LIMITS, (count: number) => Uint8Array> 
   maxPeerInfos: count => control({ prune: [{ peers: times(count, { peerID: Uint8Array.of(1) }) }] }),
 }
 
-test.each(Object.entries(DECODE_LIMITS))('a frame is dropped once it exceeds %s of %i', async (name, limit) => {
-  const frameOf = FRAMES[name as keyof typeof FRAMES]
-  expect(await accepted(frameOf(limit + 1))).toBe(0)
-  expect(await accepted(frameOf(limit), frameOf(limit))).toBe(2)
-})
+test.each(Object.entries(DECODE_LIMITS))(
+  'drops a gossip frame that exceeds the %s limit of %i',
+  async (name, limit) => {
+    const frameOf = FRAMES[name as keyof typeof FRAMES]
+    expect(await accepted(frameOf(limit + 1))).toBe(0)
+    expect(await accepted(frameOf(limit), frameOf(limit))).toBe(2)
+  },
+)
 
 test('repeating the control field does not bypass the decode limits', async () => {
   const full = FRAMES.maxControlMessages(DECODE_LIMITS.maxControlMessages)

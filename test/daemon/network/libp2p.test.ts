@@ -22,7 +22,7 @@ async function member(fleet = 'fleet-one', options: Parameters<typeof libp2pMemb
   return made
 }
 
-/** A member in a process of its own, linked to `addresses`. */
+/** Starts a member in a child process and connects it to `addresses`. */
 async function child(...addresses: readonly Address[]) {
   const script = fileURLToPath(new URL('./node-child.ts', import.meta.url))
   const process_ = spawn(process.execPath, ['--import', 'tsx', script, 'fleet-one', ...addresses], {
@@ -49,7 +49,7 @@ describe('peer process death', () => {
     b.process.kill('SIGKILL')
     await eventually('the reset', () => a.events.links.length === 2, { everyMs: 5 })
     expect(a.events.links).toEqual([`up ${b.id}`, `reset ${b.id}`])
-    // The kernel closes a process's sockets one by one, so the listener may outlive the link.
+    // Retry the dial, because the kernel closes a killed process's sockets one by one and the listener may close last.
     const dial = () => failureOf(a.network.connect(b.id, b.addresses, soon()))
     await eventually('dialling it to be refused', async () => (await dial()) === 'refused')
   })
@@ -105,7 +105,7 @@ describe('connection loss during link setup', () => {
     const b = await member()
     const proxy = await createProxy(a.addresses)
     ends.push(proxy.close)
-    // A request makes a connection and no link.
+    // Send a request first, which opens a connection without setting up an overlay link.
     await b.network.request(a.id, 'any', bytes(''), { signal: soon(), addresses: [proxy.address] })
     const connected = b.network.connect(a.id, a.addresses, soon())
     proxy.cutTowards('dialer')
@@ -114,7 +114,7 @@ describe('connection loss during link setup', () => {
   })
 })
 
-describe('released links', () => {
+describe('links that the overlay no longer needs', () => {
   test('keeps a released link up until its in-flight request completes', async () => {
     const [a, b] = [await member(), await member()]
     const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()]
@@ -242,7 +242,7 @@ describe('dialling', () => {
     const [a, b] = [await member(), await member()]
     const old = `/ip4/127.0.0.1/tcp/${(mute.address() as { port: number }).port}` as Address
     expect(await failureOf(a.network.connect(b.id, [old], AbortSignal.timeout(200)))).toBe('aborted')
-    // The dial of the old address goes on for LIMITS.admission.
+    // The dial to the old address hangs for LIMITS.admission ms. The new dial must succeed without waiting for it.
     await a.network.connect(b.id, b.addresses, AbortSignal.timeout(LIMITS.admission / 2))
   })
 

@@ -1,5 +1,5 @@
-// Runs four mDNS networks in one process, inside a private network namespace: two of one fleet, one of another, and one
-// that joins the first fleet later. Prints the peers that each discovered as one line of JSON.
+// Runs four mDNS nodes in one process, inside a private network namespace. Two are in one fleet, the third is in
+// another, and the fourth joins the first fleet later. Prints each node's discovered peers in one line of JSON.
 import { createLibp2pNetwork } from '../../../daemon/network/index.ts'
 import { generateKeyPair } from '../../../protocol/index.ts'
 import { eventually } from '../../support/wait.ts'

@@ -5,7 +5,7 @@ import { createMdnsLimiter } from '../../../daemon/network/mdns.ts'
 import { type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { ability, lacks } from '../../support/needs.ts'
 
-// A namespace with a loopback interface alone, so that no packet of the test reaches the LAN.
+// The test runs in a network namespace that has only a loopback interface, so that no packet reaches the LAN.
 const ON_LOOPBACK = 'ip link set lo up && ip link set lo multicast on && ip route add 224.0.0.0/4 dev lo'
 const UNSHARE = ability('user and network namespaces', `unshare -rn sh -c '${ON_LOOPBACK}'`)
 

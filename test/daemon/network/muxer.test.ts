@@ -66,7 +66,7 @@ test('a heartbeat reaches the peer and triggers no reply', async () => {
   await eventually('the stream to be open', () => opened !== undefined, { everyMs: 1 })
   let heard = 0
   guardOf(opened!)!.admit(() => heard++)
-  // Each end pings the other once when it begins, and is answered.
+  // Wait for the startup traffic to finish: each muxer sends one initial ping and gets a reply.
   await eventually('quiet', () => there.pieces() === 3 && back.pieces() === 2, { everyMs: 1 })
   const before = heard
   for (let beats = 1; beats <= 3; beats++) {

@@ -1,5 +1,5 @@
-// A process with one libp2p network of the fleet named on its command line: for tests that kill or measure one. It prints
-// its id and addresses as a line of JSON, connects to the addresses it is given, and lives until it is killed.
+// Runs one libp2p node in its own process, for tests that kill or measure a node. Arguments: a fleet name and addresses
+// to dial. Prints the node's id and addresses as a line of JSON, and runs until killed.
 import { createLibp2pNetwork } from '../../../daemon/network/index.ts'
 import { type Address, generateKeyPair } from '../../../protocol/index.ts'
 import { admissionOf, quiet, recorder } from './support.ts'

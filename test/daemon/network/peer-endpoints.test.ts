@@ -15,7 +15,7 @@ describe("a peer's endpoints", () => {
     })
   })
 
-  test('relies on a same-host address only if the peer has no remote address', async () => {
+  test("relies on a peer's loopback address only if the peer has no remote address", async () => {
     const here = { host: '127.0.0.1', port: 7947 }
     expect(await find('127.0.0.1:7947')).toMatchObject({ certain: [here], local: [] })
     expect(await find('127.0.0.1:7947', '192.0.2.1:7947')).toMatchObject({

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 
 /**
- * Packages whose internals we rely on: the version that was checked, and the files in daemon/network to check again
- * before changing it.
+ * Packages whose internals fleetd relies on. Each entry gives the reviewed version, and the files in daemon/network to
+ * review again before upgrading the package.
  */
 const PINNED: Record<string, readonly [version: string, users: string]> = {
   '@chainsafe/libp2p-gossipsub': [
@@ -26,12 +26,12 @@ const { devDependencies } = read('package.json')
 const locked = Object.keys(read('package-lock.json').packages)
 
 test.each(Object.entries(PINNED))(
-  '%s is pinned to the checked version, and installed once',
+  '%s is pinned to the reviewed version and has only one installed copy',
   (name, [version, users]) => {
     const advice = `check ${users} in daemon/network against the new version, then update this test`
     expect(devDependencies[name], advice).toBe(version)
     expect(read(`node_modules/${name}/package.json`).version, advice).toBe(version)
-    // A second copy would escape our patches.
+    // Require a single copy, because fleetd's patches would not apply to a second copy.
     expect(locked.filter(path => path.endsWith(`node_modules/${name}`))).toEqual([`node_modules/${name}`])
   },
 )

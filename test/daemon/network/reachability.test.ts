@@ -13,7 +13,9 @@ describe('reachability checks', () => {
   beforeEach(() => void vi.useFakeTimers())
   afterEach(() => void vi.useRealTimers())
 
-  /** The dialled peers, each with its dial-back result. */
+  /**
+   * Creates a reachability checker. `answers` maps each peer to a function that says whether the peer can dial back.
+   */
   function world(answers: Map<NodeId, () => boolean>) {
     const told: boolean[] = []
     const asked: NodeId[] = []
@@ -35,7 +37,7 @@ describe('reachability checks', () => {
     expect(asked).toEqual([])
   })
 
-  test('checks only with a new peer between periodic checks', async () => {
+  test('between periodic checks, asks only a newly connected peer to dial back', async () => {
     const answers = new Map([peer(), peer()].map(id => [id, () => true] as const))
     const { asked, reachability } = world(answers)
     reachability.scheduleCheck()
@@ -97,7 +99,7 @@ describe('reachability checks', () => {
     throw new Error('no answer')
   }
 
-  test.each([0, 1])('reaches a verdict within seconds when check %i gets no reply', async lost => {
+  test.each([0, 1])('reports unreachable within seconds even if dial-back request %i gets no reply', async lost => {
     let count = 0
     const { told, reachability } = world(new Map([[peer(), () => count++ === lost && silent()]]))
     reachability.scheduleCheck()
@@ -112,7 +114,7 @@ describe('reachability checks', () => {
     expect(asked.length).toBeLessThan(30)
   })
 
-  test('asks every new peer, since only one may be outside the NAT', async () => {
+  test('asks every new peer to dial back, because a single peer outside the NAT changes the result', async () => {
     const answers = new Map(Array.from({ length: 9 }, (_, at) => [peer(), () => at < 8] as const))
     const { told, asked, reachability } = world(answers)
     for (const id of answers.keys()) reachability.scheduleCheck(id)
@@ -123,20 +125,23 @@ describe('reachability checks', () => {
   test.each([
     ['silent', [false]],
     ['gone', [false, true]],
-  ])('a peer behind the same NAT cannot restore reachability early if the outside peer is %s', async (how, later) => {
-    const [inside, outside] = [peer(), peer()]
-    const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
-    const { told, reachability } = world(answers)
-    reachability.scheduleCheck()
-    await vi.advanceTimersByTimeAsync(6_000)
-    if (how === 'gone') answers.delete(outside)
-    else answers.set(outside, silent)
-    reachability.scheduleCheck(inside)
-    await vi.advanceTimersByTimeAsync(60_000)
-    expect(told).toEqual([false])
-    await vi.advanceTimersByTimeAsync(400_000)
-    expect(told).toEqual(later)
-  })
+  ])(
+    'a dial-back from inside the NAT does not restore reachability early if the outside peer is %s',
+    async (how, later) => {
+      const [inside, outside] = [peer(), peer()]
+      const answers = new Map([inside, outside].map(id => [id, () => id === inside]))
+      const { told, reachability } = world(answers)
+      reachability.scheduleCheck()
+      await vi.advanceTimersByTimeAsync(6_000)
+      if (how === 'gone') answers.delete(outside)
+      else answers.set(outside, silent)
+      reachability.scheduleCheck(inside)
+      await vi.advanceTimersByTimeAsync(60_000)
+      expect(told).toEqual([false])
+      await vi.advanceTimersByTimeAsync(400_000)
+      expect(told).toEqual(later)
+    },
+  )
 
   test('reports reachable again once all checked peers can dial back', async () => {
     let open = false

@@ -16,7 +16,7 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 describe('relay slots', () => {
-  test('keeps a slot while it is renewed, without leaking listeners', () => {
+  test('keeps a relay reservation as long as it is renewed, without leaking listeners', () => {
     const [slots, peer] = [createRelaySlots(), node()]
     slots.reserve(peer)
     const { signal } = slots.get(peer)!
@@ -85,7 +85,7 @@ describe('the reservations of a node behind NAT', () => {
     expect(reservations.addresses()).toHaveLength(1)
   })
 
-  test('moves a reservation off a peer that is no longer a candidate', async () => {
+  test('moves a reservation to another relay when its current relay is no longer eligible', async () => {
     const { sessions, reservations, tendIn } = world(4)
     await tendIn(0)
     sessions.splice(

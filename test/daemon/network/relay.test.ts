@@ -107,7 +107,7 @@ describe('relaying for an undialable member', () => {
     expect(await ask(await member({ relay: false }), ['/ip4/127.0.0.1/tcp/9' as Address])).toBe(false)
   })
 
-  test('keeps its relay when the overlay releases the link at either end', async () => {
+  test('stays reachable through its relay after both ends drop each other as overlay neighbours', async () => {
     hidden.network.release(relay.id)
     relay.network.release(hidden.id)
     const { network } = await member(NOWHERE)
@@ -131,7 +131,7 @@ describe('relaying for an undialable member', () => {
     expect(caller.network.routeTo(mate.id)).toBe('direct')
   })
 
-  test('finds a relay in the addresses of its only neighbour', async () => {
+  test('discovers a relay from the relayed addresses that its only neighbour advertises', async () => {
     const neighbour = await member({ relay: false })
     const lonely = await member({
       ...NOWHERE,

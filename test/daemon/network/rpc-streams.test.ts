@@ -9,7 +9,7 @@ import { soon } from './support.ts'
 
 const EMPTY = new Uint8Array()
 
-/** A connection to a server that answers every request with `response`, or never. */
+/** Fakes a connection to a server that answers every request with `response`, or never answers if it is undefined. */
 function connectionTo(response: Uint8Array | undefined) {
   const streams: { isEnded: boolean; wasReset: boolean; end(): void }[] = []
   async function newStream() {
@@ -47,7 +47,7 @@ test('reuses a stream after a handler error', async () => {
   expect(streams).toHaveLength(1)
 })
 
-test('opens one stream per request to a 0.2 server', async () => {
+test('opens one stream per request to a server on fleetd 0.2', async () => {
   const { streams, call } = connectionTo(encode([true, EMPTY]))
   for (let count = 0; count < 3; count++) await call()
   await eventually('all three streams to be ended', () => streams.filter(({ isEnded }) => isEnded).length === 3)

@@ -22,7 +22,7 @@ test('resets the stream when the client does not read the response in time', asy
     source: (async function* () {
       yield encode.single(encodeRequest({ service: 'big', body: new Uint8Array() }))
     })(),
-    // Takes the first piece into its window, and never asks for another.
+    // Simulate a stalled client, which reads the first piece of the response and then stops reading.
     sink: (source: AsyncIterable<unknown>) =>
       source[Symbol.asyncIterator]()
         .next()

@@ -10,7 +10,7 @@ afterEach(() => {
   for (const end of ends.splice(0)) end()
 })
 
-/** Sessions over a stub libp2p. Returns a function that opens a connection. */
+/** Creates a session manager on a stub libp2p, and returns a function that simulates a new connection. */
 async function host() {
   const key = generateKeyPair()
   const events = new EventTarget()

@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
 import { isDeadAfterTimeout } from '../../../daemon/network/silence.ts'
 
-/** Requests of two seconds each time out back to back. A byte may arrive during one of them. */
+/**
+ * Simulates five consecutive requests that each time out after 2 s, and returns whether the connection is presumed dead
+ * after each. `byteAt` is the time at which a byte arrives from the peer, if any.
+ */
 function verdicts(handshakeMs: number, byteAt = 0) {
   let now = 1_000
   const session = { handshakeMs, heardAt: () => (byteAt <= now ? byteAt : 0) }
@@ -11,14 +14,14 @@ function verdicts(handshakeMs: number, byteAt = 0) {
   })
 }
 
-test('a fast connection is presumed dead after one silent request', () => {
+test('presumes a fast connection dead after one request times out with no data received', () => {
   expect(verdicts(50).indexOf(true)).toBe(0)
 })
 
-test('presumes a slow connection dead only after silence for twice its handshake time', () => {
+test('presumes a slow connection dead only after receiving nothing for twice its handshake time', () => {
   expect(verdicts(2_500).indexOf(true)).toBe(2)
 })
 
-test('any byte from the peer resets the silence timer', () => {
+test('any byte from the peer restarts the timeout after which the connection is presumed dead', () => {
   expect(verdicts(2_500, 4_000).indexOf(true)).toBe(4)
 })

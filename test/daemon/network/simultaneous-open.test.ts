@@ -10,7 +10,7 @@ type Message =
   | { type: 'open'; id: string; after: readonly string[] }
   | { type: 'answer'; id: string; accepted: boolean }
 
-/** A model of one side's logic in links.ts, without streams. */
+/** The state of one peer in a simplified model of the link setup in links.ts, which omits streams. */
 interface Side {
   readonly self: NodeId
   readonly peer: NodeId
@@ -23,8 +23,8 @@ interface Side {
 type Rule = typeof answerOpen
 
 /**
- * Two sides open and lose links in any order. Messages on separate connections may be reordered, and a lost link may be
- * noticed at both ends or only one.
+ * Simulates two peers that open and lose links in the order given by `choices`, and returns their final states.
+ * Messages on separate connections may be reordered, and a lost link may be noticed by one peer or both.
  */
 function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
   const sides: readonly [Side, Side] = [
@@ -72,11 +72,11 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
         if (message.accepted && !side.cancelled) up(side, message.id)
     }
   }
-  /** The link dies, and only one side notices. */
+  /** Drops the link on side `at` without the other side noticing. */
   const loseAt = (at: 0 | 1) => {
     sides[at].current = undefined
   }
-  /** An open fails in flight: its messages are lost, and any link that it created is reset. */
+  /** Fails the pending link attempt of side `at`: its messages are lost, and any link that it created is reset. */
   const loseOpening = (at: 0 | 1) => {
     const id = sides[at].opening
     if (id === undefined) return
@@ -101,7 +101,7 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
         loseOpening(at)
     }
   }
-  // Then nothing is lost any more, and each side opens a link whenever it has none.
+  // Let the sides converge: stop injecting faults, and have each side open a link whenever it has none.
   for (let rounds = 0; rounds < 10; rounds++) {
     while (flying.length > 0) deliver(0)
     open(0)

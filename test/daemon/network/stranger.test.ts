@@ -78,7 +78,7 @@ async function stranger(): Promise<Stranger> {
       },
     ],
   })
-  // Accepts every protocol.
+  // Accept streams on every fleetd protocol, so that any data that a member sends is recorded.
   for (const protocol of PROTOCOLS) await libp2p.handle(protocol, ({ stream }) => void drain(stream))
   ends.push(() => libp2p.stop())
   return { key, libp2p, received: () => Buffer.concat(received) }
@@ -88,7 +88,7 @@ async function drain(stream: Stream): Promise<void> {
   try {
     for await (const _bytes of stream.source);
   } catch {
-    // A reset is expected.
+    // Ignore the error, because members are expected to reset the stream.
   }
 }
 
@@ -104,7 +104,7 @@ async function member(): Promise<Libp2pMember> {
   return made
 }
 
-/** Two members that are linked and keep telling each other secrets. */
+/** Starts two connected members that continuously exchange frames and gossip containing SECRET. */
 async function talkingPair(): Promise<readonly [Libp2pMember, Libp2pMember]> {
   const [a, b] = [await member(), await member()]
   await a.network.connect(b.id, b.addresses, soon())
@@ -265,7 +265,7 @@ describe('malformed input from peers', () => {
         void stream.sink([randomBytes(i * 700 + 1)]).catch(() => {})
         void drain(stream)
       } catch {
-        // Cut off already.
+        // The member has already closed the connection.
       }
     }
     const heard = b.events.gossiped.length

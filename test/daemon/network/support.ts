@@ -7,7 +7,10 @@ export const quiet = pino({ level: process.env.TEST_LOG ?? 'silent' })
 /** A marker in every test certificate, which must never reach a non-member. */
 export const SECRET = 'CERTIFICATE-OF'
 
-/** Test admission: a certificate names the fleet and the node, and is accepted unless the node is revoked. */
+/**
+ * A fake admission check for tests. A certificate is plain text with the fleet and node ids, and is accepted unless the
+ * node is revoked.
+ */
 export interface TestAdmission extends Admission {
   fleet: string | undefined
   readonly revoked: Set<NodeId>
@@ -70,6 +73,6 @@ export function recorder(): Recorder {
 
 export const bytes = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text))
 export const text = (data: Uint8Array): string => Buffer.from(data).toString()
-/** A timeout that only a failing test reaches. */
+/** Returns an abort signal with a timeout long enough to fire only in a failing test. */
 export const soon = (): AbortSignal => AbortSignal.timeout(20_000)
 export { generateKeyPair }

@@ -1,7 +1,7 @@
 import { connect, createServer, type Socket } from 'node:net'
 import type { Address } from '../../../protocol/index.ts'
 
-/** A TCP relay in front of a member on loopback, one of whose sides can be cut while the other stays open. */
+/** Starts a loopback TCP proxy in front of a member. A test can reset either side while the other side stays open. */
 export async function createProxy([target]: readonly Address[]) {
   const pairs: { dialer: Socket; listener: Socket }[] = []
   const server = createServer(dialer => {
@@ -17,7 +17,7 @@ export async function createProxy([target]: readonly Address[]) {
     cutTowards(side: 'dialer' | 'listener') {
       for (const pair of pairs) pair[side].resetAndDestroy()
     },
-    /** Ends both sides in order, as the kernel does for a killed process that has no unread data. */
+    /** Closes both sides gracefully (FIN), as the kernel does for a killed process that has no unread data. */
     end() {
       for (const pair of pairs) for (const socket of Object.values(pair)) socket.end()
     },

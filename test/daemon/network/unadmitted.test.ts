@@ -27,7 +27,7 @@ test('delivers input within the pre-admission limit in pieces of up to 256 bytes
 test.each([
   ['one byte too many', [600, 13]],
   ['a run of empty pieces', new Array(100).fill(0)],
-])('%s aborts the connection', async (_, sizes) => {
+])('aborts a connection that sends %s before admission', async (_, sizes) => {
   const abort = vi.fn()
   await expect(sizesOf(metered(piecesOf(...sizes), 612, abort).source)).rejects.toThrow('more than 612 bytes')
   expect(abort).toHaveBeenCalledOnce()
@@ -40,7 +40,7 @@ test('loses no data when the byte limit is lifted mid-buffer', async () => {
   expect(await sizesOf(source)).toEqual([344, 100_000])
 })
 
-test('work that exceeds the time slice waits for later turns of the event loop, in order', async () => {
+test('defers work for unadmitted peers to later event loop turns, in order, once its time slice is used', async () => {
   let now = 0
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => now)
   onTestFinished(() => clock.mockRestore())
@@ -55,7 +55,7 @@ test('work that exceeds the time slice waits for later turns of the event loop, 
   expect(order).toEqual([0, 1, 'turn', 2, 3])
 })
 
-test('an mDNS socket delivers packets later, and drops those that exceed its queue', async () => {
+test('an mDNS socket delivers packets asynchronously, and drops packets when its queue is full', async () => {
   const socket = pacedSocket('udp4', 2)
   onTestFinished(() => void socket.close())
   const delivered: unknown[] = []
@@ -78,9 +78,9 @@ const floods: Record<string, (socket: Socket) => Promise<void>> = {
     (await afterYamux(socket, newIdentity())).write(join(yamuxHeader(YAMUX.data, 0, 9, 2 ** 31), Buffer.alloc(FLOOD))),
 }
 
-// The test's own timeout is shorter than the admission timeout, which would close the connection too.
+// The test times out before the admission timeout, so only the flood can be what closes the connection.
 test.each(Object.keys(floods))(
-  'a flood of %s ends the connection',
+  'closes the connection of an unadmitted peer that sends a flood of %s',
   { timeout: LIMITS.admission - 2_000 },
   async name => {
     const { network, addresses } = await libp2pMember('fleet')

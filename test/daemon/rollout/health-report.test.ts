@@ -28,7 +28,7 @@ const STEPS = [
   { ...TO_V2, state: 'verifying', digest: 'v2' },
 ]
 
-/** A host with one layer that has sent its first report. */
+/** Creates the health reporter of a one-layer host in a fleet of `alive` members, and discards its initial report. */
 async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUNNING> = {}) {
   const reports: string[] = []
   const hinted = new Set<string>()
@@ -86,7 +86,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
   return { reports, hinted, change }
 }
 
-test("in a large fleet, reports only an update's result, before releasing the permit", async () => {
+test('in a large fleet, sends one health report per update: the result, before the permit is released', async () => {
   const { reports, change } = await host(100)
   await change(...STEPS, { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])
@@ -108,7 +108,7 @@ test('reports an update step that lasts a long time', async () => {
   expect(reports).toEqual(['waiting v1 passing'])
 })
 
-test('reports the failure and recovery of a waiting layer immediately', async () => {
+test('immediately reports health changes of a layer that is waiting for its update', async () => {
   const { reports, change } = await host(100)
   await change(STEPS[1]!, { ...STEPS[1], health: 'failing' }, STEPS[4]!)
   expect(reports).toEqual(['waiting v1 failing', 'verifying v2 passing'])
@@ -148,7 +148,7 @@ test('sends no report for a fetched manifest or a download that has not started'
   expect(reports).toEqual([])
 })
 
-test('suppresses the waiting report for five minutes while the rollout progresses', async () => {
+test('delays reporting the `waiting` state for five minutes while other hosts keep updating', async () => {
   const { reports, change } = await host(20)
   const waiting = Array.from({ length: 310 }, (_, updated) => ({ ...STEPS[1], updated }))
   await change(...waiting.slice(0, 290))
@@ -169,7 +169,7 @@ test('restarts the report delay when the download ends and unpacking begins', as
   expect(reports).toEqual([])
 })
 
-test('a host reports only the result of the first rollout of an app', async () => {
+test('a host reports only the result, not each step, when a rollout first installs an app', async () => {
   const { reports, change } = await host(100, 1_000, { layer: '' })
   await change(...STEPS.map(step => ({ ...step, updated: 0 })), { ...STEPS[4], wanted: null })
   expect(reports).toEqual(['running v2 passing'])

@@ -14,7 +14,7 @@ test('the lock is exclusive and reentrant, and only its holder can release it', 
   expect(turns.take('app')).toBeUndefined()
 })
 
-test('stays locked until every layer that resumed it at startup has released it', () => {
+test('stays locked until every layer that reacquired the lock at startup has released it', () => {
   const turns = createHostLock()
   turns.resume('os')
   turns.resume('app')
@@ -34,7 +34,7 @@ test('a host drain and a layer update exclude each other', () => {
   expect(turns.take(HOST)).toBe('layer os of this host is replaced first')
 })
 
-test('layers share the lock, and a drain waits for all of them', () => {
+test('several layers can hold the lock in shared mode, and a host drain waits for all of them', () => {
   const lock = createHostLock()
   lock.resume('db', 'shared')
   expect(lock.take('web', 'shared')).toBeUndefined()
@@ -46,7 +46,7 @@ test('layers share the lock, and a drain waits for all of them', () => {
   expect(lock.take('web', 'shared')).toBe('the host is drained')
 })
 
-test("a layer uses its app's permit, or a legacy host permit only under an exclusive lock", () => {
+test("a layer uses its own app's permit, and a legacy host-wide permit only under an exclusive lock", () => {
   const node = NODES[0]!
   const own = group('per-app').start('v1').act(grant(node)).value
   const old = group('legacy').start('v1').act(grant(node)).value

@@ -35,7 +35,7 @@ async function start(network = {}) {
   return { members, sent, disconnected }
 }
 
-/** Returns the frames sent and the peers disconnected after a daemon receives these bytes. */
+/** Delivers `bytes` to a new daemon as a frame. Returns the frames that it sends and the peers that it disconnects. */
 async function upon(bytes: Uint8Array): Promise<{ sent: Frame[]; disconnected: NodeId[] }> {
   const { members, sent, disconnected } = await start()
   members.events.frame(PEER, bytes)
@@ -48,7 +48,7 @@ test('syncs with a peer that connected while membership was starting', async () 
   expect(sent).toMatchObject([{ type: 'digest' }])
 })
 
-test('advertises an address that the host got while membership was starting', async () => {
+test('advertises an address that the host acquired while membership was starting', async () => {
   const addresses = ['/ip4/192.0.2.9/tcp/7946']
   const { members } = await start({ addresses: () => addresses })
   expect(members.record().addresses).toEqual(addresses)

@@ -35,7 +35,7 @@ test('a health report reindexes one member without scanning the member list', ()
   expect(members).not.toHaveBeenCalled()
 })
 
-test('the list is the same array until a member changes', () => {
+test('returns the same cached member array until a member changes', () => {
   const one = fleetOf(3)
   const { index } = follow(one)
   const before = index().all()
@@ -57,7 +57,7 @@ const contentsOf = (index: MemberIndex) => ({
 
 const REPLACES = { node: nodeNumber(1), host: 'h', claim: new Uint8Array() }
 
-/** Each is given a node, and a number that grows with every step. */
+/** The events that the property test picks from. Each takes a target node and an increasing sequence number. */
 const STEPS: readonly ((one: Bench, node: NodeId, seq: number) => unknown)[] = [
   ...[
     { name: 'a' },

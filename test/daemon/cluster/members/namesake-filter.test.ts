@@ -4,10 +4,10 @@ import { createNamesakeFilter, type MemberReport } from '../../../../daemon/clus
 import { millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
-/** `web1` and `web2` are both named `web`. */
+/** Builds a member whose name is its id without the last digit, so `web1` and `web2` are both named `web`. */
 const member = (id: string) => memberView(id.replace(/\d$/, ''), { id: id as NodeId })
 
-/** Feeds one event a second, then lets a minute pass. */
+/** Feeds the filter one event per second, advances the clock by a minute, and returns the events that it reported. */
 function reported(...events: `${MembersEvent} ${string}`[]): string[] {
   const filter = createNamesakeFilter({ self: member('self1'), find: member })
   const reports: MemberReport[] = events.flatMap((text, second) => {
@@ -19,13 +19,13 @@ function reported(...events: `${MembersEvent} ${string}`[]): string[] {
   return reports.map(({ event, member }) => `${event} ${member.id}`)
 }
 
-test('an old identity that fails after its successor joined is never reported', () => {
+test("does not report a member's failure after a new member with the same name has joined", () => {
   expect(reported('join web1', 'join web2', 'failed web1', 'leave web1', 'reap web1', 'failed web2')).toEqual([
     ...['join web1', 'join web2', 'failed web2'],
   ])
 })
 
-test('an old identity that failed first is reported once, and not when it is reaped', () => {
+test("reports a member's failure, but not its reap once a new member has taken its name", () => {
   expect(reported('join web1', 'failed web1', 'join web2', 'reap web1')).toEqual([
     ...['join web1', 'failed web1', 'join web2'],
   ])
@@ -44,6 +44,6 @@ test("reports a deferred failure before the member's leave event", () => {
   expect(reported('failed db1', 'leave db1')).toEqual(['failed db1', 'leave db1'])
 })
 
-test('a rebuilt host does not report its own predecessor', () => {
+test('a rebuilt host does not report events about its own previous identity', () => {
   expect(reported('failed self2', 'reap self2')).toEqual([])
 })

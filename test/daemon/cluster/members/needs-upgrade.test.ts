@@ -42,7 +42,7 @@ async function needAfter(...messages: Uint8Array[]): Promise<string | undefined>
     ...{ now: () => NOW, exactNow: () => NOW, onEvent: () => {} },
   } as unknown as MembersInit)
   onTestFinished(members.stop)
-  // `reject` would lower the score of the peer that relayed the message.
+  // The verdict must be `ignore`, because `reject` would lower the score of the peer that relayed the message.
   for (const message of messages) expect(members.gossip(message)).toBe('ignore')
   await Promise.resolve()
   expect(members.stats().documents).toBe(0)
@@ -53,7 +53,7 @@ test('a member reports needsUpgrade when it cannot read a plan for its group', a
   expect(await needAfter(planFor('default'))).toBe('refused plan 4 of its group, which uses the field "freeze"')
 })
 
-test('reports an unreadable policy in preference to an unreadable plan', async () => {
+test('names the policy as the needsUpgrade reason when both a policy and a plan are unreadable', async () => {
   expect(await needAfter(planFor('default'), nextPolicy(), planFor('default'))).toMatch(/^refused policy 2/)
 })
 

@@ -8,7 +8,10 @@ const [first, second, third, other] = ['first', 'second', 'third', 'other'] as N
   NodeId,
   NodeId,
 ]
-/** Each was launched by the one before it. */
+/**
+ * Builds a member list with the given statuses, in which `second` replaces `first`, and both `third` and `other`
+ * replace `second`.
+ */
 const members = (statuses: Readonly<Record<string, string>>) => {
   const launchedBy: Readonly<Record<string, NodeId>> = { second: first, third: second, other: second }
   const all = Object.entries(statuses).map(([id, status]) => ({
@@ -18,7 +21,7 @@ const members = (statuses: Readonly<Record<string, string>>) => {
   return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never
 }
 
-test('writing off a successor vacates its roster position only if no other host may hold it', () => {
+test('giving up on a replacement host frees its roster position only if no other host may hold it', () => {
   const gone = { first: 'left', second: 'left', third: 'failed' }
   expect(positionVacatedBy(third, [first], members(gone))).toBe(first)
   expect(positionVacatedBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()

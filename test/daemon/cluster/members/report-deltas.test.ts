@@ -51,7 +51,7 @@ function pair(features = ['deltas']) {
   return { report, seen, receiver, relayed }
 }
 
-test('gossips a report of 64 images as a delta under 300 bytes and reconstructs it', () => {
+test('gossips a health report with 64 images as a delta under 300 bytes, which the receiver expands', () => {
   const { report, seen } = pair()
   report().deliver()
   const next = report()
@@ -60,12 +60,12 @@ test('gossips a report of 64 images as a delta under 300 bytes and reconstructs 
   expect(seen.held?.id).toBe(next.statement.id)
 })
 
-test('gossips full reports while any member runs 0.2', () => {
+test('gossips full health reports instead of deltas while any member runs fleetd 0.2', () => {
   const { report } = pair(['releases'])
   expect([report().topic, report().topic]).toEqual(['members', 'members'])
 })
 
-test("fetches the full report without penalizing the sender if a delta's base is missing", () => {
+test('fetches the full report, without penalizing the sender, if a delta builds on a missed report', () => {
   const { report, seen } = pair()
   report().deliver()
   report()
@@ -83,15 +83,18 @@ test('rejects a delta that was altered in transit', () => {
   expect(seen.held?.id).toBe(first.statement.id)
 })
 
-test.each([false, true])('the audit head travels with the report (anti-entropy was faster: %s)', wasSynced => {
-  const { report, seen } = pair()
-  report().deliver()
-  const head = randomBytes(200)
-  const next = report(head)
-  if (wasSynced) seen.held = next.statement
-  expect(next.deliver()).toBe('accept')
-  expect(seen.heads).toEqual([head])
-})
+test.each([false, true])(
+  'delivers the audit log head with a report delta (report already synced by anti-entropy: %s)',
+  wasSynced => {
+    const { report, seen } = pair()
+    report().deliver()
+    const head = randomBytes(200)
+    const next = report(head)
+    if (wasSynced) seen.held = next.statement
+    expect(next.deliver()).toBe('accept')
+    expect(seen.heads).toEqual([head])
+  },
+)
 
 test.each([
   ['is not gossiped again if its delta follows', true, []],

@@ -47,7 +47,7 @@ test('suppresses a failure from before the daemon started, but emits the rejoin'
   const member = (since: number): MemberSnapshot => ({ id: 'x', since }) as unknown as MemberSnapshot
   expect(words('failed', member(99))).toBeUndefined()
   expect(words('reap', member(99))).toBeUndefined()
-  // A later force-leave is reported.
+  // The old failure is suppressed, but a force-leave after the daemon started is reported.
   expect(words('failed', member(99))).toBeUndefined()
   expect(words('leave', member(101))).toBe('leave')
   expect(words('join', member(101))).toBe('join')

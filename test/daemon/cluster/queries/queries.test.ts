@@ -31,7 +31,7 @@ import { createMemoryHub, type MemoryHub } from '../../../support/memory-network
 import { eventually } from '../../../support/wait.ts'
 import { admissionOf, quiet, soon } from '../../network/support.ts'
 
-// Real adapters and signatures over the network in memory: three nodes in a line, a - b - c.
+// Tests queries with real adapters and signatures over an in-memory network of three nodes in a line: a - b - c.
 
 interface Peer {
   readonly name: string
@@ -189,7 +189,7 @@ test('returns ack and response counts at the timeout and rejects late responses'
 
 test('an internal query bypasses handlers and ends once all members have acked', async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]
-  // Returns long before the ten-minute timeout.
+  // The query must end at the last ack, long before its ten-minute timeout.
   expect(await asked(a, { name: '_ping', timeoutMs: 600_000 }).ended).toEqual({ acks: 3, responses: 0 })
   expect([a, b, c].flatMap(({ incoming }) => incoming)).toEqual([])
 })
@@ -208,7 +208,7 @@ test('relays responses over the overlay when the originator cannot be dialled', 
 
 describe('queries in a large fleet', () => {
   const SIZE = 300
-  // A tree behind c: a - b - c < the rest.
+  // Attach the remaining nodes as a tree below c, so that they all reach a through c and b.
   beforeEach(async () => {
     while (peers.length < SIZE) {
       const { network } = peers[2 + Math.floor((peers.length - 3) / 4)]!
@@ -251,13 +251,13 @@ describe('queries in a large fleet', () => {
   })
 })
 
-test('drops forged, expired, duplicate and malformed messages, and those of revoked nodes', async () => {
+test('drops messages that are forged, expired, duplicated, malformed or signed by a revoked node', async () => {
   const [a, b] = peers as [Peer, Peer]
   const stranger = generateKeyPair()
-  // The signer is not the named node, so the sender is penalized.
+  // The query is not signed by the node that it names, so b rejects it, which penalizes the sender.
   expect(b.hear(signedQuery(stranger, a.network.self))).toBe('reject')
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() - LIMITS.clockSkew - 60_000)))).toBe('ignore')
-  // b's own clock may be behind, so the sender is not penalized.
+  // A query dated in the future is ignored without a penalty, because b's own clock may be behind.
   expect(b.hear(signedQuery(a.key, a.network.self, {}, millis(now() + LIMITS.clockSkew + 60_000)))).toBe('ignore')
   expect(b.hear(encodeEvents('query', Uint8Array.of(1, 2, 3)))).toBe('reject')
   expect(b.hear(Uint8Array.of(1, 2, 3))).toBe('reject')
@@ -266,7 +266,7 @@ test('drops forged, expired, duplicate and malformed messages, and those of revo
   expect(b.hear(good)).toBe('ignore')
   await eventually('it to be told once', () => b.incoming.length === 1, { everyMs: 1 })
 
-  // Responses to an unknown query.
+  // A response to an unknown query is ignored, unless it is forged.
   const answer = (key: KeyPair, node: NodeId): Uint8Array =>
     encodeEvents(
       'answer',
@@ -278,7 +278,7 @@ test('drops forged, expired, duplicate and malformed messages, and those of revo
   expect(a.hear(answer(stranger, b.network.self))).toBe('reject')
   const revocation = sign(REVOCATION, of.id, now(), { node: a.network.self, reason: 'x' }, [of.operator])
   of = { ...of, authority: withRevocation(of.authority, revocation.bytes) }
-  // The forwarding peer may not know of the revocation yet.
+  // A revoked node's query is ignored without a penalty, because the forwarder may not know of the revocation yet.
   expect(b.hear(signedQuery(a.key, a.network.self, { seq: 8 }))).toBe('ignore')
 })
 

@@ -27,7 +27,7 @@ test.each([
   await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
 })
 
-test('the last policy that fits is accepted', async () => {
+test('accepts the policy that brings the policy chain to its maximum length', async () => {
   await expect(assertRoomForPolicy(withChain(MAX_CHAIN.policies - 1), next([publisher]))).resolves.toBeUndefined()
 })
 

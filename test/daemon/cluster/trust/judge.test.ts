@@ -3,14 +3,14 @@ import { createTrust } from '../../../../daemon/cluster/trust/index.ts'
 import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, NOW, node } from '../../../protocol/fleet.ts'
 
-// Admission after the invites of the original members have expired.
+// Tests peer admission after the invites of the original members have expired.
 
 const home = fleet()
 const old = node(home)
 const LATER = at(48 * HOUR)
 const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const
 
-/** A host that joins two days later, with a fresh invite. */
+/** Joins a host with a fresh invite two days after `old` joined, and returns the host's decision on admitting `old`. */
 async function joined(met: { known: boolean; alone: boolean }, dialled = true) {
   const { invite, inviteKey } = node(home, { expires: at(49 * HOUR) })
   const trust = createTrust({

@@ -3,7 +3,7 @@ import { createTrust, type StoredMembership } from '../../../../daemon/cluster/t
 import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, node } from '../../../protocol/fleet.ts'
 
-// A new invite readmits a host whose invite has expired and that no member knows.
+// Tests that a new invite readmits a host when its original invite has expired and no member remembers the host.
 
 const home = fleet()
 const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const

@@ -22,14 +22,14 @@ test('replaces a corrupt list of admitted nodes and persists new entries', async
   expect((await openRoll(store, log)).has(id(1))).toBe(true)
 })
 
-test("a full list of admitted nodes evicts for a local addition, but not for a peer's entries", async () => {
+test('a full list of admitted nodes evicts its oldest entry for a local admission, but not in a merge', async () => {
   const roll = await openRoll(disk(encode(ids(LIMITS.roll))), log)
   expect(roll.merge([id(LIMITS.roll)])).toBe(0)
   roll.add(id(LIMITS.roll))
   expect([0, 1, LIMITS.roll].map(index => roll.has(id(index)))).toEqual([false, true, true])
 })
 
-test('syncs the admitted nodes over several replies, skipping a peer without the service', async () => {
+test('syncs the list of admitted nodes in several replies, and skips a peer that lacks sync support', async () => {
   const [theirs, ours] = [await openRoll(disk(encode(ids(40_000))), log), await openRoll(disk(), log)]
   const handlers: RequestHandler[] = []
   const network = {

@@ -99,7 +99,7 @@ describe("Serf's keys and flags", () => {
     expect(flags.length).toBeGreaterThan(20)
     const known = ['-config-file', '-config-dir', ...TABLE.map(([, , flag]) => flag?.split('=')[0])]
     expect(flags.filter(flag => !known.includes(flag))).toEqual([])
-    // A Go binary contains the struct tags that name its config keys.
+    // Extract Serf's config keys from the `mapstructure` struct tags that are embedded in its Go binary.
     const tags = spawnSync('sh', ['-c', `LC_ALL=C grep -ao 'mapstructure:"[a-z_]*"' "$(command -v serf)"`])
     const keys = String(tags.stdout).match(/(?<=")[a-z_]+(?=")/g)!
     expect(keys.length).toBeGreaterThan(30)

@@ -39,7 +39,7 @@ describe('program adoption after a daemon restart', () => {
     await place.close()
   })
 
-  /** Starts a process that owns the driver, waits for the line it prints, and kills it with -9. */
+  /** Spawns a minimal daemon that runs the driver, waits until its output matches `line`, and kills it with SIGKILL. */
   const runAndKill = async (task: 'run' | 'stage', line: RegExp): Promise<RegExpExecArray> => {
     const config = JSON.stringify(serverConfig(port))
     const child = spawn(

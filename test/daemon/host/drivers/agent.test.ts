@@ -6,7 +6,7 @@ import { createDriver, type Driver, flipFailure } from '../../../../daemon/host/
 import { seededRandom } from '../../../../protocol/index.ts'
 import { hostIn, image, type Lab, lab, never, node, parse, quiet } from './support.ts'
 
-// Tests fleetd's side of the files that it shares with its launcher.
+// Tests how fleetd reads and writes the files that it shares with its launcher.
 // test/daemon/host/launcher tests the launcher's side, and test/process/drivers tests both together.
 
 let place: Lab
@@ -38,7 +38,9 @@ const unpack = async (directory: string): Promise<void> =>
 const launch = (name: string): string => join(place.directory, 'launch', name)
 const target = (): string => readlinkSync(launch('current'))
 
-/** Starts a flip, simulates the daemon's exit during it, and returns the next daemon's driver. */
+/**
+ * Starts switching to the named image, simulates the daemon's exit mid-switch, and returns the next daemon's driver.
+ */
 async function replaced(driver: Driver, name: string, within = 10_000): Promise<Driver> {
   await driver.stage({ digest: image(name) }, unpack, never)
   const before = restarts
@@ -57,7 +59,7 @@ test('refuses to start unless fleetd runs under fleetd-launcher', async () => {
   )
 })
 
-test("keeps a new fleetd on trial until committed, with the plan's timeout plus a margin", async () => {
+test('keeps a new fleetd on trial until it is committed, and adds a margin to the trial timeout', async () => {
   const first = await started()
   expect(first.health().health).toBe('unknown')
   const second = await replaced(first, 'v1')
@@ -89,7 +91,7 @@ test('clears the trial file when the daemon leaves the fleet, but not on a norma
   expect(() => readFileSync(launch('trial'))).toThrow()
 })
 
-test('retries a version that the launcher rolled back only under a new permit', async () => {
+test('requires a new rollout permit to retry a version that the launcher rolled back', async () => {
   const first = await started()
   await replaced(first, 'v1')
   // Simulate a rollback by the launcher.

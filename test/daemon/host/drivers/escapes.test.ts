@@ -17,7 +17,10 @@ import { eventually } from '../../../support/wait.ts'
 import { ask, type Lab, lab, quiet, runningIn, textOf } from './support.ts'
 
 const SERVER = '/bin/sh server.sh'
-/** Each leaves a different way to trace the process to its run. bash can close a descriptor above 9. */
+/**
+ * Shell commands that detach a server from its parent. Each leaves fleetd a different clue for tracing the server back
+ * to the program. They need bash, which can close file descriptors above 9.
+ */
 const ESCAPES = {
   setsid: `setsid ${SERVER} &`,
   'a double fork': `(setsid ${SERVER} &)`,
@@ -95,7 +98,7 @@ describe.each(Object.entries(ESCAPES))('a process detached by %s', (name, line) 
     expect(runningIn(place.directory)).toEqual([])
   })
 
-  // Without a marker, only the session id identifies the process, and that id may have been reused.
+  // Skip the "no marker" case: only the session id identifies that process, and the id may have been reused.
   if (!name.includes('no marker'))
     it('kills the detached process when a restarted daemon finds the main process dead', async () => {
       const first = await start(script)
@@ -126,7 +129,7 @@ describe('process cleanup', () => {
     expect(textOf(file('signals'))).toBe('TERM\n')
   })
 
-  it("spares an operator's processes, another program and a container engine's helper", async () => {
+  it("does not kill an operator's processes, another program or a container engine's helper", async () => {
     copyFileSync('/bin/sleep', file('aardvark-dns'))
     const program = await start('(setsid sh -c "echo \\$\\$ >helper; exec ./aardvark-dns 600" &); exec sleep 600')
     const helper = await pidIn('helper')

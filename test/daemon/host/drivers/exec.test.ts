@@ -19,7 +19,7 @@ afterEach(async () => {
 })
 
 const at = (name: string): string => join(place.directory, name)
-/** A command that logs its context and then runs the given script. */
+/** Builds a shell command that logs `name`, its version, its slot and the current image, and then runs `then`. */
 const says = (name: string, then = 'true'): string =>
   `echo "${name} $(cat version) $(basename "$FLEET_DIRECTORY") from=$(echo $FLEET_IMAGE_CURRENT | cut -c1-4)" >> ${at('said')}; ${then}`
 const said = async (): Promise<string[]> => (await readFile(at('said'), 'utf8')).trim().split('\n')
@@ -195,7 +195,7 @@ test('fails the switch when its command cannot be started', async () => {
   await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
 })
 
-test('undoes the first image with an empty FLEET_IMAGE, and gives up after five failures', async () => {
+test('runs undo with an empty FLEET_IMAGE to roll back the first image, and gives up after 5 failures', async () => {
   await started({ switch: 'true', undo: `test -z "$FLEET_IMAGE$FLEET_DIRECTORY" && test -e version && . ${at('how')}` })
   await stage('v1')
   await driver.flip(image('v1'), never)
@@ -209,7 +209,7 @@ test('undoes the first image with an empty FLEET_IMAGE, and gives up after five 
   expect(driver.current().digest).toBeUndefined()
 })
 
-test('an image fails if fleetd keeps restarting before it is verified', async () => {
+test('marks an image as failed if fleetd keeps restarting before the image is verified', async () => {
   await started({ switch: 'true' })
   await stage('v1')
   await driver.flip(image('v1'), never, { token: 3 })

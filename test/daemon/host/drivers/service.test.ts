@@ -122,9 +122,9 @@ InvocationID=$(wc -l < called)" > shown
     expect(await called()).toHaveLength(1)
   })
 
-  it('ignores a single unanswered poll, each time that it happens', async () => {
+  it('stays healthy through repeated `systemctl show` failures that are not consecutive', async () => {
     await goTo('v1')
-    // A restart polls the unit at once, which saves waiting for the poll interval.
+    // Force a poll by restarting the unit, so that the test need not wait for the poll interval.
     const poll = (name: string) => driver.flip(image('v1'), never, { restartFor: image(name) })
     for (let round = 0; round < 3; round++) {
       writeFileSync(at('mute-once'), '')

@@ -29,7 +29,7 @@ export function lab(): Lab {
         try {
           process.kill(pid, 'SIGKILL')
         } catch {
-          // It has just exited.
+          // The process exited after it was listed.
         }
       }
       await unseal(directory)
@@ -38,7 +38,7 @@ export function lab(): Lab {
   }
 }
 
-/** The processes that run in `directory` or below it, zombies not counted. */
+/** Returns the pids of the processes whose working directory is in or below `directory`, excluding zombies. */
 export function runningIn(directory: string): number[] {
   return readdirSync('/proc')
     .map(Number)
@@ -64,7 +64,7 @@ createServer((request, response) => {
 }).listen(Number(process.env.PORT), '127.0.0.1', () => console.log('version ' + version + ' listens'))
 `
 
-/** Unpacks that server as the given version. */
+/** Returns an unpack function that writes the test server and the given version into a slot directory. */
 export const server =
   (version: string) =>
   async (directory: string): Promise<void> => {

@@ -14,7 +14,7 @@ beforeEach(() => {
 })
 afterEach(() => place.close())
 
-/** A layer whose commands are programs. `remove` stands for the engine that removes a command's container. */
+/** Creates a task runner that runs commands as plain processes. `remove` fakes the removal of a task's container. */
 function tasksWith(remove: () => Promise<void>): Tasks {
   const run = settings.runSchema.parse({ command: 'true', stopTimeout: '1h' })
   const slot = place.directory

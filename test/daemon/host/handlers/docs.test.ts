@@ -10,7 +10,7 @@ import type { NodeId } from '../../../../protocol/index.ts'
 import { member, query, userEvent } from './support.ts'
 
 const page = readFileSync(resolve(import.meta.dirname, '../../../../docs/reference/handlers.md'), 'utf8')
-/** The blocks of a language in docs/reference/handlers.md. */
+/** Returns the fenced code blocks of the given language from docs/reference/handlers.md. */
 const blocks = (language: string): string[] =>
   [...page.matchAll(new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, 'gs'))].map(([, text]) => text!)
 

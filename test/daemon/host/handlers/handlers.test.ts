@@ -69,7 +69,7 @@ const start = async (
 }
 const linesOf = (name: string): string[] => {
   const path = join(dir, name)
-  // The shell makes the file before the script writes to it.
+  // Treat an empty file as having no lines, because the shell creates the file before the script writes to it.
   const text = existsSync(path) ? readFileSync(path, 'utf8').trimEnd() : ''
   return text === '' ? [] : text.split('\n')
 }
@@ -77,11 +77,11 @@ const until = (name: string, lines: string[]): Promise<unknown> =>
   eventually(`${name} to hold ${lines}`, () => linesOf(name).length >= lines.length, {
     seen: () => linesOf(name),
   }).then(() => expect(linesOf(name)).toEqual(lines))
-/** A script that waits until the test says `go`. */
+/** Returns a shell command that blocks until the test creates the file `go`. */
 const held = (): string => `while [ ! -e ${dir}/go ]; do sleep 0.02; done`
 
 describe('queries', () => {
-  it("responds with the script's output, and not at all if it fails or prints nothing", async () => {
+  it("responds with the script's output, and sends no response if the script fails or prints nothing", async () => {
     const handlers = await start([
       'query:up=cat; echo "$SERF_QUERY_NAME"',
       'query:bad=echo x; exit 1',
@@ -206,7 +206,7 @@ describe('user events', () => {
     await until('out', ['1', '3', '4'])
     events.fire(userEvent(5, 'a', '5'))
     await until('out', ['1', '3', '4', '5'])
-    // A new handler receives only later events.
+    // The newly added handler receives only the events that were fired after it was added.
     await until('new', ['5'])
   })
 
@@ -260,7 +260,7 @@ describe('user events', () => {
     await until('out', ['1'])
   })
 
-  it('does not warn after a restart when only already skipped events have expired', async () => {
+  it('does not warn of missed events after a restart if the handler skipped them before they expired', async () => {
     const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const first = await start([spec, `user=cat >> ${dir}/all`])

@@ -38,12 +38,12 @@ export const query = (name: string, payload = '', deadline = Date.now() + 60_000
   }
 }
 
-/** An in-memory log of user events that publishes each one, as the daemon's log does. */
+/** Creates an in-memory log of user events. Like the daemon's log, it publishes each fired event on the event bus. */
 export function eventLog(
   eventBus: () => EventBus,
 ): EventLog & { fire(event: UserEvent): void; forget(): void; recall(event: UserEvent): void } {
   let all: UserEvent[] = []
-  /** Adds an event from before this node joined. */
+  /** The events added by `recall`, which count as fired before this node joined. */
   const recalled = new Set<UserEvent>()
   const waiting = new Set<() => void>()
   return {

@@ -45,7 +45,7 @@ function slot(name: string, then: string): void {
   program(`slots/${name}/fleetd`, then)
 }
 
-/** The script of a fleetd that asks the launcher to switch versions. */
+/** The script of a fake fleetd that asks the launcher to switch to the version in slot a. */
 const SWITCH = 'echo "60 -" > launch/trial; ln -s ../slots/a/fleetd launch/current; exit 0'
 
 function launch(builtin: string, program = LAUNCHER): Promise<number | null> {

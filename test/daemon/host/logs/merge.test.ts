@@ -13,7 +13,10 @@ const host = (name: string, more: Partial<LogHost> = {}): LogHost => ({
   ...more,
 })
 
-/** Hosts whose logs are lists of times, served two lines to a page. A host without a log does not answer. */
+/**
+ * Merges the logs of fake hosts. Each log is a list of timestamps, served at two lines per page. A host that is missing
+ * from `logs` refuses the connection.
+ */
 function merging(hosts: LogHost[], logs: Record<string, number[]>, more: Partial<MergeInit> = {}) {
   const seen = { lines: [] as LogLine[], notices: [] as string[], fetches: 0 }
   const done = mergeLogs({
@@ -67,7 +70,7 @@ describe('merged logs', () => {
     ])
   })
 
-  it('stops fetching while the reader is not reading', async () => {
+  it('stops fetching log pages while the client is not reading', async () => {
     let resume: (() => void) | undefined
     const send = (): Promise<void> | undefined =>
       resume
@@ -83,7 +86,7 @@ describe('merged logs', () => {
     expect(seen.fetches).toBe(3)
   })
 
-  it('limits the number of hosts and reports the limit', async () => {
+  it('reads logs from at most MAX_HOSTS hosts and tells the client about the limit', async () => {
     const hosts = Array.from({ length: 4_000 }, (_, index) => host(`h${index}`))
     const { done, seen } = merging(hosts, Object.fromEntries(hosts.map(({ id }, index) => [id, [index]])))
     await done

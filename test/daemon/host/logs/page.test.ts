@@ -46,7 +46,7 @@ describe('log pagination', () => {
   const texts = async (request?: Partial<PageRequest>): Promise<string[]> =>
     (await all(request)).map(({ text }) => text)
 
-  it('timestamps each line with the time at which it began', async () => {
+  it('timestamps each line with the time at which its first byte was written', async () => {
     await write('one\ntw', 10)
     await write('o\r\n\nthree', 20)
     expect(await all()).toEqual([
@@ -57,7 +57,7 @@ describe('log pagination', () => {
     ])
   })
 
-  it('starts at a time or a number of lines from the end', async () => {
+  it('starts reading at the `since` time or `tail` lines from the end', async () => {
     await write('a\nb\n', 10)
     await write('c\nd\n', 20)
     await write('e', 30)
@@ -91,7 +91,7 @@ describe('log pagination', () => {
     expect([skipped, lines[0]!.text]).toEqual([true, 'x'.repeat(1023)])
   })
 
-  it('counts only the requested lines that were lost to rotation', async () => {
+  it('reports how many of the requested lines were lost to rotation', async () => {
     const writer = await LogWriter.open(path, true)
     let written = 0
     const writeLines = async (count: number): Promise<void> => {

@@ -26,7 +26,10 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-/** A host with one promise, named `it`, which is kept while the file `well` exists. */
+/**
+ * Starts a host with one host promise (a check plus a repair) named `it`. The check passes while the file `well`
+ * exists.
+ */
 async function host(
   repair: string | object,
   change: { disk?: 'full'; kept?: Uint8Array; config?: object; suspended?: string } = {},
@@ -51,7 +54,7 @@ async function host(
     setting: { cwd: dir, env: {} },
     audit: {
       note: note => void notes.push(note),
-      // A repair sees only the audit entries that were flushed before it started.
+      // Write flushed audit entries to a file, so that a repair script can see which were flushed before it started.
       flushed: async () => writeFileSync(join(dir, 'audit'), notes.map(({ text }) => text).join('\n')),
     },
     onChange: () => undefined,
@@ -59,7 +62,7 @@ async function host(
     log: pino({ level: 'silent' }),
   })
   running.push(promises)
-  // As in the daemon, layers report their state before the promises start.
+  // Follow the daemon's startup order: layers report their state before the host promises start.
   promises.reconsider()
   promises.start()
   const told = (kind: string): string[] => notes.filter(note => note.kind === kind).map(({ text }) => text)

@@ -39,7 +39,7 @@ const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.cert
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
 describe('secret access control', () => {
-  test('invited and listed hosts store a secret, and a daemon outside the group only relays it', async () => {
+  test('hosts store a secret if invited to its group or allowlisted, and other daemons only relay it', async () => {
     const [named, claimer, outsider] = [
       await site.add('named', undefined),
       await site.add('claimer', undefined),
@@ -55,7 +55,7 @@ describe('secret access control', () => {
     await expect(resolved(claimer, entry)).rejects.toEqual(refusal('unauthorized', /not admitted.*--allow-host/))
   })
 
-  test("denies a host with a groupless invite, another group's invite or a borrowed certificate", async () => {
+  test("withholds a secret from a host not invited to its group, even with another host's certificate", async () => {
     const entry = await published('first-value')
     const [b, claimer, outsider] = [
       await site.add('b', 'web'),
@@ -69,7 +69,7 @@ describe('secret access control', () => {
     expect(await fetchAs(claimer, entry, b.certificate)).toEqual(withheld)
   })
 
-  test('denies a revoked host even if it was invited and listed', async () => {
+  test('withholds a secret from a revoked host even if it was invited to the group and allowlisted', async () => {
     const b = await site.add('b', 'web')
     const revocation = sign(REVOCATION, site.fleet.id, NOW, { node: b.id, reason: 'lost' }, [site.fleet.operator])
     site.authority = withRevocation(site.authority, revocation.bytes)
@@ -100,7 +100,7 @@ describe('secret access control', () => {
     expect(a.notes).toEqual([])
   })
 
-  test("still distributes a former operator's secrets, but rejects new ones from that key", async () => {
+  test('distributes secrets that a removed operator signed earlier, but rejects newly signed secrets', async () => {
     const entry = await published('first-value')
     const { operator, first, id } = site.fleet
     const successor = generateKeyPair()
@@ -115,8 +115,8 @@ describe('secret access control', () => {
   })
 })
 
-describe('sync', () => {
-  test('a host that joins later gets every secret, in several pages', async () => {
+describe('secret sync between hosts', () => {
+  test('a host that joins later syncs every secret, even if the list spans several pages', async () => {
     const values = Array.from({ length: 70 }, (_, n) => `value-${n}-`.padEnd(n < 20 ? LIMITS.secretValue : 0, 'x'))
     for (const [n, value] of values.entries()) await published(value, { name: `S${n}` })
     const b = await site.add('b', 'web')
@@ -147,16 +147,16 @@ describe('sync', () => {
     expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
   })
 
-  test('a host catches up with a new neighbor whose member record arrives late', async () => {
+  test('a host syncs secrets from a new neighbour whose member record arrives after the connection', async () => {
     const b = await site.add('b', 'web')
     await site.stop(b)
     await published('first-value')
     const record = site.members.get(a.id)
     site.members.delete(a.id)
     await site.start(b)
-    // The other host must still see this one as failed, or it would start a sync itself.
+    // Keep b marked as failed, or host a would start the sync instead of b.
     site.members.set(b.id, { ...site.members.get(b.id), status: 'failed' })
-    // A round begins by reading the host's group.
+    // Detect the start of a sync round by spying on the host's group, which every round reads first.
     const get = vi.fn(() => 'web')
     Object.defineProperty(b, 'group', { get })
     b.secrets.linkUp(a.id)
@@ -165,7 +165,7 @@ describe('sync', () => {
     await eventually('the value to arrive', () => holds(b, 'first-value'), { seconds: 10 })
   })
 
-  test('deletes a secret from a listed host that has since moved to another group', async () => {
+  test('deletes a secret from an allowlisted host that has since moved to another group', async () => {
     const named = await site.add('named', undefined)
     const entry = await published('first-value', { hosts: [named.id] })
     await site.stop(named)
@@ -205,7 +205,7 @@ describe('secret resolution', () => {
     await expect(resolved(b, entry)).rejects.toEqual(refusal('unavailable', /a cannot be reached.*secret set TOKEN/))
   })
 
-  test('does not resolve a secret version under a different name', async () => {
+  test("refuses to resolve a secret version under another secret's name", async () => {
     const { statement } = await published('first-value')
     await expect(a.secrets.resolve({ OTHER: statement.id }, never)).rejects.toEqual(refusal('refused'))
   })

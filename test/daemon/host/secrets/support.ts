@@ -31,7 +31,7 @@ export interface Host extends Node {
   secrets: Secrets
 }
 
-/** Hosts of one fleet on an in-memory network, each with real secrets on a real disk. */
+/** A test fleet on an in-memory network. Each host runs the real secrets service in a temporary directory. */
 export class Site {
   readonly fleet = fleet()
   authority = this.fleet.authority
@@ -40,7 +40,7 @@ export class Site {
   private readonly members = new Map<NodeId, MemberSnapshot>()
   private clock = 0
 
-  /** `invitedTo` is the group of its invite. */
+  /** Adds and starts a host. `invitedTo` is the group in its invite, and `claims` is the group that it advertises. */
   async add(name: string, invitedTo: string | undefined, claims = invitedTo ?? 'web'): Promise<Host> {
     const dir = await mkdtemp(join(tmpdir(), 'fleetd-secrets-'))
     const identity = node(this.fleet, invitedTo === undefined ? {} : { group: invitedTo })
@@ -86,7 +86,10 @@ export class Site {
     this.members.set(host.id, { ...this.members.get(host.id)!, status: 'failed' })
   }
 
-  /** A version of the secret TOKEN in group web, an hour newer than the last. A null value is a removal. */
+  /**
+   * Signs a new version of the secret TOKEN in group web, dated an hour after the previous version. A null value
+   * deletes the secret.
+   */
   entry(value: string | null, rest: Partial<Secret> = {}, by: KeyPair = this.fleet.operator): SecretEntry {
     const payload = value === null ? null : Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
     const body = { group: 'web', name: 'TOKEN', payload: payload && sha256(payload), hosts: [], keep: [], ...rest }

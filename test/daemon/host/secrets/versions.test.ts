@@ -9,7 +9,10 @@ const version = (offset: number, keep: Digest[] = []) =>
     operator,
   ])
 
-/** Sets a secret 200 times while the ledger uses its first version. */
+/**
+ * Updates a secret 200 times while the ledger references its first version. Returns the ids of all versions and of the
+ * retained versions.
+ */
 function afterManySets(isComplete: boolean): { readonly all: Digest[]; readonly keep: Digest[] } {
   let current = version(0)
   const all = [current.id]

@@ -34,7 +34,7 @@ test("a service inherits its layer's health, and has weight 0 while the layer is
   }
   layer = { health: 'failing', state: 'verifying' }
   expect(web()).toEqual({ name: 'web', health: 'failing', weight: 10 })
-  // This service belongs to no layer.
+  // The ntp service belongs to no layer, so the failing layer does not affect it.
   expect(states()![1]).toEqual({ name: 'ntp', health: 'passing', weight: 10 })
 })
 
@@ -61,7 +61,8 @@ test('draining a host waits for the longest drain delay of its services', async 
   })
   const stop = new AbortController()
   const host = quiesce(null, stop.signal)
-  // Timers of equal length fire in order, so a host that waited for a short delay would finish before the layer.
+  // Wait out the layer's short drain delay. Timers of equal length fire in order, so if the host drain had wrongly used
+  // the same delay, it would finish before the abort.
   await quiesce('app', stop.signal)
   stop.abort()
   await expect(host).rejects.toMatchObject({ name: 'AbortError' })

@@ -34,7 +34,7 @@ async function versions() {
   return { old, next, whole, patch: await bundleBytes(origin, next, { since: old, format: 2 }) }
 }
 
-test('a bundle is compressed, and with --since it is a patch', async () => {
+test('exports a compressed bundle, or a small patch when --since is given', async () => {
   const { old, next, whole, patch } = await versions()
   expect(whole.length).toBeLessThan(0.6 * V1.length)
   expect(patch.length).toBeLessThan(V1.length / 50)
@@ -44,7 +44,7 @@ test('a bundle is compressed, and with --since it is a patch', async () => {
   expect(site.offered).toHaveLength(old.index.length + next.index.length)
 })
 
-test('a patch is refused with a remedy when its base is absent or incomplete', async () => {
+test('rejects a patch bundle and explains the fix if its --since image is missing or incomplete', async () => {
   const { old, whole, patch } = await versions()
   await expect(take(patch)).rejects.toThrow(/--since image \w{12}, which is not on this host; import that one first/)
   expect(site.store.images()).toEqual([])
@@ -53,7 +53,7 @@ test('a patch is refused with a remedy when its base is absent or incomplete', a
   await expect(take(patch)).rejects.toThrow(/--since shop:v1, which is not complete on this host/)
 })
 
-test('a patch can be imported again after its base was collected', async () => {
+test('reimports a patch bundle after its --since image was garbage-collected', async () => {
   const { old, whole, patch } = await versions()
   await take(whole)
   await take(patch)
@@ -69,7 +69,7 @@ test('a truncated, altered or extended bundle is refused', async () => {
   await expect(take(Buffer.concat([whole, Buffer.alloc(1)]))).rejects.toThrow(/trailing data/)
 })
 
-test('uses format 1 only on request or while a 0.1 member could import the image', () => {
+test('exports bundle format 1 only on request or if a member on fleetd 0.1 could import the image', () => {
   const [plain, release] = [{ manifest: {} as Manifest }, { manifest: { release: {} } as Manifest }]
   const current = { status: 'alive', features: ['releases'] }
   expect(formatFor(plain, [current], false)).toBe(2)

@@ -100,7 +100,7 @@ test('rejects a bundle from another fleet or an untrusted signer, and stores not
 })
 
 test('rejects an unsigned image, and stores nothing', async () => {
-  // This node has the daemon's own trust check, where `site` has a stub.
+  // Use a node with the daemon's real signature check, because `site` only has a stub.
   const world = await registryWorld(1)
   onTestFinished(() => world.close())
   const { store, images } = world.nodes[0]!
@@ -161,7 +161,7 @@ test("includes the image's plan on request and rejects a plan that no operator s
   })
 })
 
-test('rejects an under-signed or inapplicable plan before importing the image', async () => {
+test('rejects a plan that lacks signatures or cannot be applied, before importing the image', async () => {
   const second = generateKeyPair()
   const both = nextPolicy(FLEET, FLEET.first, [FLEET.operator], [FLEET.operator, second], {
     operators: [FLEET.operator.publicKey, second.publicKey],

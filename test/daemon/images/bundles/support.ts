@@ -21,7 +21,7 @@ import { memoryMetadata } from '../../../rollout/images/support.ts'
 export interface Host extends BundleContext {
   readonly store: ImageStore
   readonly plans: Statement<Plan>[]
-  /** Chunks announced to peers, in order. */
+  /** The indexes of the chunks that this host announced to peers, in order. */
   readonly offered: number[]
   authority(): Authority
 }
@@ -36,7 +36,7 @@ export async function host(directory: string, authority: Authority): Promise<Hos
       const statement = open(ENDORSEMENT, now.fleet, endorsement)
       if (statement.body.image === image && isPublisher(now, statement)) return
     } catch {
-      // Falls through to the error below.
+      // An invalid endorsement gets the same error as an untrusted signer, thrown below.
     }
     throw new FleetError('unauthorized', `image ${title} is not signed by a publisher of this fleet`)
   }
@@ -72,7 +72,7 @@ export async function host(directory: string, authority: Authority): Promise<Hos
   }
 }
 
-/** Signs an image of the host as the fleet's operator. */
+/** Signs an image in the host's store with the fleet operator's key. */
 export async function endorse({ store }: Host, fleet: TestFleet, image: Digest): Promise<StoredImage> {
   await store.endorse(image, sign(ENDORSEMENT, fleet.id, NOW, { image }, [fleet.operator]).bytes)
   return store.image(image)!

@@ -7,7 +7,7 @@ const signal = new AbortController().signal
 const windowOf = (bytes: number) => ({ targets: [0, 1], encoded: new Uint8Array(bytes) })
 afterEach(() => void vi.useRealTimers())
 
-test('a read blocks until the next window is appended or the patch is finished', async () => {
+test('a read of a patch blocks until its next part is appended or the patch is finished', async () => {
   const patch = createPatchCache().begin('a', IMAGE)
   const reads = Promise.all([patch.window(0, signal), patch.window(1, signal)])
   patch.append(windowOf(1))

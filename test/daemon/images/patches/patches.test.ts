@@ -34,7 +34,10 @@ afterEach(async () => {
   await box.close()
 })
 
-/** A host that has built these versions. The first host of a test is the only provider that the others know. */
+/**
+ * Creates a host that has built the given image versions. A test's first host is the seed: the only image provider that
+ * the other hosts know.
+ */
 async function host(versions: readonly Uint8Array[], options: Partial<PatchContext> & { zone?: string } = {}) {
   const self = nodeNumber(zones.size + 1)
   zones.set(self, options.zone ?? 'a')
@@ -67,7 +70,7 @@ async function host(versions: readonly Uint8Array[], options: Partial<PatchConte
 }
 const peerService = (peer: NodeId, service: string): string => `${peer}/${service}`
 
-/** Fetches the seed's last image as a patch, and tells whether that completed it. */
+/** Fetches the seed's newest image as a patch, and returns whether `to` now has the complete image. */
 async function fetches(to: Host, seed: Host): Promise<boolean> {
   const { digest, index } = seed.images.at(-1)!
   const image = await to.store.addImage(digest, (await seed.store.manifestBytes(digest))!, encodeIndex(index))
@@ -86,7 +89,7 @@ test('the next version arrives as a small patch, and its chunks are offered to p
 test('sends a patch to another zone once, even if its hosts request it concurrently', async () => {
   const seed = await host([V1, V2])
   const far = [await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
-  // The first host's answer must have arrived before another host reaches it, as a dial ensures.
+  // Delay requests to far[0] until it has received the seed's reply. On a real network, dialling causes this delay.
   const relay = handlers.get(peerService(far[0]!.self, SERVICE.open))!
   handlers.set(peerService(far[0]!.self, SERVICE.open), async (...args) => {
     await expect.poll(() => requests, { interval: 1 }).toContain(SERVICE.read)
@@ -130,7 +133,7 @@ test('discards a corrupt patch without failing the download or relaying the patc
   ).rejects.toThrow(/no patch/)
 })
 
-test('abandons a patch when the peer repeats a window', async () => {
+test('abandons a patch when the peer sends the same part twice', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
   const window = readResponse.encode({ size: 10 ** 6, targets: [0, 1], bytes: new Uint8Array() })
   handlers.set(peerService(seed.self, SERVICE.read), () => window)
@@ -140,7 +143,7 @@ test('abandons a patch when the peer repeats a window', async () => {
   expect(site.traffic.total().received).toBe(0)
 })
 
-test('the rate limits of both ends count every byte', async () => {
+test("counts every patch byte against both the sender's and the receiver's rate limits", async () => {
   const counting = () => {
     const take = async (_peer: NodeId, bytes: number) => {
       throttle.taken += Math.min(bytes, 500)
@@ -168,7 +171,7 @@ test.each<[string, Uint8Array, Uint8Array, Partial<PatchContext>]>([
   expect(requests).toEqual([])
 })
 
-test('a small change is patched when it comes from another zone', async () => {
+test('fetches even a small change as a patch when the seed is in another zone', async () => {
   const [seed, site] = [await host([V1, SMALL_CHANGE]), await host([V1], { zone: 'b' })]
   expect(await fetches(site, seed)).toBe(true)
 })
@@ -179,7 +182,7 @@ test('a seed without the earlier version offers no patch', async () => {
   expect(requests).toEqual([SERVICE.open])
 })
 
-test('peers cannot queue more than three computations', async () => {
+test("rejects a peer's patch request when three patch computations are already pending", async () => {
   const seed = await host([1, 2, 3, 4, 5].map(at => text(2 * KIB, at)))
   const open = handlers.get(peerService(seed.self, SERVICE.open))!
   const asked = seed.images.slice(1).map(async ({ digest }) => {

@@ -5,7 +5,8 @@ import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { memberView } from '../../../support/members.ts'
 import { quiet } from '../../network/support.ts'
 
-// One member holds more images than a health report can list. A laptop, which holds no replicas, built them all.
+// Tests replica counting when a server holds more images than its health report can list. The images were all built on
+// a laptop, which is never assigned replicas.
 
 const version = (index: number): WantedCopies => ({ image: sha256(Buffer.from(`v${index}`)), name: 'shop', copies: 1 })
 const ALL = Array.from({ length: 3 * LIMITS.images }, (_, index) => version(index))
@@ -55,12 +56,12 @@ test('the builder retains only the images that the replica holder lacks', async 
   expect(laptop.status(version(151).image)?.holders).toEqual([{ node: server.id, whole: true }])
 })
 
-test('does not count an image as replicated if its holder does not know of it', async () => {
+test('does not count an image as replicated if the assigned holder has not heard of the image', async () => {
   start('server', ALL.slice(1))
   expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
 })
 
-test('counts no replicas on a holder that lacks more images than it can list', async () => {
+test('counts no replicas on a holder that is missing more images than its health report can list', async () => {
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })

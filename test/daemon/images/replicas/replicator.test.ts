@@ -6,7 +6,8 @@ import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { member } from '../../host/handlers/support.ts'
 import { quiet } from '../../network/support.ts'
 
-// Members that see each other's health reports. A download completes as soon as any member has the image.
+// Tests replication among simulated members that see each other's health reports. A simulated download completes as
+// soon as any member has the image.
 
 const IMAGE = sha256(Buffer.from('image'))
 const CHUNK = sha256(Buffer.from('chunk'))
@@ -88,7 +89,7 @@ const retaining = (): NodeId[] =>
 const lineUp = (): readonly NodeId[] => nodes[0]!.replicator.status(IMAGE)!.holders.map(({ node }) => node)
 const seconds = (count: number) => vi.advanceTimersByTimeAsync(count * 1_000)
 
-test('the builder retains an image until it reaches its replica count', async () => {
+test('the host that built an image retains it until the image has enough replicas', async () => {
   for (const name of ['a', 'b', 'c', 'd', 'e']) add(name)
   want(2)
   const builder = nodes.find(({ id }) => !lineUp().includes(id))!

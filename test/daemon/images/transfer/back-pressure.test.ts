@@ -85,7 +85,7 @@ test('stops reading from a peer that sends chunks faster than the disk writes th
   )
   await eventually('chunks on their way to the disk', () => putting >= 192)
   for (let turn = 0; turn < 100; turn++) await nextTurn()
-  // 12 MiB, with each chunk counted as at least 64 KiB.
+  // The 12 MiB limit on pending disk writes allows 192 chunks, because each counts as at least 64 KiB.
   expect(putting).toBe(192)
   expect(flood.read()).toBe(193)
   stop.abort()

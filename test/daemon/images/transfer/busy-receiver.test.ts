@@ -6,8 +6,8 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 /**
- * The grants that it takes to receive a mebibyte. The first arrives at once, and the others after 0.5 to 1.5 s. `lateMs`
- * gives the time that the receiver loses in each quarter of a second.
+ * Returns the number of credit grants needed to receive 1 MiB. The first grant's data arrives at once, and later data
+ * takes 0.5 to 1.5 s. `lateMs` gives the lag of the receiver's timers in each 250 ms step.
  */
 async function grantsNeeded(lateMs: (quarter: number) => number) {
   const random = seededRandom(1)

@@ -17,7 +17,10 @@ import { chunksIn, unthrottled } from './support.ts'
 const contents = Array.from({ length: 20 }, (_, at) => randomBytes(100_000 + at))
 const index = contents.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
 
-/** `sent` lists each message's verified chunks, or else its type. Everything settles in one event loop turn. */
+/**
+ * Creates a chunk sender whose work completes within one event loop turn. `sent` records the verified chunk indexes of
+ * each chunk message, and the type of any other message.
+ */
 function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   const held = new Map(contents.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))
   const sent: (number[] | string)[] = []

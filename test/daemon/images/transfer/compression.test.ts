@@ -84,7 +84,10 @@ describe('chunk compression', () => {
 
 describe('adaptive compression', () => {
   const CHUNK_SIZE = 64 * 1024
-  /** Simulates pipelined compression and sending. Returns the time, and how many of the last 100 were compressed. */
+  /**
+   * Simulates pipelined compression and sending of `count` chunks. Returns the total time, and how many of the last 100
+   * chunks were compressed.
+   */
   const transfer = (link: number, packer: number, share: number, count = 1000) => {
     const pays = createCompressionPolicy(0)
     let now = 0
@@ -104,7 +107,7 @@ describe('adaptive compression', () => {
     expect(transfer(perMs(110), perMs(50), 0.35).packedOfLast).toBe(0)
   })
 
-  test('stays within 10% of the faster mode, apart from a few MiB of probing', () => {
+  test('takes at most 10% longer than the faster of compressed and raw sending, plus a few MiB of probing', () => {
     const rate = fc.double({ min: 0.5, max: 1500, noNaN: true }).map(perMs)
     fc.assert(
       fc.property(rate, rate, fc.double({ min: 0.1, max: 0.95, noNaN: true }), (link, packer, share) => {
@@ -120,7 +123,7 @@ describe('adaptive compression', () => {
     )
   })
 
-  test('stops compressing after a stall, even if the receiver decompresses slowly', () => {
+  test('turns compression off again after a brief stall, even if the receiver decompresses slowly', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
     for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
@@ -145,7 +148,7 @@ describe('adaptive compression', () => {
   })
 })
 
-describe('chunks on a channel', () => {
+describe('chunk compression between peers', () => {
   const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
   const contents = [
     Buffer.from('every chunk of this image says the same. '.repeat(2000)),

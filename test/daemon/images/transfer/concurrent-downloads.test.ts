@@ -11,7 +11,7 @@ const downloadOf = (lacking: [Digest, number[]][], asked: number[] = []) => ({
   partCame: vi.fn(),
 })
 
-test('a chunk is reserved while a running download has requested it at any position', () => {
+test('reports a chunk as requested while a running download has requested any of its indexes', () => {
   const downloads = new ConcurrentDownloads()
   downloads.add(downloadOf([[B, [0]]]))
   const leave = downloads.add(downloadOf([[A, [1, 7]]], [7]))

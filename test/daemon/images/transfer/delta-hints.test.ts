@@ -19,7 +19,7 @@ import { eventually } from '../../../support/wait.ts'
 import { quiet } from '../../network/support.ts'
 import { chunksIn, unpaced, unthrottled } from './support.ts'
 
-// Data shared with a stored version is not transferred again, even within a chunk that has changed.
+// Tests that data shared with a stored image version is not transferred again, even within a changed chunk.
 
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 const old = Array.from({ length: 12 }, (_, at) => bytesNamed(`chunk ${at}`, 60_000))
@@ -51,7 +51,7 @@ function storeOf(images: readonly StoredImage[], chunks: readonly Uint8Array[]) 
   return { held, store }
 }
 
-/** Fetches the second version onto a host that has `before`. `change` rewrites messages in transit. */
+/** Downloads image version 2 to a host that holds the chunks in `before`. `change` rewrites messages in transit. */
 async function fetchNext(
   before: readonly Uint8Array[],
   change: (message: SwarmMessage) => SwarmMessage = message => message,
@@ -134,7 +134,7 @@ test('refetches the full chunk after an invalid patch, without banning the peer'
   expect(banned).toBeUndefined()
 })
 
-test('completes the download if a base chunk is deleted before its patch arrives', async () => {
+test('completes the download if an old chunk is deleted before the patch against it arrives', async () => {
   const local = storeOf([imageOf('1', old), imageOf('2', next)], old)
   const { types } = await fetchNext(
     old,
@@ -162,7 +162,7 @@ test('stops sending hints to a peer after three invalid patches and logs a warni
   const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
-  // Of 60 possible hints, only those already in flight are sent: a little over 1 MiB of chunks.
+  // 60 chunks changed, but hints go out only for those requested before the third invalid patch: a little over 1 MiB.
   expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
   expect(warnings).toEqual([expect.stringMatching(/sent 3 patches that failed verification/)])
   expect(banned).toBeUndefined()
@@ -198,7 +198,7 @@ describe('a stalled peer', () => {
   const image = imageOf('2', after)
   const never = new Promise<never>(() => {})
 
-  /** The peer replies to the first request with `answer`, and then stops reading. */
+  /** Starts a download from a fake peer that replies to the first request with `answer` and then stops reading. */
   function ask(answer: (indexes: readonly number[]) => readonly SwarmMessage[]) {
     const said: SwarmMessage[] = []
     let read = 0
@@ -252,14 +252,14 @@ describe('a stalled peer', () => {
     return { said, request, read: () => read, ended }
   }
 
-  test('caps outstanding hints at MAX_HINTS, however small the chunks', async () => {
+  test('sends at most MAX_HINTS unanswered delta hints, however small the chunks are', async () => {
     const { said, request, ended } = ask(() => [])
     expect((await request).length).toBeGreaterThan(300)
     expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_HINTS)
     await ended()
   })
 
-  test('invalid patches do not use up the disk write window', async () => {
+  test('invalid patches do not count against the limit on pending disk writes', async () => {
     const { request, read, ended } = ask(indexes =>
       indexes.slice(0, 100).map(index => ({ type: 'patch', index, length: 0, bytes: randomBytes(9) })),
     )

@@ -11,11 +11,14 @@ import { nodeNumber } from '../../../membership/support.ts'
 import { quiet } from '../../network/support.ts'
 import { unpaced, unthrottled } from './support.ts'
 
-// Chunks that reach the store other than by this download's requests.
+// Tests downloads in which chunks reach the store without being requested, such as through a bundle import.
 
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 
-/** Fetches an image from a peer that sends `says`. `here` is the store; `told` lists the announced chunks. */
+/**
+ * Downloads an image from a fake peer that sends the messages in `says`. In the result, `here` holds the digests of the
+ * stored chunks, and `told` lists the indexes of the announced chunks.
+ */
 function fetched(contents: readonly string[], says: readonly SwarmMessage[], more: Partial<DownloadInit> = {}) {
   const here = new Set<Digest>()
   const cached = new Set<Digest>()
@@ -73,7 +76,7 @@ test('a download without peers completes when a bundle import supplies the chunk
   expect(told.toSorted()).toEqual([0, 1, 2])
 })
 
-test('downloads a duplicated chunk once and announces both indexes', async () => {
+test('downloads a chunk that occurs twice in an image only once, and announces both indexes', async () => {
   const chunk = (index: number, text: string): SwarmMessage => ({ type: 'chunk', index, bytes: Buffer.from(text) })
   const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])

@@ -23,13 +23,17 @@ import { nodeNumber } from '../../../membership/support.ts'
 import { manifestOf } from '../../../support/manifest.ts'
 import { quiet } from '../../network/support.ts'
 
-// Fetching a manifest and its index from one provider. The index is abbreviated if most chunks are known.
+// Tests fetching a manifest and its chunk index from one provider. The index is sent as digest prefixes if the receiver
+// already knows most chunks.
 
 const some = (count: number): ChunkRef[] =>
   Array.from({ length: count }, () => ({ digest: sha256(randomBytes(8)), length: 60_000 }))
 const old = some(2_000)
 
-/** `answer` plays the provider. Returns the requests and the total size of the responses. */
+/**
+ * Fetches the chunk index `next` to a host that knows the chunks in `known`. `answer` builds the provider's responses.
+ * Returns the requests and the total size of the responses.
+ */
 async function learn(
   next: readonly ChunkRef[],
   known: readonly ChunkRef[],

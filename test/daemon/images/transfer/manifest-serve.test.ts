@@ -20,7 +20,7 @@ function catalogOf(...images: StoredImage[]): ImageCatalog {
   return { image, images: () => images, manifestBytes } as Partial<ImageCatalog> as ImageCatalog
 }
 
-test('an index comes in one small response when both ends hold an earlier version', async () => {
+test('sends a chunk index in one small response when both hosts hold an earlier version of the image', async () => {
   const [old, next] = [imageOf(refs.slice(0, -1)), imageOf(refs.slice(1))]
   const provider = { store: catalogOf(old, next), vouched: () => false }
   const sizes: number[] = []

@@ -13,7 +13,7 @@ const around = (seed: number) => ({ network: { links: () => near }, random: seed
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-test('orders connected peers first and shuffles both groups', () => {
+test('orders connected peers before unconnected peers, and shuffles each group', () => {
   const orders = new Set<string>()
   for (let seed = 1; seed <= 20; seed++) {
     const order = linkedFirst(around(seed), [...far, ...near])
@@ -39,7 +39,7 @@ test('staggers downloads from distant providers until a neighbour has the image'
       over += 1
     }),
   )
-  // Two dials per second per provider, plus the hosts whose wait has timed out.
+  // About two hosts per second and provider should stop waiting, plus any hosts whose wait has timed out.
   await vi.advanceTimersByTimeAsync(3_000)
   const [early] = [over]
   expect(early).toBeGreaterThan(3)

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { payloadOf, wireSize } from '../../../../daemon/images/transfer/overhead.ts'
 
-test("payloadOf fits the wire size and wastes at most one TLS record's overhead", () => {
+test('payloadOf returns a payload size that fits in a wire size, wasting at most 22 bytes of TLS overhead', () => {
   fc.assert(
     fc.property(fc.integer({ min: 200, max: 128 * 1024 }), wire => {
       const bytes = payloadOf(wire)
@@ -14,7 +14,7 @@ test("payloadOf fits the wire size and wastes at most one TLS record's overhead"
 })
 
 test('wireSize counts a full TCP segment as 1514 bytes', () => {
-  // 1448 bytes of TCP, of which TLS takes 22 and the message 20.
+  // A TCP segment carries 1448 bytes, including 22 bytes of TLS overhead and 20 bytes of message overhead.
   expect(wireSize(1_448 - 22 - 20)).toBe(1_514)
   expect(wireSize(1_448 - 22 - 20 + 1)).toBe(1_514 + 1 + 66)
 })

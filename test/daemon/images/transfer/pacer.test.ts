@@ -46,7 +46,7 @@ test('does not treat a link as slow while all downloads are idle', async () => {
   expect(pacer.free).toBe(true)
 })
 
-test('passes credit left over from a compressed chunk to other senders immediately', async () => {
+test('immediately gives other senders the credit that a compressed chunk left unused', async () => {
   const pacer = createPacer(() => millis(now))
   const closing = new AbortController()
   const sender = (peer: number) => {
@@ -70,11 +70,11 @@ test('passes credit left over from a compressed chunk to other senders immediate
   const second = sender(3)
   await eventually('that the second waits', () => second.credits.length === 1, { everyMs: 1 })
   now += 10
-  // Less than the granted credit.
+  // The chunk arrives compressed, and uses only 500 of the 1,400 bytes of credit.
   first.granter.came(500)
   Object.assign(first.asked, { bytes: 0, chunks: 0 })
   first.granter.consider()
-  // The credit must move before the pacer's next tick.
+  // The second sender must get its credit without waiting for the pacer's next tick.
   for (let turn = 0; turn < 20; turn++) await nextTurn()
   expect(first.credits).toEqual([0, 1_400])
   expect(second.credits).toEqual([0, 1_400])

@@ -108,7 +108,7 @@ test.each([
   for (const message of said) if (message.type === 'part') expect(message.bytes.byteLength).toBeLessThan(10_000)
 })
 
-/** 3 MB of text. A fast link without limits gets only the first mebibyte of it compressed. */
+/** 3 MB of compressible text. On a fast link without rate limits, a sender would compress only the first MiB. */
 const text = Array.from({ length: 48 }, (_, at) => Buffer.alloc(64_000, `line of chunk ${at}\n`))
 const BUDGET = { bytes: 100_000_000, window: 86_400_000 }
 
@@ -117,7 +117,7 @@ test.each([
   ["the receiver's budget", {}, { budget: BUDGET }],
   ["the sender's rate limit", { total: 1e9 }, {}],
   ["the receiver's rate limit for a zone", {}, { zones: { far: 1e9 } }],
-] as const)('chunks that count against %s are all compressed, however fast the link', async (_, up, down) => {
+] as const)('compresses every chunk that counts against %s, even on a fast link', async (_, up, down) => {
   const { said, held } = await transfer(limitOf(up), limitOf(down), unpaced, text)
   expect(held.size).toBe(text.length)
   const sent = said.reduce((sum, message) => sum + encodeMessage(message).byteLength, 0)
@@ -145,7 +145,7 @@ test('under a download limit, the sender never exceeds its granted credit', asyn
   }
 })
 
-test('starts a new link with little credit and stops pacing once it proves fast', async () => {
+test('starts a new link with little send credit, and stops pacing once the link proves fast', async () => {
   const many = Array.from({ length: 40 }, () => randomBytes(40_000))
   const { said, held } = await transfer(
     unthrottled,

@@ -6,7 +6,10 @@ import { millis, type NodeId, seededRandom } from '../../../../protocol/index.ts
 const nodes = (count: number, name = 'peer') => Array.from({ length: count }, (_, at) => `${name} ${at}` as NodeId)
 const SEED = 'seed' as NodeId
 
-/** A download whose dials succeed at once. It has links to every provider except the seed. */
+/**
+ * Simulates peer selection for a download in which every dial succeeds at once. The host is already connected to every
+ * provider except the seed.
+ */
 function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true) {
   const open = new Set<NodeId>()
   const backoff = createPeerBackoff()
@@ -52,7 +55,7 @@ test('a small download falls back to a seed when its neighbours send no chunks',
   expect(look(1_500, { missing: 2 ** 20, idle: 3 })[0]).toBe(SEED)
 })
 
-test('dials back downloading peers but reserves three connections for other providers', () => {
+test('dials the peers that download from this node, but reserves three connections for other providers', () => {
   const { open, look } = downloading(nodes(30))
   const downloaders = nodes(40, 'taker')
   for (let now = 0; now < 5_000; now += 100) look(now, { downloaders })
@@ -66,7 +69,7 @@ test('dials more peers, up to the limit, while a download is idle', () => {
   expect(open.size).toBe(MAX_PEERS)
 })
 
-test('dials all providers at once across zones, but only two on a paced link', () => {
+test('dials all providers at once if the seed is in another zone, but only two on a slow link', () => {
   const far = (peer: NodeId) => peer !== SEED
   expect(downloading([...nodes(15), SEED], far).look(0)).toHaveLength(16)
   expect(downloading([...nodes(15), SEED], far).look(0, { paced: true })).toHaveLength(2)
@@ -79,7 +82,7 @@ test('redials a timed-out seed as soon as its backoff ends', () => {
   expect(look(5_500)).toEqual([SEED])
 })
 
-test('requests the last chunk from a neighbour first, even if it downloads from this node', () => {
+test('requests the last chunk from a neighbour first, even if that neighbour is still downloading', () => {
   const downloaders = nodes(1)
   expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })
@@ -101,7 +104,7 @@ test('a stalled small download dials extra seeds at increasing intervals', () =>
 test.each([
   [10, 17],
   [2, 5],
-])('a small download from one of %i neighbours dials another seed after %i s', (links, seconds) => {
+])('a host with %i neighbours dials a second seed after a small download has stalled for %i s', (links, seconds) => {
   const open = new Set([SEED])
   const select = createPeerSelector({
     ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },

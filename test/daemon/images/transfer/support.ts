@@ -4,7 +4,7 @@ import { type Digest, millis } from '../../../../protocol/index.ts'
 import { checksumOf, writeHead } from '../../../../rollout/images/packs/format.ts'
 import { createBudgetTracker, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../../rollout/index.ts'
 
-/** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
+/** Creates a throttle with the given limits, for a node in zone `near` whose peers are all in zone `far`. */
 export const throttled = (limits: () => ThrottleLimits, tracker = createBudgetTracker()) =>
   createThrottle({
     zone: () => 'near',
@@ -14,17 +14,17 @@ export const throttled = (limits: () => ThrottleLimits, tracker = createBudgetTr
     now: () => millis(Date.now()),
   })
 
-/** Lets everything pass. */
+/** A throttle with no rate limit and no budget. */
 export const unthrottled = throttled(() => ({ zones: {}, budget: undefined }))
 
-/** A pacer for a fast link: senders need no credit. */
+/** A pacer that treats the link as fast, so that senders never wait for flow-control credit. */
 export const unpaced: Pacer = {
   free: true,
   lane: () => ({ take: async () => 0, came() {}, settled() {} }),
   heard() {},
 }
 
-/** A store's chunk methods, backed by `held`. */
+/** Implements the chunk methods of an image store on top of the in-memory map `held`. */
 export const chunksIn = (
   held: Map<Digest, VerifiedChunk>,
 ): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put' | 'putCold'> => ({

@@ -11,7 +11,7 @@ test('grants small requests without waiting for a tick while under the limit', a
   const first = throttle.take(nodeNumber(2), 65_536, signal)
   vi.advanceTimersByTime(100)
   await first
-  // No more ticks fire, and 25 ms worth of tokens is available.
+  // The fake clock stays still, so these requests must be served from the 25 ms worth of tokens already available.
   let taken = 0
   for (let turn = 0; turn < 10; turn++) taken += await throttle.take(nodeNumber(2), 65_536, signal)
   expect(taken).toBe(10 * 65_536)

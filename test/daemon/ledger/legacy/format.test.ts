@@ -6,11 +6,11 @@ import { ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { grant, group } from '../../../rollout/ledger/group.ts'
 
 const value = ledgerWith({}, 'legacy')
-/** The first three are the voters. */
+/** Members that all support the per-app ledger format. The first three are the voters. */
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: 'web', status: 'alive', features: ['app-ledger'] }))
 const withOld = (at: number, change: object) => members.with(at, { ...members[at]!, features: [], ...change })
 
-test("any plan except a fleetd upgrade may convert an upgraded group's legacy ledger", () => {
+test('once all members are upgraded, any plan except a fleetd upgrade may convert a legacy ledger', () => {
   expect(['app', AGENT_LAYER].map(layer => mayConvert(value, layer, members))).toEqual([true, false])
 })
 
@@ -27,12 +27,12 @@ test('a voter missing from the member list blocks the format conversion', () => 
   expect(mayConvert(value, 'app', members.slice(1))).toBe(false)
 })
 
-test('an outdated member that left or was written off does not block the format conversion', () => {
+test('an outdated member that has left or is fenced does not block the ledger format conversion', () => {
   expect(mayConvert(value, 'app', withOld(4, { status: 'left' }))).toBe(true)
   expect(mayConvert({ ...value, fenced: [NODES[4]!] }, 'app', withOld(4, {}))).toBe(true)
 })
 
-test('defers the format conversion while a permit may belong to a system update', () => {
+test('defers the ledger format conversion while a permit holder may be updating its OS', () => {
   const holder = NODES[4]!
   const held = group('legacy')
     .start('v1', { roster: [holder] })

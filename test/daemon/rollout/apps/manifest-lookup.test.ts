@@ -13,7 +13,7 @@ const MANIFEST: Manifest = {
 const BYTES = encodeManifest(MANIFEST)
 const after = (ms: number) => () => new Promise<Uint8Array>(resolve => setTimeout(resolve, ms, BYTES))
 
-/** One holder for each answer. Each lookup is given three seconds. */
+/** Creates a manifest lookup with one fake peer per entry of `answers`. `get` runs a lookup for 3 s of fake time. */
 function holders(answers: (() => Promise<Uint8Array | null>)[], connected?: NodeId) {
   const asked: number[] = []
   const lookUp = createManifestLookup({

@@ -6,7 +6,7 @@ import { NODES } from '../../../rollout/ledger/fixtures.ts'
 const [self, peer] = NODES
 const VERDICT = { problem: null, hasLayer: true, notes: [] }
 
-/** Asks a peer whose first requests fail with `failures`, and whose later ones are answered. */
+/** Sends a preflight request to a fake peer that throws each error in `failures` in turn and then answers normally. */
 function preflightAfter(...failures: FleetError[]) {
   const request = async () => {
     if (failures.length > 0) throw failures.shift()
@@ -18,14 +18,14 @@ function preflightAfter(...failures: FleetError[]) {
 
 const closed = () => new FleetError('unavailable', 'the peer closed the connection before it answered')
 
-test('a preflight is repeated when the peer closes the connection', async () => {
+test('retries a preflight request when the peer closes the connection', async () => {
   expect(await preflightAfter(closed())).toEqual(VERDICT)
 })
 
-test('a preflight is repeated only once', async () => {
+test('retries a preflight request only once', async () => {
   await expect(preflightAfter(closed(), closed())).rejects.toMatchObject({ code: 'unavailable' })
 })
 
-test('a preflight that the peer refuses is not repeated', async () => {
+test('does not retry a preflight request that the peer rejects', async () => {
   await expect(preflightAfter(new FleetError('corrupt', 'invalid message'))).rejects.toMatchObject({ code: 'corrupt' })
 })

@@ -53,7 +53,7 @@ test('subscribes to a host once and then receives its progress by push', async (
   expect(requests).toEqual(['progress-subscribe', 'progress', 'progress', 'progress'])
 })
 
-test('throttles pushes when only the reason text changes', async () => {
+test("throttles progress updates when only a step's reason text changes", async () => {
   const { requests, step, read } = following()
   step(1, 'waiting')
   await read()
@@ -64,7 +64,7 @@ test('throttles pushes when only the reason text changes', async () => {
   expect(requests).toEqual(['progress-subscribe', 'progress', 'progress'])
 })
 
-test('retries a failed push', async () => {
+test('retries a progress update that could not be delivered', async () => {
   const { link, step, read } = following()
   await read()
   link.isUp = false
@@ -75,7 +75,7 @@ test('retries a failed push', async () => {
   expect(await read()).toMatchObject({ stage: 'starting' })
 })
 
-test("resubscribes once when a host's outcome changes or the host restarts", async () => {
+test("resubscribes once when a host's rollout outcome changes or the host restarts", async () => {
   const { requests, read } = following()
   for (const occasion of ['', 'failed', 'failed', '']) await read(occasion)
   expect(requests).toHaveLength(2)
@@ -92,7 +92,7 @@ test('a host stops pushing progress after its subscription expires', async () =>
   expect({ requests, timers: vi.getTimerCount() }).toEqual({ requests: ['progress-subscribe'], timers: 0 })
 })
 
-/** Reads twice a second, as fleetctl does. */
+/** Polls `read` twice a second for `seconds`, as fleetctl does. */
 async function keepReading(read: () => Promise<unknown>, seconds: number) {
   for (let reads = 0; reads < 2 * seconds; reads++) {
     read().catch(() => {})

@@ -12,7 +12,7 @@ const AN_HOUR_MS = 3_600_000
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] }))
 afterEach(() => void vi.useRealTimers())
 
-/** Runs a session until its last message has arrived, and keeps the client's end open. */
+/** Runs a remote command session until the host's final message arrives, and leaves the client's socket open. */
 async function untilLastReply(start: StartCommand) {
   const server = createServer().listen(0, '127.0.0.1')
   onTestFinished(() => void server.close())
@@ -46,7 +46,7 @@ test('the host stays connected while a slow client has yet to read the output of
   expect(stream.destroyed).toBe(true)
 })
 
-test('the host disconnects a client that was refused and does not close', async () => {
+test('the host disconnects a client that stays connected after its command was refused', async () => {
   const { last, stream } = await untilLastReply(() => Promise.reject(new FleetError('refused', 'no')))
   expect(last.type).toBe('problem')
   await vi.advanceTimersByTimeAsync(AN_HOUR_MS)

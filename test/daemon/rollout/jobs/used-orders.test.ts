@@ -12,13 +12,13 @@ function disk() {
   }
 }
 
-test('rejects a replayed run order even after its id was evicted', async () => {
+test('rejects a replayed run order even after its id was evicted from the list of used orders', async () => {
   const use = await openUsedOrders(disk() as never, () => millis(0))
   for (let clock = 1; clock <= 1_026; clock++) await use(order(clock))
   for (const clock of [1, 2, 3, 1_026]) await expect(use(order(clock))).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('rejects run orders signed before the replay list was lost, even after a restart', async () => {
+test('rejects run orders signed before the list of used orders was lost, even after a restart', async () => {
   const store = disk()
   await openUsedOrders({ ...store, damage: { hasLost: () => true } } as never, () => millis(100))
   const use = await openUsedOrders(store as never, () => millis(200))

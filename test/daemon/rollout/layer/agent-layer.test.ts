@@ -16,7 +16,7 @@ const LAUNCHER = '/nonexistent/fleetd/layers/agent'
 const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
 const app = layerSchema.parse({ driver: 'process', command: ['true'] })
 
-test('advertises the agent layer under the launcher, and marks it in use once it has slots', () => {
+test('advertises the agent layer when run by the launcher, and marks the layer in use once it has slots', () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true }))
   const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])
@@ -27,7 +27,7 @@ test('advertises the agent layer under the launcher, and marks it in use once it
   expect(find()).toMatchObject({ isInUse: true })
 })
 
-test('omits the built-in layer without a launcher, if disabled, or if one is configured', () => {
+test('omits the built-in agent layer if there is no launcher, it is disabled, or the config defines one', () => {
   expect(builtInAgent(HOST, undefined, [])).toEqual({})
   expect(builtInAgent({ ...HOST, agentLayer: false }, LAUNCHER, [])).toEqual({})
   expect(builtInAgent({ ...HOST, layers: { self: agent } }, LAUNCHER, [])).toEqual({})
@@ -47,7 +47,7 @@ test.each<[string, Partial<Manifest>, boolean]>([
   ['created for a fleetd of this architecture', { labels: { architecture: process.arch } }, true],
   ['not created for another architecture', { labels: { architecture: 'other' } }, false],
   ['not created for a release', { format: 2, release: { layer: 'agent', run: {}, select: {}, secrets: {} } }, false],
-])('on a host that refuses releases, the layer is %s', async (_, change, isCreated) => {
+])('on a host that accepts no app releases, the agent layer is %s', async (_, change, isCreated) => {
   const create = vi.fn(async () => undefined)
   const manifest = vi.fn(async () => manifestOf([], change))
   const layers = createReleaseLayers({
@@ -56,7 +56,7 @@ test.each<[string, Partial<Manifest>, boolean]>([
   })
   const ledger = { value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans }
   layers.observe({ all: [ledger], of: () => ledger })
-  // Nothing here does I/O, so one turn of the event loop settles it.
+  // One event loop turn is enough for `observe` to finish, because the stubs do no I/O.
   await new Promise(setImmediate)
   await layers.stop()
   expect(manifest).toHaveBeenCalledTimes(1)

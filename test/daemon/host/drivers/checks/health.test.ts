@@ -38,7 +38,7 @@ describe('health status', () => {
     const threshold = fc.integer({ min: 1, max: 5 })
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {
-        // By definition: the latest moment at which either threshold was reached decides.
+        // Reference model: the verdict comes from whichever threshold, successes or failures, was reached last.
         let verdict = 'waiting'
         for (let end = 1; end <= results.length; end++) {
           const tail = (ok: boolean, length: number): boolean =>

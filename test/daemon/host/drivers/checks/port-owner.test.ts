@@ -21,7 +21,7 @@ describe('port ownership on real sockets', () => {
     for (const child of children.splice(0)) child.kill('SIGKILL')
   })
 
-  /** A process of an app, which listens if it is given a port. */
+  /** Starts a process that belongs to `app`. The process listens on `port` if one is given. */
   async function start(app: string, port?: number, host = '127.0.0.1'): Promise<ProcessInfo> {
     const listen = `$s = IO::Socket::IP->new(LocalHost => '${host}', LocalPort => ${port}, Listen => 1, ReusePort => 1) or die;`
     const script = `${port === undefined ? '' : listen} $| = 1; print 1; sleep 600`
@@ -81,7 +81,7 @@ test.each([
   expect(isMistaken({ ...user, isProven: false }, user.run.checks[0]!, finding)).toBe(expected)
 })
 
-test("allows a check of another app's URL only for a release that has already been healthy", () => {
+test("lets another app answer a release's check only if that release has been healthy before", () => {
   const user = program(checkOf(8080))
   const finding = { holder: holder('node', { app: 'api' }), own: 'nothing' } as const
   expect([true, false].map(isProven => isMistaken({ ...user, isProven }, user.run.checks[0]!, finding))).toEqual([

@@ -64,7 +64,7 @@ describe.skipIf(lacks('/usr/bin/openssl'))('an https check', () => {
     expect(await look(undefined, await listen(createPlainServer()))).toContain('use an http:// URL')
   })
 
-  it('accepts tls settings in a host promise only with an https URL', () => {
+  it('accepts tls settings in the `promises` config only with an https URL', () => {
     const parse = (http: string): boolean => promisesSchema.safeParse({ up: { http, tls: { ca: 'ca.pem' } } }).success
     expect([parse(url), parse('http://127.0.0.1/')]).toEqual([true, false])
   })

@@ -7,7 +7,7 @@ const CHECK: Check = { name: 'http', interval: 10_000, timeout: 1_000, failures:
 
 interface Outcome {
   readonly probes: number[]
-  /** When each verdict was first reached. */
+  /** The time in ms at which the check first became passing, and first became failing. */
   readonly reached: { passing?: number; failing?: number }
 }
 

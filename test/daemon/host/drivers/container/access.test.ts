@@ -28,7 +28,7 @@ it('maps container ids across all subordinate id ranges of the userns-remap acco
   expect(hostId(remappedRanges('', 200_000), 5)).toBe(200_005)
 })
 
-it('refuses a user other than root under a rootless podman before 4.3', () => {
+it('rejects a non-root container user under rootless podman older than 4.3', () => {
   vi.spyOn(process, 'geteuid').mockReturnValue(1000)
   const podman = (version: string): Engine => ({ ...DOCKER, name: 'podman', isRootless: true, version })
   expect(() => as(7, podman('3.4.4'))).toThrow(/rootless podman 3.4.4 .* upgrade to podman 4.3/)
@@ -69,7 +69,7 @@ describe.skipIf(lacks('root'))('app data ownership', () => {
     expect(await ownersOf('data', 'data/operator')).toEqual([7, 0])
   })
 
-  it('keeps the owner during a one-off container, and chowns its files at the next start', async () => {
+  it("does not chown app data for a one-off container, and chowns new files at the app's next start", async () => {
     await data.takeOver(as(7))
     await data.share(as(8))
     await writeFile(join(dir, 'data/migrated'), '')

@@ -217,12 +217,12 @@ describe('container runtime with a fake docker', () => {
     }
   })
 
-  it('treats Docker as down when its client succeeds without a server', async () => {
+  it('treats Docker as down when `docker info` succeeds but reports no server version', async () => {
     await describeEngine({ ServerVersion: '' })
     await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(/the docker daemon does not answer/)
   })
 
-  it('reports a resource limit that the engine cannot enforce, and applies the other', async () => {
+  it('reports a memory limit that the engine cannot enforce, and still applies the CPU limit', async () => {
     await describeEngine({ MemoryLimit: false })
     const instance = instanceOf({ resources: { memory: '64M', cpus: 16 } })
     expect(await runtimeOf().limitProblem(instance.run)).toBe(
@@ -232,7 +232,7 @@ describe('container runtime with a fake docker', () => {
     expect(await runtimeOf().limitProblem(instanceOf({ resources: { cpus: 1 } }).run)).toBeUndefined()
   })
 
-  it('notices that Docker has restarted with userns-remap, and refuses a user beyond its ranges', async () => {
+  it('detects that Docker restarted with userns-remap, and rejects a uid outside the mapped ranges', async () => {
     const runtime = runtimeOf()
     await commandOf(instanceOf({ user: '7:8' }), runtime)
     await describeEngine({ SecurityOptions: ['name=userns'], DockerRootDir: '/var/lib/docker/700000.800000' })
@@ -247,7 +247,7 @@ describe('container runtime with a fake docker', () => {
     await runtimeOf().stopped()
   })
 
-  it("loads the host's platform under a fleetd tag, and rejects an image without that platform", async () => {
+  it("loads and tags the image variant for the host's platform, and rejects an image that has none", async () => {
     await runtimeOf().load(image, slot, signal)
     const member = (name: string): Promise<string> => run('/bin/tar', '-xOf', inBin('loaded.tar'), name)
     const [saved] = JSON.parse(await member('manifest.json'))
@@ -262,7 +262,7 @@ describe('container runtime with a fake docker', () => {
     await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/expected NAME=VALUE/)
   })
 
-  it('stops a stale container first, and puts the command after the image', async () => {
+  it("stops a stale container before `docker run`, and passes the app's command after the image name", async () => {
     await writeFile(inBin('running'), '')
     const command = await commandOf(instanceOf({ command: ['--privileged'], ports: [80, '::1:81:80/UDP'] }))
     expect(await readFile(inBin('calls'), 'utf8')).toMatch(/^stop -t 10 (\S+)\nrm --force --volumes \1$/m)
@@ -314,7 +314,7 @@ describe('container runtime with a fake docker', () => {
     expect((await stat(data)).mode & 0o7777).toBe(0o2770)
   })
 
-  it("a non-root daemon makes a root container's volume group-writable for a later user", async () => {
+  it('a non-root daemon makes a volume group-writable when the container stops running as root', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
     await commandOf(instanceOf({ volumes: ['db:/db'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())

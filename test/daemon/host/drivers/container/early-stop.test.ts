@@ -8,7 +8,10 @@ import { createProgram } from '../../../../../daemon/host/drivers/process/progra
 import { seededRandom } from '../../../../../protocol/index.ts'
 import { eventually } from '../../../../support/wait.ts'
 
-/** An engine whose container starts only after the first stop, and whose client takes its time to clean up. */
+/**
+ * Returns a fake podman script. Its first `stop` only runs `firstStop`, as if the container had not started yet. After
+ * the second `stop`, its `run` command takes 1.5 s to clean up.
+ */
 const engineWith = (firstStop: string): string => `#!/bin/sh
 cd "$(dirname "$0")"
 if [ "$1" = stop ]; then
@@ -22,7 +25,7 @@ sleep 1.5
 echo clean >state
 `
 
-/** Returns the state in which a stop leaves the client. */
+/** Stops a container that is still starting, and returns how `podman run` ended: `clean` or `signalled`. */
 async function stopWhileStarting(firstStop: string): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'fleetd-early-stop-'))
   await writeFile(join(directory, 'podman'), engineWith(firstStop), { mode: 0o755 })

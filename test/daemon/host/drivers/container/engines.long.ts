@@ -1,4 +1,4 @@
-// Compares fleetd's reading of images with what the real engines do, and runs one-off containers.
+// Checks that fleetd interprets images as real podman and Docker do, and tests one-off containers on both.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, readFile, rm, stat } from 'node:fs/promises'
@@ -81,20 +81,24 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     ['65532', 'no /etc/passwd', WITHOUT_ACCOUNTS, '65532:0'],
     ['web', 'a linked /etc/passwd', LINKED, '33:44'],
     ['web:www', 'a linked /etc/group', LINKED, '33:55'],
-  ])('gives FLEET_DATA to the uid and gid of USER %s with %s', { timeout: 90_000 }, async (User, _with, files, ids) => {
-    const { data, runtime, instanceOf } = await appOf(files, { User })
-    const command = 'touch $FLEET_DATA/file && echo $(id -u):$(id -G)'
-    expect(await text(start(await runtime.invocation(instanceOf({ command }))).stdout)).toBe(`${ids}\n`)
-    const { uid, gid } = await stat(data)
-    expect(`${uid}:${gid}`).toBe(ids.split(' ')[0])
-  })
+  ])(
+    'chowns FLEET_DATA to the uid and gid of USER %s in an image with %s',
+    { timeout: 90_000 },
+    async (User, _with, files, ids) => {
+      const { data, runtime, instanceOf } = await appOf(files, { User })
+      const command = 'touch $FLEET_DATA/file && echo $(id -u):$(id -G)'
+      expect(await text(start(await runtime.invocation(instanceOf({ command }))).stdout)).toBe(`${ids}\n`)
+      const { uid, gid } = await stat(data)
+      expect(`${uid}:${gid}`).toBe(ids.split(' ')[0])
+    },
+  )
 
   it('rejects a user name when the image has no /etc/passwd', { timeout: 90_000 }, async () => {
     const { runtime, instanceOf } = await appOf(WITHOUT_ACCOUNTS, { User: 'app' })
     await expect(runtime.activate(instanceOf({}))).rejects.toThrow(/image has no user "app"/)
   })
 
-  it('runs a one-off container with input or a terminal, and does not disturb the main one', {
+  it("runs a one-off container with stdin or a terminal without disturbing the app's main container", {
     timeout: 120_000,
   }, async () => {
     const { dir, data, runtime, instanceOf } = await appOf({}, { User: 'app' })

@@ -25,7 +25,10 @@ describe("an image's HEALTHCHECK", () => {
     expect(checksOf({ Test, Interval: 1, Timeout: 9e18 })).toMatchObject([{ interval: 100, timeout: 86_400_000 }])
   })
 
-  /** The second at which each verdict is reached, for a container that works at the times that `works` accepts. */
+  /**
+   * Simulates ten minutes of probes, and returns the second at which the check first reaches each verdict. `works`
+   * decides whether the probe at a given second succeeds.
+   */
   function verdicts(healthcheck: settings.Healthcheck, works: (second: number) => boolean): Record<string, number> {
     const [check] = checksOf({ Test: ['CMD', 'check'], ...healthcheck })
     const reached: Record<string, number> = {}

@@ -45,7 +45,7 @@ describe("a program's log", () => {
     expect(textOf(path)).toBe('one\nkilled in the mid\nthree\n')
   })
 
-  it('rotates an oversized log left by an old release', async () => {
+  it('rotates an oversized log left by an older fleetd version', async () => {
     appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, '\n'))
     await run('new\n')
     expect(textOf(path)).toBe('new\n')
@@ -115,7 +115,7 @@ describe("a program's log", () => {
     expect(readFileSync(`${path}.1`).length).toBeLessThanOrEqual(MAX_LOG_BYTES)
   })
 
-  it('redacts a secret wherever the start of the log tail cuts it', async () => {
+  it('redacts a secret even if the log tail starts in the middle of the secret', async () => {
     appendFileSync(path, 'token=QWERTY\nZXCVB end\n')
     for (let bytes = 5; bytes < 30; bytes++)
       expect(await log.tail(bytes, text => text.replaceAll('QWERTY\nZXCVB', '***'))).toMatch(/^[^A-Z]* end\n$/)

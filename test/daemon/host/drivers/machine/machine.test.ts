@@ -18,7 +18,7 @@ import { kernelOf, PretendDisk, rootOf } from '../../../../support/pretend-disk.
 import { eventually } from '../../../../support/wait.ts'
 import { hostIn, image, type Lab, lab, never, node, parse, quiet } from '../support.ts'
 
-// Tests the driver with systemd-boot entries on a fake disk. Most cases are bugs that other updaters have had.
+// Tests the machine driver with systemd-boot entries on a fake disk. Most cases reproduce bugs of other OS updaters.
 
 const kernel = vi.hoisted(() => ({ cmdline: '', boot: 0, hasCommitted: false }))
 vi.mock('node:fs/promises', async original => {
@@ -61,7 +61,7 @@ let disk: PretendDisk
 let driver: Driver
 let token = 0
 
-/** Boots, and starts the driver unless the system panics. Returns the name of the system. */
+/** Simulates a boot, and starts the driver unless the kernel panics. Returns the name of the booted system. */
 async function boot({ panics = false, chosen = undefined as string | undefined } = {}): Promise<string> {
   const { slot, options } = disk.bootByEntries(chosen)
   Object.assign(kernel, { cmdline: options, boot: kernel.boot + 1, hasCommitted: false })
@@ -121,7 +121,7 @@ afterEach(async () => {
   await place.close()
 })
 
-test('a trial boot sets a timer, panic=1 and masks bless-boot until it is committed', async () => {
+test('boots with a trial timer, panic=1 and systemd-bless-boot masked until the system is committed', async () => {
   await tryOut('v1')
   expect(kernel.cmdline).toMatch(
     /ro quiet panic=1 systemd.mask=systemd-bless-boot.service init=\/bin\/sh -- -c ".*sleep 240;.*exec \/sbin\/init"$/,
@@ -140,7 +140,7 @@ test('reports a failed trial and the booted image after a fallback', async () =>
   expect(driver.system!.report()).toMatchObject({ token, state: 'failed', isUnproven: false })
 })
 
-test("an uncleared failed trial does not affect the next image's trial", async () => {
+test("leftover state from a failed trial boot does not affect the next image's trial", async () => {
   await panicWith('v1')
   await tryOut('v2')
   expect(driver.system!.report()).toEqual({ token, state: 'on-trial' })
@@ -228,7 +228,7 @@ test('rewrites a slot that was modified after it was written', async () => {
   await install('v1')
 })
 
-test('a tainted system is reinstalled in the other slot, and a failed reinstall returns to it', async () => {
+test('reinstalls a tainted system in the other slot, and returns to the tainted slot on rollback', async () => {
   await install('v1')
   await driver.mark(() => [{ why: 'manual', reason: 'suspect', by: '', at: 1, due: 0 }])
   await tryOut('v1')
@@ -246,7 +246,7 @@ test('avoids a reboot loop when the boot loader ignores a rollback', async () =>
   await expect(flip('installed', true)).rejects.toMatchObject({ code: 'refused' })
 })
 
-test('falls back correctly when the old root= also matches the new image', async () => {
+test('falls back to the old system even if its root= device path now resolves to the new slot', async () => {
   const link = disk.path('uuid-of-a')
   symlinkSync(disk.path('a'), link)
   writeFileSync(join(disk.entries, 'installed.conf'), `linux /vmlinuz\ndevicetree /board.dtb\noptions root=${link}\n`)
@@ -258,7 +258,7 @@ test('falls back correctly when the old root= also matches the new image', async
   expect([await boot({ panics: true }), await boot()]).toEqual(['v1', 'installed'])
 })
 
-test('rewrites a boot entry emptied by a reset before overwriting the other slot', async () => {
+test("repairs the running system's empty boot entry before overwriting the other slot", async () => {
   await install('v1')
   writeFileSync(join(disk.entries, 'fleetd-b.conf'), '')
   await stage('v2')

@@ -1,4 +1,4 @@
-// The kernel's enforcement is tested in test/machine/limits.vm.ts.
+// Tests how fleetd sets up cgroups. test/machine/limits.vm.ts tests that the kernel enforces the limits.
 import { once } from 'node:events'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ import { lab, textOf } from '../support.ts'
 
 const CGROUPS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
 
-/** A plain directory in place of the delegated cgroup. */
+/** Creates a plain directory that imitates a delegated cgroup with the given controllers. */
 function delegated(controllers: string): string {
   const { directory, close } = lab()
   onTestFinished(close)

@@ -12,7 +12,7 @@ afterEach(() => {
     try {
       process.kill(-child.pid!, 'SIGKILL')
     } catch {
-      // It has already exited.
+      // The process group has already exited.
     }
   }
 })
@@ -42,7 +42,7 @@ describe('a process group', () => {
     const [child, identity] = await leader('exec sleep 600')
     const earlier: ProcessIdentity = { pid: identity.pid, startTime: String(Number(identity.startTime) - 1) }
     await signalGroup(earlier, 'SIGKILL')
-    // If SIGKILL had been sent, the child would not exit with SIGINT.
+    // An exit by SIGINT proves that the SIGKILL above was never sent.
     const end = new Promise(resolve => child.once('exit', (_, signal) => resolve(signal)))
     await signalGroup(identity, 'SIGINT')
     expect(await end).toBe('SIGINT')

@@ -22,7 +22,7 @@ kill 'KILL', $worker;
 waitpid $worker, 0;
 note 'done';
 `
-/** Longer than a test may take, so that a stop which waits for it fails. */
+/** The stop grace period. It exceeds the test timeout, so a test fails if a stop waits for the whole period. */
 const GRACE_MS = 600_000
 
 let place: Lab

@@ -21,7 +21,10 @@ const event: fc.Arbitrary<Event> = fc.oneof(
   fc.integer({ min: 0, max: 60_000 }).map(time => ({ do: 'pass' as const, time })),
 )
 
-/** Models the host for the state machine: at most one process group, which can start, exit and be killed. */
+/**
+ * Runs the supervisor through `events` on a simulated host, and returns the invariant violations. The host has at most
+ * one process group, which can start, exit and be killed.
+ */
 function world(machine: Supervisor, events: readonly Event[]): string[] {
   const wrong: string[] = []
   let now = 0
@@ -120,7 +123,7 @@ function world(machine: Supervisor, events: readonly Event[]): string[] {
 }
 
 describe('supervisor state machine', () => {
-  it('never overlaps runs or starts after a stop, and always restarts, in any event order', () => {
+  it('in any event order, never runs two copies, never starts after a stop, and restarts after an exit', () => {
     fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(createSupervisor(seededRandom(seed)), events)).toEqual([])
@@ -160,7 +163,7 @@ describe('supervisor state machine', () => {
     expect(found.failed).toBe(true)
   })
 
-  it('doubles the restart delay from 200 ms to 30 s, with up to half as jitter', () => {
+  it('doubles the restart delay from 200 ms up to 30 s, and subtracts up to 50 percent as jitter', () => {
     fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 1_000 }), (seed, failures) => {
         const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 30))
@@ -171,7 +174,7 @@ describe('supervisor state machine', () => {
     )
   })
 
-  /** Returns the restart delay after each of these consecutive uptimes. */
+  /** Crashes the program after each uptime in `ranFor`, and returns the restart delay that follows each crash. */
   const waits = (ranFor: readonly number[]): number[] => {
     const machine = createSupervisor(seededRandom(1))
     let now = 0

@@ -10,7 +10,7 @@ import { type Lab, lab } from '../support.ts'
 
 const FILES = Array.from({ length: 300 }, (_, index) => `file-${index}`)
 const ROUNDS = 60
-/** Exchanges a directory and a link every millisecond, which is shorter than a walk of the directory. */
+/** A script that swaps a directory with a symlink every millisecond, so that swaps occur during a directory walk. */
 const SWAPPER = `
   const { renameSync, writeSync } = require('fs')
   writeSync(1, 'ready')
@@ -21,7 +21,7 @@ const SWAPPER = `
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
     }`
 
-describe.skipIf(lacks('root'))("changes to an app's directories", () => {
+describe.skipIf(lacks('root'))("ownership and permission changes in an app's directories", () => {
   let place: Lab
   let slot: string
   let outside: string

@@ -10,7 +10,7 @@ import { image, type Lab, lab, never } from '../support.ts'
 const SHARING = { except: [] }
 let place: Lab
 let slots: Slots
-/** How each unpacking got its files. */
+/** Records how each unpack call obtained its files: `write`, `link` or `move`. */
 let calls: string[]
 beforeEach(async () => {
   place = lab()
@@ -41,7 +41,7 @@ test('reuses files only from the evicted slot when the program can write to its 
   expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
-test('deletes the evicted slot first if the disk has no room for both', async () => {
+test('deletes the evicted slot before unpacking if the disk cannot hold both old and new files', async () => {
   for (const name of ['v1', 'v2']) await install(name)
   await install('v3', undefined, () => Promise.reject(new FleetError('no-space', 'full')))
   expect(calls.slice(2)).toEqual(['move', 'write'])
@@ -86,7 +86,7 @@ test("unshare replaces the current slot's hard links with copies", async () => {
   expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
 })
 
-test('assumes that a slot may have private files unless it was just unpacked without any', async () => {
+test('assumes that a slot may hold owner-only files unless it was just unpacked and had none', async () => {
   const fill = (name: string, mode: number): Promise<void> =>
     slots.fill(image(name), async directory => writeFileSync(join(directory, 'file'), name, { mode }), never)
   await fill('v1', 0o644)

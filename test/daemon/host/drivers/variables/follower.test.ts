@@ -4,7 +4,7 @@ import { DEFAULT_RUN } from '../../../../../daemon/host/drivers/workload.ts'
 
 const [OLD, NEW, VPN] = ['10.0.0.1', '10.0.0.2', '100.64.0.1'] as const
 
-/** Starts a program on a host that prefers the first of these addresses. */
+/** Simulates a program's start on a host with the given addresses, of which the first becomes FLEET_ADDRESS. */
 async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', recorded?: Record<string, string>) {
   const tags: Record<string, string> = { FLEET_TAG_PORT: '80', FLEET_TAG_PORT_TLS: '443' }
   let usable = addresses
@@ -16,7 +16,9 @@ async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', re
     tags,
     given: await follower.begin(run, recorded),
     restart: async () => (await follower.begin(run)).FLEET_ADDRESS,
-    /** Returns the first action that the follower requests while the host has these addresses. */
+    /**
+     * Sets the host's addresses to `next` for up to `seconds`, and returns the first action that the follower requests.
+     */
     async during(seconds: number, next: string[]) {
       usable = next
       for (const end = now + seconds * 1000; now < end; now += 1000) {
@@ -28,13 +30,16 @@ async function started(addresses: string[], command = 'serve $FLEET_ADDRESS', re
   }
 }
 
-test.each([[[]], [[OLD]]])('restarts a program once an address change from %j is stable', async addresses => {
-  const program = await started(addresses)
-  expect(await program.during(4, [NEW])).toBe('nothing')
-  expect(await program.during(4, [NEW])).toBe('restart')
-  expect(await program.restart()).toBe(NEW)
-  expect(await program.during(100, [NEW])).toBe('nothing')
-})
+test.each([[[]], [[OLD]]])(
+  "restarts a program after the host's addresses change from %j and the new address is stable",
+  async addresses => {
+    const program = await started(addresses)
+    expect(await program.during(4, [NEW])).toBe('nothing')
+    expect(await program.during(4, [NEW])).toBe('restart')
+    expect(await program.restart()).toBe(NEW)
+    expect(await program.during(100, [NEW])).toBe('nothing')
+  },
+)
 
 test('ignores changes to variables that the run settings do not reference', async () => {
   const program = await started([OLD], 'serve $FLEET_TAG_PORT_TLS')
@@ -63,7 +68,7 @@ test('moves to a second interface when the link stays down, but not while it fla
   expect(await program.during(35, [VPN])).toBe('restart')
 })
 
-test('requires a permit for an address change only while the old address still works', async () => {
+test('requires a permit to restart on a new address only while the old address still works', async () => {
   const program = await started([OLD])
   expect(await program.during(100, [NEW, OLD])).toBe('permit')
   expect(await program.during(10, [NEW])).toBe('restart')

@@ -6,7 +6,7 @@ import { MAX_LOG_BYTES } from '../../../../../../daemon/host/drivers/logs/log-wr
 import { eventually } from '../../../../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from '../../support.ts'
 
-describe('the log of a program that an old release started', () => {
+describe('the log of a program started by an older fleetd version', () => {
   let place: Lab
   let path: string
 
