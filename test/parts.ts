@@ -1,8 +1,11 @@
-// Which test files are slow, how they are grouped, and which of them CI runs. Paths start at the checkout.
+// Defines which test files are slow, how they are grouped, and which run in CI. Paths are relative to the checkout.
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** A slow file belongs to the first part that matches it. CONTRIBUTING.md says which code each part covers. */
+/**
+ * Splits the slow test files into named parts; the first matching pattern wins. CONTRIBUTING.md says which code each
+ * part covers.
+ */
 const PARTS: Readonly<Record<string, RegExp>> = {
   docs: /^test\/docs\//,
   compat: /^test\/compat\//,
@@ -19,8 +22,8 @@ const PARTS: Readonly<Record<string, RegExp>> = {
 }
 
 /**
- * The long files that CI runs, in the order in which they start. The first builds the Debian image and the old release
- * that later ones reuse, so the next three need neither.
+ * The .long.ts files that CI runs, in start order. The first builds the Debian image and the old release for later
+ * files to reuse. The next three need neither, so they can run meanwhile.
  */
 const LONG_IN_CI = [
   'packaging/deb-upgrade',
@@ -43,16 +46,19 @@ const FILES = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf
 
 export const SLOW_FILES: readonly string[] = FILES.filter(isSlow)
 
-/** Signs that a test changes or measures its whole process. */
+/** Source patterns that indicate that a test changes or measures process-wide state. */
 const PROCESS_WIDE = [
   /\bvi\.(?!fn|wait)/,
   /process\.(chdir|umask|on|env\.\w+ =|set)|globalThis|prototype\.\w+ =/,
   /process\.(memoryUsage|getActive)|node:v8|\/collect\.ts|\/proc\/self/,
-  // Importing the network restricts libp2p's key decoder.
+  // These tests depend on import order: importing the network module restricts libp2p's key decoder process-wide.
   /await import\(|secp256k1/,
 ]
 
-/** The files that need a process of their own. Others share one, since loading the source takes longer than most tests. */
+/**
+ * The test files that need their own process. All other files share processes, because loading the source takes longer
+ * than most tests.
+ */
 export const ISOLATED_FILES: readonly string[] = FILES.filter(file => file.endsWith('.test.ts')).filter(file => {
   const text = readFileSync(join(import.meta.dirname, '..', file), 'utf8')
   return PROCESS_WIDE.some(sign => sign.test(text))
@@ -63,5 +69,5 @@ export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 export const filesOf = (part: string): string[] =>
   SLOW_FILES.filter(file => PART_NAMES.find(name => PARTS[name]!.test(file)) === part)
 
-/** The long files come first, so that no worker is left alone with one at the end. */
+/** The slow test files that CI runs. Long files come first, so that all workers finish at about the same time. */
 export const CI_FILES: readonly string[] = [...LONG_IN_CI, ...SLOW_FILES.filter(file => file.endsWith('.test.ts'))]

@@ -8,11 +8,11 @@ export interface Tally {
   failed: number
   /** The largest number of hosts that were unhealthy in a single check. */
   maxDown: number
-  /** Answers by body, e.g. `v1`. */
+  /** The number of responses with each body, such as `v1`. */
   readonly answers: Map<string, number>
 }
 
-/** One GET. Resolves with the body of a 200; rejects on anything else. */
+/** Sends one GET request. Resolves with the body if the status is 200, and rejects otherwise. */
 function get(port: number, timeoutMs = 2_000): Promise<string> {
   return new Promise((done, fail) => {
     const request = http.get({ host: '127.0.0.1', port, path: '/', agent: false, timeout: timeoutMs }, response => {
@@ -31,7 +31,7 @@ function get(port: number, timeoutMs = 2_000): Promise<string> {
   })
 }
 
-/** Each host's response. Retries once, as a load balancer would. */
+/** Fetches each host's response body. Retries once, as a load balancer would. */
 export const answersOf = (ports: readonly number[]): Promise<string[]> =>
   Promise.all(ports.map(port => get(port).catch(() => get(port))))
 

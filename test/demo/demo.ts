@@ -186,10 +186,13 @@ async function story(): Promise<void> {
   await client.stop()
 }
 
-/** Follows the logs, because on a busy machine a host can finish its update before fleetctl has listed its permit. */
+/**
+ * Kills the next daemon that begins its update. Watches the logs rather than fleetctl, because on a busy machine a host
+ * can finish updating before fleetctl lists its permit.
+ */
 async function killNextHolder(daemons: readonly Daemon[]): Promise<{ daemon: Daemon; token: number }> {
   const offsets = daemons.map(daemon => daemon.log().length)
-  // A daemon that is killed before storing its permit releases it and requests a new one.
+  // Wait for disrupt-begin: a daemon killed before it stores its permit would release it and request a new one.
   const holders = () =>
     daemons.flatMap((daemon, at) => {
       const begun = /"token":(\d+),"event":"disrupt-begin"/.exec(daemon.log().slice(offsets[at]))
@@ -210,7 +213,10 @@ function deploy(through: Daemon, version: string, ...flags: string[]): Promise<v
   return run(through, 'deploy', join(box.dir, 'shop', version), '--version', version, ...flags)
 }
 
-/** The three versions of the shop, each with 8 MiB of assets, of which 6 never change. Each host's port is a tag. */
+/**
+ * Writes three versions of the shop app. Each has 8 MiB of assets, of which 6 MiB are the same in all versions. The app
+ * takes its port from a host tag.
+ */
 async function writeReleases(): Promise<void> {
   const shared = randomBytes(6 * 2 ** 20)
   for (const version of ['v1', 'v2', 'v3']) {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { dashboardExpressions, documentedMetrics } from './metrics.ts'
 
-/** What an expression of the dashboard may hold besides metrics and their labels. */
+/** The PromQL functions and keywords that dashboard expressions may use. */
 const FUNCTIONS = ['sum', 'max', 'count', 'by', 'rate']
 
 test('the dashboard uses only documented metrics and labels', () => {

@@ -9,7 +9,7 @@ import { CI_FILES } from '../parts.ts'
 import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from './read.ts'
 import { setupOf } from './setup.ts'
 
-// Checks that the files, headings, commands, flags and settings that the documents name exist. guides.long.ts runs the
+// Checks that the docs mention only files, headings, commands, flags and settings that exist. guides.long.ts runs the
 // commands.
 
 const ROOT = resolve(import.meta.dirname, '../..')
@@ -46,7 +46,7 @@ test('every link leads to an existing file and heading', () => {
   expect(broken).toEqual([])
 })
 
-test('every source path that is named exists', () => {
+test('every source path mentioned in the docs exists', () => {
   const paths = all(pathsOf)
   expect(paths.length).toBeGreaterThan(10)
   const files = [...new Set(paths.map(([, path]) => path.split('/')[0]!))].flatMap(top => [top, ...within(top)])
@@ -57,7 +57,7 @@ test('every source path that is named exists', () => {
   expect(paths.filter(([, path]) => !isThere(path))).toEqual([])
 })
 
-test('every command, flag and npm script that is named exists', () => {
+test('every command, flag and npm script mentioned in the docs exists', () => {
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { scripts: object }
   const commands = all(commandsOf)
   expect(commands.length).toBeGreaterThan(150)
@@ -81,7 +81,7 @@ test('an unknown command, flag or script is detected', () => {
     expect(problemIn(right, ['test']), right).toBeUndefined()
 })
 
-test('the contents link to every page of the manual', () => {
+test('the table of contents links to every page of the manual', () => {
   const listed = linksOf(readFileSync(join(ROOT, 'docs/README.md'), 'utf8'))
   const pages = within('docs')
     .map(path => relative('docs', path))
@@ -89,13 +89,13 @@ test('the contents link to every page of the manual', () => {
   expect(pages.filter(page => !listed.includes(page))).toEqual([])
 })
 
-test('every page that the source or an example names exists', () => {
+test('every docs page mentioned in the source or the examples exists', () => {
   const folders = ['cli', 'daemon', 'membership', 'protocol', 'rollout', 'packaging', 'bench', 'examples', 'test']
   const named = execFileSync('grep', ['-rIhoE', 'docs/[a-z/-]+[.]md', ...folders], { cwd: ROOT, encoding: 'utf8' })
   expect(named.split('\n').filter(page => !existsSync(join(ROOT, page)))).toEqual([])
 })
 
-test('CI follows the tutorial and every guide that needs no VM', () => {
+test('CI runs the commands of the tutorial and of every guide that needs no VM', () => {
   const guides = documents.filter(({ file }) => /^docs\/(guides\/|start\/tutorial)/.test(file))
   const notFollowed = guides.filter(({ file, text }) => {
     const setup = setupOf(text)
@@ -107,7 +107,7 @@ test('CI follows the tutorial and every guide that needs no VM', () => {
 
 const yamlExamples = all(text => fencesOf(text).filter(({ language }) => language === 'yaml'))
 const isDeployFile = (yaml: string): boolean => /^(source|run):/m.test(yaml)
-/** Examples of other files: the policy, a Compose file, and Prometheus's configuration. */
+/** Detects YAML examples that are a policy, a Compose file or a Prometheus configuration. */
 const isOtherFile = (yaml: string): boolean => /^(deployers|groups|volumes|scrape_configs):/m.test(yaml)
 
 test('every example of fleetd.yaml is valid', async () => {
@@ -131,7 +131,7 @@ test('every example of deploy.yaml is valid', async () => {
   }
 })
 
-/** Adds the layer, or the layer's driver, that an excerpt leaves out. */
+/** Completes an excerpt of fleetd.yaml by adding a layer, or the layer's driver, if it is missing. */
 function completeConfig(yaml: string): string {
   const layer = 'app:\n    driver: process\n    command: ["true"]\n'
   if (!/^layers:/m.test(yaml)) return `layers:\n  ${layer}${yaml}`

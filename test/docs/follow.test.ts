@@ -21,7 +21,7 @@ rm -rf /
 \`\`\`
 `
 
-test('commands, hosts and files are read from fences, and other text is ignored', () => {
+test('parses commands, hosts and files from Markdown code blocks, and ignores other text', () => {
   expect(stepsOf(DOCUMENT.replace('$ not-a-prompt\n', ''))).toEqual([
     { file: 'fleetd.yaml', content: 'group: web\n' },
     { line: 'echo one \\\n  two', on: ['beta'], prints: [], code: 0 },
@@ -34,7 +34,7 @@ test('commands, hosts and files are read from fences, and other text is ignored'
   ])
 })
 
-test('a failing command or wrong output is reported, and TOKEN is the last invite', async () => {
+test('reports a failing command or wrong output, and replaces TOKEN with the latest invite token', async () => {
   const typed: string[] = []
   const alpha = {
     name: 'alpha',

@@ -4,36 +4,37 @@ import type { Computer } from '../support/hosts.ts'
 import { eventually } from '../support/wait.ts'
 
 /*
- * Runs the commands of a document.
+ * Runs the commands of a Markdown document.
  *
- * - Commands are in `sh` fences. A first line `# on beta` or `# on every host` picks the hosts; without one, they stay.
- * - A fence whose first line is a comment with a file name is written to every host.
- * - The lines below a `$ ` command are its expected output. Times, sizes, ids and spacing may differ, and `...` matches
- *   anything.
- * - `cd`, `export` and `unset` hold for the host's later commands, but not for daemons, which have their own terminals.
- * - A fence below `<!-- test: skip, since WHY -->` is not run.
+ * - Commands are in `sh` code blocks. A first line `# on beta` or `# on every host` selects the hosts.
+ * - A block without such a line runs on the same hosts as the previous block.
+ * - A block whose first line is a comment with a file name is written to that file on every host.
+ * - The lines below a `$ ` command are its expected output.
+ * - In expected output, times, sizes, ids and spacing may differ, and `...` matches anything.
+ * - `cd`, `export` and `unset` affect the host's later commands, but not daemons, which have their own terminals.
+ * - A block below `<!-- test: skip, since WHY -->` is not run.
  */
 
 export interface Step {
   readonly line: string
-  /** Names of computers, or undefined for the one of the step before. */
+  /** The hosts to run the command on. Undefined means the same hosts as the previous step. */
   readonly on: readonly string[] | 'every' | undefined
   /** The expected output, if the document shows any. */
   readonly prints: readonly string[]
-  /** A trailing `# exit 5`. */
+  /** The expected exit code: 0, unless the command ends in a comment such as `# exit 5`. */
   readonly code: number
 }
 export interface FileStep {
   readonly file: string
   readonly content: string
 }
-/** A fault: `<!-- beta: cable down -->`, `cable up`, or `power off`, which kills the daemon. */
+/** A fault to inject, written as `<!-- beta: cable down -->`, `cable up` or `power off` (kills the daemon). */
 export interface Fault {
   readonly computer: string
   readonly what: string
 }
 
-/** The steps of a document in their order. */
+/** Parses a document into commands, files to write and faults to inject, in document order. */
 export function stepsOf(markdown: string): (Step | FileStep | Fault)[] {
   const parts = markdown
     .replaceAll(/^<!-- test: skip, since .+ -->\n```[\s\S]*?^```$/gm, '')
@@ -71,11 +72,11 @@ function commands(lines: readonly string[]): Step[] {
     on = undefined
     open = ''
   }
-  // Every command of a fence runs on the hosts that its first line names.
+  // The first line of a code block selects the hosts for all commands in the block.
   return steps.map((step, at) => ({ ...step, on: step.on ?? (at > 0 ? steps[0]!.on : undefined) }))
 }
 
-/** Runs every step and returns the number of commands. Throws at the first one that differs from the document. */
+/** Runs every step and returns the number of commands run. Throws if a result differs from the document. */
 export async function follow(
   markdown: string,
   computers: ReadonlyMap<string, Computer>,
@@ -98,7 +99,7 @@ export async function follow(
     }
     if (step.on === 'every') here = [...computers.values()]
     else if (step.on !== undefined) here = step.on.map(name => known(computers, name))
-    // A placeholder stands for the token that the last invite printed.
+    // Replace token placeholders with the token that the latest invite command printed.
     const line = step.line.replaceAll(/\bfleet1\.\w+\.\.\./g, () => token).replaceAll(/\bTOKEN\b/g, () => token)
     for (const computer of here) {
       typed++
@@ -126,7 +127,7 @@ function known(computers: ReadonlyMap<string, Computer>, name: string): Computer
   return found
 }
 
-/** Repeats a command that has expected output until it matches, because state takes time to spread. */
+/** Runs a command. If the document shows its output, retries until that matches, because state takes time to spread. */
 async function type(computer: Computer, { line, prints, code }: Step, seconds: number): Promise<string> {
   let saw = { code: -1, output: '' }
   const once = async (): Promise<boolean> => {
@@ -143,18 +144,18 @@ async function type(computer: Computer, { line, prints, code }: Step, seconds: n
   return saw.output
 }
 
-/** Whether a line of output is what the document shows, ` ...` standing for anything. */
+/** Returns a predicate that matches an output line against the documented line, in which ` ...` is a wildcard. */
 function isLike(shown: string): (printed: string) => boolean {
   const parts = shown.split(/ ?\.\.\.(?= |$)/).map(likeness)
   const pattern = new RegExp(`^${parts.map(part => part.replaceAll(/[^\w ]/g, '\\$&')).join('.*')}$`, 's')
   return printed => pattern.test(printed)
 }
 
-/** Versions and counts of hosts, which are what a guide demonstrates. */
+/** Matches versions and host counts. These numbers are compared exactly, because the guides demonstrate them. */
 const EXACT = /\bv\d+\b|\b\d+ of \d+\b|\b\d+\/\d+\b|\b\d+ (?:hosts?|failed|pending)\b/
 const NUMBER = new RegExp(`(${EXACT.source})|\\d+(?:[.:]\\d+)*`, 'g')
 
-/** A line of output without what differs from run to run: ids, other numbers, their units, and widths. */
+/** Normalises an output line by masking what varies between runs: ids, numbers not in EXACT, units and spacing. */
 const likeness = (line: string): string =>
   line
     .replaceAll(/\b[0-9a-f]{6,}\b/g, '#')

@@ -39,11 +39,11 @@ async function startSerf(host: Computer): Promise<void> {
   await host.type('serf agent -config-dir serf.d > serf.log 2>&1 & echo $! > serf.pid')
 }
 
-/** What the host's handler has been told, sorted. */
+/** Returns the events that the host's event handler has received, sorted. */
 const seenBy = ({ home }: Computer): string[] =>
   readFileSync(join(home, 'seen'), 'utf8').split('\n').filter(Boolean).sort()
 
-/** A host whose shell keeps its exports, and which fires an event after each command, as a client there would. */
+/** Wraps a host to fire a Serf user event after each command, and to keep exported variables between commands. */
 function withTraffic(host: Computer, fired: string[], printed: string[]): Computer {
   let exports = `export SERF_RPC_AUTH=${RPC_AUTH}\n`
   return {
@@ -63,7 +63,7 @@ function withTraffic(host: Computer, fired: string[], printed: string[]): Comput
 }
 
 test.skipIf(lacks(...NAMESPACES))(
-  'a live Serf cluster moves to fleetd, and its handlers see every event once and no false leave or failure',
+  'migrating a live Serf cluster to fleetd delivers every event once, with no false leave or failure',
   { timeout: 230_000 },
   async ({ skip }) => {
     skip(lacks('serf'))
@@ -95,7 +95,7 @@ test.skipIf(lacks(...NAMESPACES))(
     }
     expect((await alpha.type('serf members -rpc-addr 127.0.0.1:7374')).output).toContain('Authentication required')
 
-    // The handlers now hear of real departures from fleetd. SIGTERM leaves because of leave_on_terminate.
+    // fleetd must now report real departures to the handlers. leave_on_terminate makes SIGTERM a graceful leave.
     await gamma.type('kill "$(cat /var/lib/fleetd/fleetd.pid)"')
     expected.push('member-leave gamma')
     await allSee([alpha, beta])

@@ -6,7 +6,7 @@ import { lacks } from '../support/needs.ts'
 import { follow } from './follow.ts'
 import { needsOf, setUp, setupOf } from './setup.ts'
 
-// Runs the commands of each page that has a test mark (see setup.ts), on hosts made for it.
+// Runs the commands of each docs page that starts with a `<!-- test: ... -->` line (see setup.ts), on fresh hosts.
 
 const DOCS = resolve(import.meta.dirname, '../../docs')
 const pages = readdirSync(DOCS, { recursive: true, encoding: 'utf8' })
@@ -17,7 +17,7 @@ const pages = readdirSync(DOCS, { recursive: true, encoding: 'utf8' })
     return setup === undefined || setup.by !== undefined ? [] : [{ file, text, setup }]
   })
 
-// A guide waits for about half of its time.
+// Run two guides at once, because each spends about half of its time waiting.
 vi.setConfig({ maxConcurrency: 2 })
 
 test.concurrent.for(pages)(

@@ -9,7 +9,7 @@ export interface DocumentedMetric {
   readonly help: string
 }
 
-/** The table of docs/reference/metrics.md. */
+/** Parses the table of metrics in docs/reference/metrics.md. */
 export function documentedMetrics(): Map<string, DocumentedMetric> {
   const text = readFileSync(resolve(DOCS, 'reference/metrics.md'), 'utf8')
   const rows = text.matchAll(/^\| `([a-z_]+)` \| (gauge|counter) \| ?([^|]*?) ?\| (.+) \|$/gm)

@@ -18,11 +18,11 @@ export const fencesOf = (markdown: string): Fence[] =>
 const prose = (markdown: string): string => markdown.replaceAll(/^```[\s\S]*?^```$/gm, '')
 const inlineOf = (markdown: string): string[] => [...prose(markdown).matchAll(/`([^`\n]+)`/g)].map(([, code]) => code!)
 
-/** Targets of links and pictures that are not on the web, with their headings. */
+/** Returns the targets of local links and images, including any #anchor. */
 export const linksOf = (markdown: string): string[] =>
   [...prose(markdown).matchAll(/\]\(([^)\s]+)\)/g)].map(([, to]) => to!).filter(to => !/^[a-z]+:/.test(to))
 
-/** The anchors of headings, as GitHub makes them. */
+/** Returns the anchor that GitHub generates for each heading. */
 export const headingsOf = (markdown: string): string[] =>
   [...prose(markdown).matchAll(/^#+ (.+)$/gm)].map(([, title]) =>
     title!
@@ -98,7 +98,7 @@ function specOf(words: readonly string[]): Spec | string | undefined {
   )
   if (named < 0) return undefined
   const [first, second] = words.slice(named)
-  // A placeholder for any command.
+  // The docs write COMMAND as a placeholder for any command.
   if (first === 'COMMAND') return undefined
   const group = TREE.groups.find(({ name }) => name === first)
   const spec = (group?.commands ?? TREE.commands).find(each => nameOf(each) === (group === undefined ? first : second))

@@ -7,21 +7,25 @@ import { NAMESPACES } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { stepsOf, writeFileOn } from './follow.ts'
 
-// Prepares what a guide assumes. Its first line says what that is, as in <!-- test: { fleet: [web1], with: [site] } -->.
+// Sets up a guide's prerequisites, which the guide declares in its first line:
+// <!-- test: { fleet: [web1], with: [site] } -->
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
 export interface Setup {
-  /** Hosts that are members already. A host's group is its name without the digits, and the first has the operator key. */
+  /**
+   * Hosts that start as fleet members. A host's group is its name without the digits. The first host has the operator
+   * key.
+   */
   readonly fleet?: readonly string[]
   /** Hosts on which no daemon runs yet. */
   readonly hosts?: readonly string[]
   readonly network?: string
-  /** `site` is the app of the deploy guide, running as v1. */
+  /** Extra fixtures to set up. For example, `site` deploys v1 of the app from the deploy guide. */
   readonly with?: readonly (keyof typeof NEEDS)[]
   /** Other programs that the guide uses. */
   readonly needs?: readonly string[]
-  /** The test that follows the guide, if it has one of its own. */
+  /** The test file that runs this guide instead of guides.long.ts, if any. */
   readonly by?: string
 }
 
@@ -48,7 +52,7 @@ export const needsOf = (setup: Setup) => [
 const START_RESOLVER = `perl ${ROOT}/packaging/debian/share/resolver-interface add
   ${process.execPath} ${ROOT}/dist/fleetd-resolver.js > resolver.log 2>&1 &`
 
-/** The hosts have no internet, so images of this machine's BusyBox and Redis stand in for those of Docker Hub. */
+/** Sets up Podman. The hosts cannot reach Docker Hub, so the BusyBox and Redis images are built from local binaries. */
 const SET_UP_PODMAN = `cd /var/tmp
   mount -t tmpfs tmpfs /dev/shm
   printf '%s\\n' [containers] 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]' \\

@@ -8,7 +8,8 @@ import { openPty } from '../support/pty.ts'
 import { follow } from './follow.ts'
 import { mustType, setUp } from './setup.ts'
 
-// Follows docs/guides/stack.md from prod1. The hosts are namespaces with this machine's packages, set up as "host add" would.
+// Runs the commands of docs/guides/stack.md on prod1. The hosts are Linux namespaces that use this machine's packages
+// and are configured as `fleetctl host add` would configure them.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const NAMES = ['prod1', 'prod2', 'staging1']
@@ -36,7 +37,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
     await follow(readFileSync(join(ROOT, 'docs/guides/stack.md'), 'utf8'), hosts.computers, { patience: 90 })
   })
 
-  test('no request failed, and each made one order', async () => {
+  test('every request of the load test succeeded and created exactly one order', async () => {
     const report = readFileSync(join(operator.home, 'load.txt'), 'utf8')
     console.log(report.match(/^\s*(Total|Slowest|Requests\/sec):.*/gm)?.join('\n'))
     expect(report).not.toContain('Error distribution')
@@ -77,7 +78,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   test('fleetctl run gives a psql prompt in a terminal', async () => {
     const pty = openPty(operator.commandLine('fleetctl run db --group staging -- psql'))
     await pty.until(/postgres=# $/)
-    // Completion shows that psql reads single keys.
+    // Tab completion works only if psql receives each keystroke as it is typed.
     pty.type('SELECT shipped_by FROM orders_o\t')
     await pty.until(/rder/)
     pty.type(';\r')

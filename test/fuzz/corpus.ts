@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, 'corpus')
-/** Larger inputs are not stored in the repository; the target's seeds cover their worst cases. */
+/** The size limit for a corpus input stored in the repository. Each target's seeds cover the larger worst cases. */
 const MAX_BYTES = 4 * 1024
 const FINDING = 'found-'
 
@@ -13,7 +13,7 @@ export function loadCorpus(target: string): Uint8Array[] {
   return names(folder).map(name => Uint8Array.from(readFileSync(join(folder, name))))
 }
 
-/** Replaces a target's corpus, but keeps its findings. */
+/** Replaces a target's corpus, but keeps the inputs that have caused failures. */
 export function saveCorpus(target: string, inputs: readonly Uint8Array[]): void {
   const folder = join(ROOT, target)
   for (const name of names(folder)) if (!name.startsWith(FINDING)) rmSync(join(folder, name))

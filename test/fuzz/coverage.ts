@@ -1,6 +1,6 @@
 import { type Profiler, Session } from 'node:inspector'
 
-/** Which parts of our code have run: V8's precise block coverage, which needs no instrumented build. */
+/** Tracks which code has run, using V8's precise block coverage, which needs no instrumented build. */
 export interface Coverage {
   /** The code that ran since the last call and is not yet recorded, or undefined if there is none. */
   take(): Fresh | undefined
@@ -14,10 +14,10 @@ export interface Coverage {
   without<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** The bytes of source that ran, by function. */
+/** Newly covered code: for each function, a mask of the source bytes that ran. */
 export type Fresh = ReadonlyMap<string, Uint8Array>
 
-/** `ours` selects the scripts to measure, by URL. */
+/** Starts measuring coverage of the scripts whose URL satisfies `ours`. */
 export function watchCoverage(ours: (url: string) => boolean): Coverage {
   const session = new Session()
   session.connect()
@@ -75,7 +75,7 @@ export function watchCoverage(ours: (url: string) => boolean): Coverage {
   }
 }
 
-/** Ranges are nested, outermost first, and an inner range overrides those around it. */
+/** Converts coverage ranges to a mask of the bytes that ran. Ranges come outermost first, and inner ones override. */
 function paint(ranges: readonly Profiler.CoverageRange[]): Uint8Array {
   const [{ startOffset: from, endOffset: to }] = ranges as [Profiler.CoverageRange]
   const bytes = new Uint8Array(to - from)

@@ -5,13 +5,13 @@ import { mutate } from './mutate.ts'
 import { check, heapInUse, STALL } from './oracles.ts'
 import { Broken, type Target } from './target.ts'
 
-/** Inputs between coverage samples, which take a few milliseconds each. */
+/** The number of inputs run between coverage samples. Each sample takes a few milliseconds. */
 const BATCH = 256
 /** Executions before the first heap measurement, to fill caches and compile the code. */
 const WARM_UP = 5_000
 /** Allowed heap growth per run: enough for the fuzzer's own state, but not for a per-input leak. */
 const GROWTH = 24 * 1024 * 1024
-/** Caps the distinct rejection messages, which are unbounded if a decoder quotes its input. */
+/** The maximum number of distinct rejection messages tracked. A decoder that quotes its input has endless variants. */
 const MAX_KINDS = 100
 
 export interface Finding {
@@ -28,7 +28,7 @@ export interface Report {
   readonly taken: number
   /** The number of covered blocks. */
   readonly parts: number
-  /** The slowest input's best time over several tries, in milliseconds. */
+  /** The run time of the slowest input, in milliseconds. Each timing is the minimum of several tries. */
   readonly slowest: number
   readonly heap: { readonly before: number; readonly after: number }
   readonly findings: readonly Finding[]
@@ -37,14 +37,14 @@ export interface Report {
 }
 
 export interface Options {
-  /** Wall time. On a busy machine the run continues until it has used half as much CPU time. */
+  /** The run's duration in wall time. On a busy machine it is extended until CPU time reaches half this value. */
   readonly seconds: number
   readonly seed: number
   readonly coverage: Coverage
   readonly tell: (line: string) => void
 }
 
-/** Runs mutated inputs for `seconds`, and further mutates those that add coverage. `seed` fixes the choices. */
+/** Runs mutated inputs for `seconds`, and further mutates inputs that add coverage. `seed` seeds the mutations. */
 export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Options): Promise<Report> {
   const random = seededRandom(seed)
   const findings = new Map<string, Finding>()
@@ -53,11 +53,14 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   let executions = 0
   let taken = 0
   let slowest = 0
-  /** Slower inputs are timed again without coverage. The threshold decays, to find the slowest harmless input too. */
+  /**
+   * Inputs slower than this many milliseconds are timed again with coverage off. The threshold decays, so that the
+   * slowest input below the stall limit is also found.
+   */
   let bar = 1
   let before: number | undefined
 
-  /** Returns true for a new kind of rejection. */
+  /** Runs one input and records any failure. Returns true if it was rejected with a new kind of message. */
   const run = async (input: Uint8Array): Promise<boolean> => {
     executions += 1
     try {
@@ -121,7 +124,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
         `${target.name}: ${executions} runs, ${pool.length} inputs, ${coverage.parts()} parts, ${Math.round(spent())} s`,
       )
     }
-    // A synchronous target would otherwise starve timers and signal handlers.
+    // Yield to the event loop, or a synchronous target would starve timers and signal handlers.
     await new Promise(resolve => setImmediate(resolve))
   }
   const parts = coverage.parts()
@@ -153,7 +156,7 @@ function startProcessorClock(): () => number {
   }
 }
 
-/** Prefers small inputs, which run faster and mutate more effectively, but sometimes picks a large one. */
+/** Picks the next input to mutate. Usually picks a small one, which runs faster and mutates more effectively. */
 function choose(random: Random, pool: readonly Uint8Array[]): Uint8Array {
   const newest = pool.slice(-64)
   const [one, other] = [random.pick(pool)!, random.pick(random.int(2) === 0 ? newest : pool)!]
@@ -161,7 +164,7 @@ function choose(random: Random, pool: readonly Uint8Array[]): Uint8Array {
   return random.int(16) === 0 && large.byteLength > 0 ? large : small
 }
 
-/** The best of a few timings, in milliseconds, to filter out machine load. */
+/** Times an input several times and returns the minimum in milliseconds, to filter out machine load. */
 async function fastest(target: Target, input: Uint8Array): Promise<number> {
   let best = Number.POSITIVE_INFINITY
   for (let tries = 0; tries < 5; tries++) best = Math.min(best, (await check(target, input)).held)

@@ -5,9 +5,9 @@ import { fuzz } from './fuzzer.ts'
 import { watchCompiling } from './oracles.ts'
 import { TARGETS } from './targets/index.ts'
 
-// npm run fuzz -- [--target NAME]... [--seconds 60] [--seed 1]
-// A run takes longer if it gets less than half a core.
-// Exits with 1 on a finding, and saves the failing input in test/fuzz/corpus/NAME.
+// Usage: npm run fuzz -- [--target NAME]... [--seconds 60] [--seed 1]
+// A run exceeds --seconds if it gets less than half a CPU core.
+// If an input causes a failure, saves it in test/fuzz/corpus/NAME and exits with 1.
 
 const { values } = parseArgs({
   options: {

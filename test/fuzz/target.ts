@@ -7,9 +7,9 @@ import { type ErrorCode, FleetError } from '../../protocol/index.ts'
  */
 export interface Target {
   readonly name: string
-  /** Slightly above the largest input that a daemon passes to the decoder, so that the size limit is tested too. */
+  /** The maximum input size. Set it slightly above the daemon's own limit, so that the limit is tested too. */
   readonly maxBytes: number
-  /** The allowed error codes. Any other exception is a finding. */
+  /** The error codes with which the decoder may reject input. Any other exception is reported as a bug. */
   readonly refusals: readonly ErrorCode[]
   /** Valid starting inputs and known worst cases. Must be deterministic. */
   seeds(): readonly Uint8Array[]
@@ -29,7 +29,7 @@ export class Broken extends Error {
   override readonly name = 'Broken'
 }
 
-/** Asserts that a decoded value survives another round trip. */
+/** Asserts that a decoded value is unchanged after it is encoded and decoded again. */
 export function assertSame(what: string, before: unknown, after: unknown): void {
   if (!isDeepStrictEqual(plain(before), plain(after)))
     throw new Broken(`${what} is another value after it was encoded and decoded again`)
@@ -63,10 +63,10 @@ export const HOSTILE: readonly Uint8Array[] = [
   Uint8Array.of(0xdf, 0xff, 0xff, 0xff, 0xff),
   Uint8Array.of(0xc6, 0xff, 0xff, 0xff, 0xff),
   Uint8Array.of(0xdb, 0xff, 0xff, 0xff, 0xff),
-  // msgpackr's record definition, and its extension for a reference
+  // Two msgpackr extension types: a record definition and an object reference.
   Uint8Array.of(0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0xc0),
   Uint8Array.of(0xd6, 0x70, 0x00, 0x00, 0x00, 0x01),
   nested(200_000),
-  // { __proto__: { polluted: true } }
+  // The msgpack encoding of { __proto__: { polluted: true } }.
   Uint8Array.from([0x81, 0xa9, ...Buffer.from('__proto__'), 0x81, 0xa8, ...Buffer.from('polluted'), 0xc3]),
 ]

@@ -8,7 +8,7 @@ const packr = new Packr({ useRecords: false, mapsAsObjects: false, int64AsType: 
   typeof Packr
 >[0])
 
-/** Returns undefined for invalid msgpack. */
+/** Decodes msgpack into a Tree, or returns undefined if the bytes are invalid. */
 export function parse(bytes: Uint8Array): Tree | undefined {
   try {
     assertPlain(bytes)

@@ -5,13 +5,13 @@ import { FAULTS } from './variants.ts'
 
 interface BadImage {
   readonly fault: keyof typeof FAULTS
-  /** Part of the rollout's reason. */
+  /** Text that the rollout's failure reason must contain. */
   readonly reason: string
-  /** Part of the journal in the evidence. */
+  /** Text that must appear in the systemd journal saved as evidence of the failure. */
   readonly journal: string
 }
 
-/** The bad images are in two files, so that each ends within 30 minutes. */
+/** Defines a rollback test for each image. Two test files share the images, so that each ends within 30 minutes. */
 export function testBadImages(images: readonly BadImage[]): void {
   let machine: MachineWithApp
   beforeAll(async () => {

@@ -1,4 +1,5 @@
-// The host's end of overlay/usr/local/sbin/test-shell. It uses a virtio port, so it works without a network.
+// Runs shell commands in a VM by talking to its overlay/usr/local/sbin/test-shell over a virtio port, which works
+// without a network.
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { createInterface } from 'node:readline'
@@ -57,7 +58,7 @@ export async function connectGuestShell(path: string): Promise<GuestShell> {
 
   return {
     async attempt(command, seconds) {
-      // What is sent to a guest that is still booting may be lost, or run much later.
+      // Wait until the shell responds, because a command sent during boot may be lost or run much later.
       await eventually('the shell in the guest', () => send('true', PING_TIMEOUT_MS), { seconds })
       return send(command, seconds * 1000)
     },

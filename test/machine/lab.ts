@@ -1,4 +1,4 @@
-// An operator's computer in a network namespace, with a daemon, fleetctl and the machines that it runs under qemu.
+// The test environment for VMs: a network namespace with the operator's daemon, fleetctl and the qemu processes.
 import { execFile, spawn } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ import { BOOT_SECONDS, startVm, type Vm } from './vm.ts'
 /** The group in the example's fleetd.yaml. */
 export const GROUP = 'machines'
 export const OPERATOR_ADDRESS = '10.77.0.1'
-/** Consoles and the operator's log stay here after a run. */
+/** The directory that keeps the VM console logs and the log of the operator's daemon after a run. */
 export const LOGS = join(ROOT, 'tmp/machine/logs')
 
 const APP = join(import.meta.dirname, 'app')
@@ -27,9 +27,9 @@ export interface Member {
 }
 
 export interface BootOptions {
-  /** Default: `installedSystem()`. */
+  /** The system to boot. Defaults to `installedSystem()`. */
   readonly system?: System
-  /** qemu's NAT, as in the guide, or a bridge with DHCP on which the operator's daemon can dial the machine. */
+  /** `nat` uses qemu's NAT, as in the guide. `bridge` uses DHCP and lets the operator's daemon dial the machine. */
   readonly network?: 'nat' | 'bridge'
 }
 
@@ -43,11 +43,11 @@ export interface Lab {
   member(name: string): Promise<Member | undefined>
   /** Boots a new machine, and waits until the operator's daemon lists it as alive. */
   boot(name: string, options?: BootOptions): Promise<Vm>
-  /** Runs `fleetctl image build` as `os:VERSION`, on a changed copy if there are changes, and returns that name. */
+  /** Builds the image `os:VERSION` from `system` and returns its name. Any `changes` are applied to a copy. */
   publish(version: string, system: System, changes?: Changes): Promise<string>
   /** Deploys ./app to the machines, and waits until it is healthy. */
   deployApp(): Promise<void>
-  /** What the app answers: a random number that it has kept in its data directory since its first start. */
+  /** Fetches the app's response: a random number that the app stored in its data directory on its first start. */
   askApp(vm: Vm): Promise<string>
   close(): Promise<void>
 }
@@ -66,7 +66,7 @@ export async function openLab(): Promise<Lab> {
   const appUrls = new Map<string, string>()
   let hasDhcp = false
 
-  /** Returns the options of `run` that connect the machine. */
+  /** Sets up a machine's network, and returns the matching options for the example's `run` script. */
   const plug = (name: string, network: 'nat' | 'bridge'): string[] => {
     const index = appUrls.size
     if (network === 'nat') {
@@ -129,7 +129,7 @@ export async function openLab(): Promise<Lab> {
   return lab
 }
 
-/** Serves addresses only, with no router and no DNS. It ends with the namespace. */
+/** Starts a DHCP server that assigns addresses but no router or DNS server. It stops when the namespace is removed. */
 function startDhcp(host: Host, dir: string): void {
   const [program = '', ...args] = [
     ...[...host.within, 'dnsmasq', '--no-daemon', '--conf-file=/dev/null', '--port=0', '--interface=br0', '--no-ping'],

@@ -9,7 +9,9 @@ const CGROUP = '/sys/fs/cgroup/system.slice/fleetd-programs.service/app-hog'
 const DATA = '/var/lib/fleetd/data/hog'
 const POLL = { timeout: 600_000, interval: 2_000 }
 
-/** Takes 200 MB, or spins, when a file in its data directory says so. */
+/**
+ * A Perl program that allocates 200 MB if the file `eat` exists in its data directory, and busy-loops if `spin` does.
+ */
 const HOG = `
 chdir $ENV{FLEET_DATA};
 open my $pid, '>', 'pid'; print $pid $$; close $pid;
@@ -25,8 +27,8 @@ let vm: Vm
 beforeAll(async () => {
   lab = await openLab()
   vm = await lab.boot('m1')
-  // The example is unconfined. A new installation has the sandbox, which makes the cgroups read-only.
-  // It also hides the disks, so the example's machine layer has to go.
+  // Enable the systemd sandbox, which the example disables. New installations have it, and it makes cgroups read-only.
+  // The sandbox also hides the disks, so remove the example's machine layer from the configuration.
   await vm.run(`set -e
     printf 'group: ${GROUP}\\nlogFormat: pretty\\n' >/run/fleetd.yaml
     mount --bind /run/fleetd.yaml /etc/fleetd/fleetd.yaml
@@ -73,7 +75,7 @@ test('throttles a busy program to its CPU limit', async () => {
   expect((after - before) / 10e6).toBeLessThan(0.35)
 })
 
-test("limits survive a daemon restart, and status reports the adopted program's OOM kill", async () => {
+test('resource limits survive a daemon restart, and status reports a later OOM kill', async () => {
   const before = await pid()
   await restartDaemon()
   expect(await vm.run(`cat ${CGROUP}/cgroup.procs`)).toContain(before)

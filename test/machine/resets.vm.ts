@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { eventually } from '../support/wait.ts'
 import { type MachineWithApp, machineWithApp } from './rollouts.ts'
 
-/** See examples/machine/common.sh. */
+/** The offset of the root-b partition in the disk image, as laid out by examples/machine/common.sh. */
 const ROOT_B_OFFSET_BYTES = 1281 * 2 ** 20
 
 let machine: MachineWithApp
@@ -16,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => machine?.lab.close())
 
-/** Resets the machine when it prints the text, and waits for the next fleetd. */
+/** Resets the machine when its console shows `text`, and waits until fleetd has started again. */
 async function resetAt(text: string): Promise<void> {
   const { vm } = machine
   await vm.prints(text, { after: vm.console().length, seconds: 900 })
@@ -32,7 +32,7 @@ async function reset(): Promise<void> {
 test('a reset during the image write boots the old system, which repeats the write', async () => {
   const { vm, start, runs } = machine
   await start(image, '--min-healthy', '2m')
-  // Polling in the guest would take most of its emulated processor.
+  // Watch the disk image from the host, because polling in the guest would use most of its emulated CPU.
   const disk = await open(join(vm.dir, 'disk.img'))
   const hasSuperblock = async () =>
     (await disk.read(Buffer.alloc(2048), 0, 2048, ROOT_B_OFFSET_BYTES)).buffer.some(Boolean)
@@ -43,7 +43,7 @@ test('a reset during the image write boots the old system, which repeats the wri
   await runs(null)
 })
 
-test('a reset after the trial boot is armed boots the new system', async () => {
+test('a reset after the trial boot is scheduled boots the new system', async () => {
   await resetAt('command reboot')
   expect(machine.vm.boots().slice(2)).toEqual(['root-b'])
   await machine.runs('1')
@@ -57,9 +57,9 @@ test('a reset during the trial boot falls back to the old system and fails the r
   await runs(null)
 })
 
-test('a reset after the commit keeps the new system', async () => {
+test('a reset after the new system is committed boots the new system again', async () => {
   const { vm, start, ends, runs } = machine
-  // The image was not denied.
+  // The same image can be rolled out again, because the previous test's failure did not put it on the deny list.
   await start(image)
   await resetAt('releasing permit')
   await ends('done')

@@ -1,4 +1,4 @@
-// Rollouts of the layer `os` to one machine that runs the test app.
+// Helpers that roll out the `os` layer to one machine that runs the test app.
 import { expect } from 'vitest'
 import type { RolloutStatusView } from '../../protocol/index.ts'
 import { getJson } from '../support/http.ts'
@@ -24,14 +24,14 @@ export async function machineWithApp() {
     lab,
     vm,
     identity,
-    /** An image that names its version in /etc/version. */
+    /** Publishes a system image that has `version` in /etc/version. */
     publish: async (version: string, changes: Changes = {}) =>
       lab.publish(version, await installedSystem(), { '/etc/version': version, ...changes }),
     /** Submits the plan without watching the rollout. */
     async start(image: string, ...flags: string[]) {
       const plan = ['--group', GROUP, '--layer', 'os', '--image', image, '--progress-deadline', '30m', '--no-copy']
       const before = (await status().catch(() => undefined))?.generation
-      // The machine is its group's only voter, and under emulation it may be too busy to answer (exit 7).
+      // Retry on exit code 7 (no quorum): the emulated machine is its group's only voter and may be too busy to answer.
       const submit = async () => {
         if ((await status().catch(() => undefined))?.generation !== before) return { code: 0, stderr: '' }
         const result = await lab.ops.ctl('rollout', 'start', ...plan, '--min-healthy', '5s', '--detach', ...flags)
@@ -50,7 +50,7 @@ export async function machineWithApp() {
       expect(last.phase, last.reason).toBe(phase)
       return last
     },
-    /** Waits until the machine reports this version to the operator's daemon, and checks that it has booted that. */
+    /** Waits until the machine reports `version` to the operator's daemon, then checks the machine's /etc/version. */
     async runs(version: string | null) {
       const reported = async () => {
         const { members } = await getJson<{

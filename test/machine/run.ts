@@ -1,4 +1,4 @@
-// npm run test:machine -- [FILE]... [vitest's flags]
+// Installs missing packages and runs the VM tests. Usage: npm run test:machine -- [FILE]... [vitest flags]
 import { execFileSync, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { unmet } from '../support/needs.ts'
@@ -21,7 +21,7 @@ if (missing !== undefined) {
   process.exit(2)
 }
 
-// Even if all are installed: the tests choose versions of libssl from the lists.
+// Update apt's package lists even if nothing is missing, because the tests choose libssl versions from them.
 execFileSync('sh', ['-c', 'apt-get update -qq || true'], { stdio: 'inherit' })
 const absent = PACKAGES.filter(name => !isInstalled(name))
 if (absent.length > 0)

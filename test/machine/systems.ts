@@ -1,4 +1,4 @@
-// Test systems from examples/machine/build, cached by their inputs.
+// Builds system images for tests with examples/machine/build, and caches them by a hash of their inputs.
 import { execFile, execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
@@ -20,7 +20,10 @@ import { ROOT } from '../../packaging/project.ts'
 export const EXAMPLE = join(ROOT, 'examples/machine')
 const TEST_OVERLAY = join(import.meta.dirname, 'overlay')
 const CACHE = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test/machine')
-/** A system takes nearly 1 GB and goes out of date with each change of fleetd. No test runs for this long. */
+/**
+ * How long an unused system image stays cached; longer than any test runs. Each image takes nearly 1 GB, and any change
+ * to fleetd makes it obsolete.
+ */
 const KEEP_UNUSED_MS = 60 * 60_000
 
 const run = promisify(execFile)
@@ -38,10 +41,10 @@ export interface SystemOptions {
   readonly overlays?: readonly string[]
 }
 
-/** The system that machines start with. Its libssl3 is not the newest. */
+/** Builds the system that machines start with. It has an outdated libssl3. */
 export const installedSystem = (): Promise<System> => buildSystem({ packages: [`libssl3=${libsslVersions().older}`] })
 
-/** The same system, built with the newest libssl3. */
+/** Builds the same system as `installedSystem`, but with the newest libssl3. */
 export const updatedSystem = (): Promise<System> => buildSystem({ packages: [`libssl3=${libsslVersions().newest}`] })
 
 export function libsslVersions(): { readonly newest: string; readonly older: string } {
@@ -75,7 +78,7 @@ export async function buildSystem({ packages = [], overlays = [] }: SystemOption
   return { disk: join(out, 'disk.img'), image: join(out, 'image') }
 }
 
-/** The Debian package of this checkout. `npm run test:machine` builds it once for all files. */
+/** Builds this checkout's Debian package and returns its path. `npm run test:machine` builds it once for all tests. */
 export async function fleetdPackage(): Promise<string> {
   // A fixed date keeps the package identical across commits that do not change fleetd.
   const env = { ...process.env, SOURCE_DATE_EPOCH: '1700000000' }

@@ -18,7 +18,7 @@ afterAll(() => machine?.lab.close())
 const libssl = () => machine.vm.run(`dpkg-query --show --showformat='\${Version}' libssl3`)
 const undo = () => machine.lab.ops.json('rollout', 'undo', '--group', GROUP, '--app', 'os')
 
-/** Everything that the operator's daemon has sent, whatever its purpose. It is the machine's only peer. */
+/** Returns the total TCP bytes sent by the operator's daemon, which is the machine's only peer. */
 const bytesSent = (): number =>
   [
     ...machine.lab.host.run('ss', '-tinH', 'state', 'established', 'sport = :7946').matchAll(/bytes_sent:(\d+)/g),
@@ -47,7 +47,7 @@ test('an upgrade of libssl sends at most 2 MB, and takes one reboot', async () =
   expect(await identity()).toEqual(before)
 })
 
-test('undo takes one reboot, and keeps the identity and the data', async () => {
+test("undoing a system rollout takes one reboot, and keeps the machine's identity and app data", async () => {
   await undo()
   await machine.ends('rolled-back')
   expect(machine.vm.boots()).toEqual(['root-a', 'root-b', 'root-a', 'root-b'])

@@ -1,9 +1,9 @@
-// Images that differ from a built one in a few files. debugfs changes a copy, which takes about a second.
+// Creates variants of a system image by changing a few files in a copy with debugfs, which takes about a second.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
-/** Files by their absolute path, without links in it: the new text, or null to remove the file. */
+/** Maps an absolute path to the file's new text, or to null to remove the file. Paths must not go through symlinks. */
 export type Changes = Readonly<Record<string, string | null>>
 
 export const FAULTS = {
@@ -11,7 +11,7 @@ export const FAULTS = {
   panic: { '/usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2': null },
   noNetwork: { '/etc/systemd/network/80-dhcp.network': null },
   noFleetd: { '/usr/lib/fleetd/node': null },
-  /** The app in ./app is written in Perl. The system itself boots without it. */
+  /** Removing Perl breaks the test app in ./app, but the system still boots. */
   brokenApp: { '/usr/bin/perl': null },
 } as const satisfies Record<string, Changes>
 
@@ -22,7 +22,10 @@ export function writeVariant(from: string, to: string, changes: Changes): void {
   changeFiles(join(to, 'root.img'), changes, dirname(to))
 }
 
-/** `fileSystem` is a name for debugfs, such as `disk.img?offset=N`. Files that are written are executable. */
+/**
+ * Applies `changes` to a file system image, given in debugfs syntax such as `disk.img?offset=N`. Written files are made
+ * executable.
+ */
 export function changeFiles(fileSystem: string, changes: Changes, scratch: string): void {
   const source = join(scratch, 'changed-file')
   for (const [path, text] of Object.entries(changes)) {
@@ -38,7 +41,7 @@ export function changeFiles(fileSystem: string, changes: Changes, scratch: strin
   }
 }
 
-/** Returns its errors, since debugfs always exits with 0. The first line is its version. */
+/** Runs a debugfs request and returns stderr without the version line. The exit code is 0 even on errors. */
 function debugfs(fileSystem: string, request: string): string {
   const { stderr } = spawnSync('debugfs', ['-w', '-R', request, fileSystem], { encoding: 'utf8' })
   return stderr.split('\n').slice(1).join('\n').trim()

@@ -8,23 +8,23 @@ import { eventually } from '../support/wait.ts'
 import { connectGuestShell, type GuestResult, guestShellArguments } from './guest.ts'
 import { EXAMPLE } from './systems.ts'
 
-/** Ends a broken run. A boot takes about a minute on a core of its own. */
+/** The timeout for a VM boot. A boot normally takes about a minute on a dedicated CPU core. */
 export const BOOT_SECONDS = 400
 
 export interface Vm {
   readonly name: string
-  /** Holds disk.img. */
+  /** The VM's directory, which contains disk.img. */
   readonly dir: string
   /** The serial console of all boots so far: the kernel, systemd and fleetd's log. */
   console(): string
-  /** Waits for the text on the console, beyond the first `after` characters. */
+  /** Waits for `text` to appear on the console, ignoring the first `after` characters of output. */
   prints(text: string | RegExp, options?: { after?: number; seconds?: number }): Promise<void>
-  /** The root partition of each kernel that has started, such as `['root-a', 'root-b']`. */
+  /** Returns the root partition of each boot so far, such as `['root-a', 'root-b']`. */
   boots(): string[]
   /** Runs a shell command as root, once the guest has booted, and returns its trimmed output. Rejects if it fails. */
   run(command: string, seconds?: number): Promise<string>
   attempt(command: string, seconds?: number): Promise<GuestResult>
-  /** Presses the reset button. What the guest has not written to its disk is lost. */
+  /** Hard-resets the VM. Data that the guest has not written to its disk is lost. */
   reset(): Promise<void>
   /** Sends a command to qemu's monitor, such as `stop`, `cont` or `set_link net off`. */
   monitor(command: string): Promise<void>
@@ -36,14 +36,14 @@ export interface VmSpec {
   readonly name: string
   readonly disk: string
   readonly invite: string
-  /** The machine's directory is made in this one. */
+  /** The directory in which the VM's own directory is created. */
   readonly parent: string
   readonly consoleFile: string
-  /** More options for the example's `run`. */
+  /** Extra options for examples/machine/run. */
   readonly options: readonly string[]
 }
 
-/** Starts a machine with the example's `run`, and resolves as soon as qemu is up. */
+/** Starts a VM with examples/machine/run, and resolves as soon as qemu is up. */
 export async function startVm(host: Host, { name, disk, invite, parent, consoleFile, options }: VmSpec): Promise<Vm> {
   const dir = join(parent, name)
   mkdirSync(parent, { recursive: true })
@@ -97,7 +97,7 @@ export async function sendToMonitor(path: string, command: string): Promise<void
   const socket = connect(path)
   socket.write(`${command}\n`)
   let text = ''
-  // The monitor prompts once when it greets, and again when the command is done.
+  // Wait for the second prompt: the monitor prints one on connect and another when the command is done.
   for await (const chunk of socket) {
     text += chunk
     if (text.split('(qemu) ').length > 2) return

@@ -3,7 +3,7 @@ import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0 } from '.
 
 const [a, b] = [nodeNumber(1), nodeNumber(2)]
 
-/** A machine that lists `a` as failed. */
+/** Creates a membership state machine that lists `a` as failed. */
 function failed() {
   const at = bench()
   at.hear({ kind: 'record', statement: record(a) })
@@ -56,7 +56,7 @@ test('refutes a force-leave of the local node with a newer record', () => {
   ]
   expect(effects.some(({ type }) => type === 'publish')).toBe(true)
   expect(at.status(at.self)).toBe('alive')
-  // Refuting a dismissal that claims the node has left takes a new epoch.
+  // To refute a force-leave that claims it has already left, the node must increment its epoch.
   at.hear({ kind: 'dismissal', statement: dismissal(at.self, { epoch: before.epoch, seq: 2, presence: 'left' }) })
   at.pass(1_000)
   expect(at.machine.member(at.self)!.epoch).toBe(before.epoch + 1)

@@ -6,7 +6,7 @@ import { bench, nodeNumber, record } from './support.ts'
 
 const [A, B] = [nodeNumber(1), nodeNumber(2)]
 const signed = encode(['an order', 1])
-/** The same statement with different signatures. */
+/** Encodes a fixed statement as a document, with a fake signature that varies with `signature`. */
 const under = (signature: number): Uint8Array =>
   encodeDocument('plan', encode([signed, [[new Uint8Array(32).fill(signature), new Uint8Array(64)]]]))
 const [good, varied, forged] = [under(1), under(2), under(3)]

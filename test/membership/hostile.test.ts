@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
-// False claims by a compromised member about other members.
+// Tests false claims that a compromised member makes about other members.
 
 test.each(['suspicion', 'dismissal'] as const)(
   'ignores a %s of a nonexistent incarnation and still refutes a real suspicion',

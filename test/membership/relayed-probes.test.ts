@@ -5,10 +5,10 @@ import { decodeGossip, type Frame } from '../../membership/state/frames.ts'
 import { type Coordinate, decode, LIMITS, packCoordinate, unpackCoordinate, type Vitals } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
 
-// How one node handles direct and indirect probes, and the coordinates that it learns from acks.
+// Tests how a node handles direct and indirect probes, and how it learns coordinates from acks.
 
 const [PEER, SUBJECT] = [nodeNumber(1), nodeNumber(2)]
-/** Values that are exact in single precision. */
+/** A coordinate whose values are exact in single precision, so encoding does not change them. */
 const place: Coordinate = { vector: [0.0078125, 0, 0, 0, 0, 0, 0, 0], error: 0.25, adjustment: 0, height: 0.0078125 }
 
 const known = (...links: (typeof PEER)[]): Bench => {
@@ -37,7 +37,7 @@ test("forwards an indirect probe and returns the ack with the requester's serial
   expect(frames(effects, PEER)).toContainEqual({ type: 'relayed', serial: 5, alive: true })
 })
 
-test('nacks an indirect probe if the subject is not linked or does not reply', () => {
+test('nacks an indirect probe if the subject is not connected or does not reply', () => {
   const unlinked = known(PEER)
   expect(frames(hear(unlinked, PEER, { type: 'relay', serial: 5, subject: SUBJECT }), PEER)).toContainEqual({
     type: 'relayed',

@@ -28,7 +28,9 @@ import {
   type Vitals,
 } from '../../protocol/index.ts'
 
-/** Test statements are unsigned: the machine receives only verified input and checks no signatures. */
+/**
+ * The time at which tests start. Statements built here are unsigned, because the state machine checks no signatures.
+ */
 export const T0 = 1_750_000_000_000
 
 export const nodeNumber = (index: number): NodeId =>
@@ -92,10 +94,10 @@ export interface Bench {
   readonly machine: Membership
   readonly self: NodeId
   now: number
-  /** Gives an input now, and returns the effects. */
+  /** Feeds an input to the state machine at the current time, and returns the effects. */
   give(input: MembershipInput): MembershipEffect[]
   hear(heard: VerifiedStatement): MembershipEffect[]
-  /** Lets time pass, waking the machine whenever it asked to. Returns all effects. */
+  /** Advances time, waking the state machine at each time that it requested. Returns all effects. */
   pass(milliseconds: number): MembershipEffect[]
   status(node: NodeId): string | undefined
 }

@@ -35,7 +35,7 @@ test('never grants more than burst plus refill, and take agrees with readyAt', (
       },
     ),
     {
-      // Summed fractions can fall just short of 1, which must not make readyAt and take disagree.
+      // In this example, rounding leaves just under one token. readyAt and take must still agree.
       examples: [
         [[0, 375, 266, 172, 104, 348, 303, 137, 45, 0].map((wait, nth) => ({ wait, amount: nth === 0 ? 2 : 1 }))],
       ],

@@ -16,7 +16,7 @@ function storm(it: Bench): void {
   for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: vitals(NOISY, { seq: ++seq }) })
 }
 
-test('syncs over a new link immediately, or after a gossip storm ends', () => {
+test('syncs over a new link immediately, unless it must wait for a gossip storm to end', () => {
   expect(sentTo(PEER, bench().give({ type: 'linkUp', peer: PEER }))).toEqual(['digest'])
   const it = bench()
   storm(it)
@@ -24,7 +24,7 @@ test('syncs over a new link immediately, or after a gossip storm ends', () => {
   expect(sentTo(PEER, it.pass(1_500))).toEqual(['digest'])
 })
 
-test('syncs over a new link within its grace period despite a continuous gossip storm', () => {
+test('syncs over a new link before the link can be dropped as unneeded, even in an endless gossip storm', () => {
   const it = bench()
   storm(it)
   const effects = it.give({ type: 'linkUp', peer: PEER })
@@ -35,7 +35,7 @@ test('syncs over a new link within its grace period despite a continuous gossip 
   expect(sentTo(PEER, effects)).toContain('digest')
 })
 
-test('a node that is catching up ignores only the first digest on a link', () => {
+test("a node with a sync backlog ignores a peer's first digest but answers the second", () => {
   const it = bench()
   for (const peer of [PEER, NOISY]) it.give({ type: 'linkUp', peer })
   const invented = (index: number): Key => ({

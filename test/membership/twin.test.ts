@@ -36,7 +36,7 @@ test('detects a duplicate identity from health reports, counting each epoch once
 test('does not mistake its own earlier records for a duplicate after a backup restore', () => {
   const at = bench()
   at.pass(5_000)
-  // Timestamps prove nothing: a board without a battery boots in the past, and a fast clock may have been corrected.
+  // Timestamps must not matter: a host without a clock battery boots in the past, and a fast clock may be set back.
   for (const [epoch, clock] of [
     [3, T0 - 60_000],
     [7, T0 + 200_000],

@@ -12,7 +12,7 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
     world?.close()
   })
 
-  /** A fleet on one LAN, with a host for each list of addresses. */
+  /** Starts a fleet on one LAN, with one host for each list of addresses. */
   async function fleet(...addresses: readonly (readonly string[])[]): Promise<{ hosts: Host[]; daemons: Daemon[] }> {
     world = createWorld()
     box = await sandbox()

@@ -6,7 +6,7 @@ import { createWorld, type Host, NAMESPACES, type World } from '../support/netns
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, lasting, on, passed } from './support.ts'
 
-/** All but the IPv6 multicast that the kernel sends by itself on a link that has come up. */
+/** A tcpdump filter that excludes the IPv6 multicast packets that the kernel itself sends when a link comes up. */
 const OUTWARD = '(arp or ip or udp or (ip6 and not dst net ff00::/8))'
 
 async function capture(host: Host, iface: string): Promise<{ packets(): string[]; stop(): void }> {

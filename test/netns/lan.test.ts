@@ -6,7 +6,7 @@ import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../sup
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, on, statuses } from './support.ts'
 
-// None of these hosts has a default route: the LAN has no way out.
+// The LAN in these tests is isolated: no host has a default route.
 
 describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', () => {
   let world: World

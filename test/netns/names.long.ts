@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     renameSync(join(box.dir, 'zone.new'), join(box.dir, 'zone.json'))
   }
 
-  /** Starts a name server, which ends with its host. Returns a function that lists the names it was asked for. */
+  /** Starts a DNS server that runs until its host is removed. Returns a function that lists the queried names. */
   async function nameServer(host: Host, address: string): Promise<() => string[]> {
     const script = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'dns-server.ts')]
     const [program, ...args] = [...host.within, ...script, address, join(box.dir, 'zone.json')]
@@ -48,7 +48,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     return nameServer(host, NAME_SERVER)
   }
 
-  /** Runs a daemon on a host with its own resolv.conf, in a private mount namespace. */
+  /** Returns the options that run a daemon on `host` with its own resolv.conf, in a private mount namespace. */
   function resolving(host: Host, resolvConf: string): ReturnType<typeof on> {
     const file = join(box.dir, `${host.name}.resolv.conf`)
     writeFileSync(file, resolvConf)
@@ -56,7 +56,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     return { ...on(host), within: [...host.within, ...mount] }
   }
 
-  test('merges the islands that form when all hosts restart on new addresses while DNS lags', async () => {
+  test('merges the partitions that form when all hosts restart on new addresses while DNS is stale', async () => {
     publish()
     await lanNameServer()
     const hosts = hostsOn(world, lan, 4)
@@ -74,7 +74,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     const linked = (island: typeof before) =>
       eventually('an island to form', () => island.every(daemon => daemon.log().includes('"event":"member-join"')))
 
-    // Each pair meets while the name has only its own records, and cannot reach the other pair.
+    // Form two partitions: each pair of hosts restarts while DNS lists only that pair, and cannot reach the other.
     for (const host of hosts.slice(0, 2)) host.deafTo(...moved.slice(2))
     publish(...moved.slice(0, 2))
     const first = await restart(0, 1)
@@ -94,7 +94,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     const [seed, host] = hostsOn(world, lan, 2) as [Host, Host]
     const [askedOnLan, askedOfStub] = await Promise.all([lanNameServer(), nameServer(host, '127.0.0.53')])
     const stub = 'search fleet.test\nnameserver 127.0.0.53\n'
-    // The invite's own address leads nowhere, so only the name can bring the two together.
+    // The address in the invite is unreachable, so the second host can join only through the DNS name.
     const first = await box.start({ ...on(seed), init: true, flags: ['--advertise', `10.77.0.200:${PORT}`] })
     const { token } = await first.json<{ token: string }>('invite')
     const second = await box.start({ ...resolving(host, stub), join: [`seeds:${PORT}`, token], flags: ['--lan-only'] })

@@ -1,12 +1,15 @@
 import type { Host, Lan, World } from '../support/netns.ts'
 
 export interface NatSite {
-  /** Its uplink is the interface `wan`. */
+  /** The NAT router. Its uplink is the interface `wan`. */
   readonly router: Host
   readonly hosts: readonly Host[]
 }
 
-/** Hosts at 192.168.SUBNET.2 and up, which nobody outside can dial, and their router at 10.77.0.(index + 1). */
+/**
+ * Creates a NAT router at 10.77.0.(index + 1), and hosts behind it at 192.168.SUBNET.2 and up, which cannot be dialled
+ * from outside.
+ */
 export function natSite(world: World, wan: Lan, index: number, names: readonly string[], subnet = index): NatSite {
   const home = world.lan()
   const router = world.host(`router${index}`)

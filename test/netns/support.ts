@@ -4,12 +4,12 @@ import { membersAt } from '../support/http.ts'
 import type { Host, Lan, World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 
-/** The port of every daemon: each has a host of its own. */
+/** All daemons use the same port, because each runs on its own host. */
 export const PORT = 7946
 /** The default listen addresses. */
 export const ANY = [`0.0.0.0:${PORT}`, `[::]:${PORT}`]
 
-/** Hosts n0, n1, ... at 10.77.0.1, 10.77.0.2, ... of one LAN. */
+/** Creates hosts n0, n1, ... on one LAN, with the addresses 10.77.0.1, 10.77.0.2, ... */
 export function hostsOn(world: World, lan: Lan, count: number): Host[] {
   return Array.from({ length: count }, (_, index) => {
     const host = world.host(`n${index}`)
@@ -51,7 +51,7 @@ export async function allSeeAlive(daemons: readonly Daemon[], seconds = 60): Pro
   await allSee(daemons, alive, seconds)
 }
 
-/** Waits until each of `daemons` sees exactly `expected`, by name: one status, or one of several. */
+/** Waits until every daemon lists exactly the members in `expected`, which maps a name to its allowed statuses. */
 export async function allSee(
   daemons: readonly Daemon[],
   expected: Readonly<Record<string, string | readonly string[]>>,
@@ -86,7 +86,7 @@ export function everFailed(daemon: Daemon): string[] {
     .map(line => (JSON.parse(line) as { name: string }).name)
 }
 
-/** Selects a fault's duration in seconds, or its repeat count, for a full or a short run. */
+/** Picks a fault's duration or repeat count: `full` in a full test run, and `slice` in a short run. */
 export const lasting = (full: number, slice: number): number => (FULL ? full : slice)
 
 /** Sleeps for the duration of a fault. Do not use it to wait for a condition. */

@@ -1,4 +1,4 @@
-// Part of `npm run release`. Each argument is the bin directory of an installed package.
+// Smoke-tests installed packages for `npm run release`. Each argument is the bin directory of one package.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { realpathSync } from 'node:fs'

@@ -49,14 +49,14 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     /argv\[\]=[^;]+/.exec(unitProperty(debian, 'ExecStart'))![0],
     debian.run('grep', '-E', '^(Uid|Gid|Cap|NoNewPrivs)', `/proc/${daemonPid(debian)}/status`),
   ]
-  /** Debian 12's Node package is too old. */
+  /** Installs 0.1 while ignoring its dependencies, because Debian 12's Node package is too old. */
   const installOld = (): void => installDeb(debian, oldDeb, '--force-depends')
   const untilServed = () => eventually('the program to answer', () => served(debian, 8080) === 'served')
 
   beforeAll(async () => {
     await buildOldRelease()
     const script = ['--import', import.meta.resolve('tsx'), 'packaging/deb.ts', '--out', out]
-    // `npm sbom` cannot read the node_modules of that build, which is a link.
+    // Make `npm sbom` use the lockfile: it cannot read the old release's node_modules, which is a symlink.
     const env = { ...process.env, npm_config_package_lock_only: 'true' }
     oldDeb = execFileSync(process.execPath, script, { cwd: OLD_ROOT, env, encoding: 'utf8' }).trim()
     newDeb = await makeDeb({ version: '0.2.0', architecture: ownArchitecture(), out })

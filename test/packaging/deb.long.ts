@@ -35,7 +35,7 @@ http {
 }
 `
 
-/** The booted Debian has a read-only /proc/sys, no cgroup controllers and no network but loopback. */
+/** Podman settings for the Debian guest, which has a read-only /proc/sys, no cgroup controllers and only loopback. */
 const CONTAINERS_CONF = `[containers]
 default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
 default_sysctls = []
@@ -97,7 +97,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
   })
 
-  test('set-mode switches the user of an unclaimed daemon and rejects an unknown mode', () => {
+  test('set-mode switches the user of a daemon that is not yet in a fleet, and rejects an unknown mode', () => {
     expect(debian.attempt(SET_MODE, 'rooot')).toMatchObject({ code: 2, output: expect.stringMatching(/^usage/) })
     for (const [mode, user] of Object.entries({ unprivileged: 'fleetd', root: 'root' })) {
       debian.run(SET_MODE, mode)
@@ -117,7 +117,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
   test('runs nginx as www-data on port 80 without access to the node key or API socket', () => {
     debian.run('fleetctl', 'init')
     put(debian, 'root/web/nginx.conf', NGINX_CONF)
-    // A private file, which must be owned by the program's user.
+    // With mode 0600, nginx can serve this file only if fleetd makes the program's user its owner.
     put(debian, 'root/web/html/index.html', 'served', 0o600)
     const run = {
       command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr',

@@ -11,13 +11,13 @@ export function put(debian: Debian, path: string, content: string | Buffer, mode
   writeFileSync(join(debian.root, path), content, { mode })
 }
 
-/** Keeps a configuration file that was changed, as an administrator would. */
+/** Installs a package in the guest, keeping any modified configuration file, as an administrator would. */
 export function installDeb(debian: Debian, file: string, ...flags: string[]): void {
   copyFileSync(file, join(debian.root, 'root', basename(file)))
   debian.run('dpkg', '--force-confold', ...flags, '-i', `/root/${basename(file)}`)
 }
 
-/** The guest has no network, so the host's apt downloads the packages into it. */
+/** Installs Debian packages in the guest. The host's apt downloads them, because the guest has no network. */
 export function installFromMirror(debian: Debian, ...packages: string[]): void {
   const settings = [
     `Dir::State "${debian.root}/var/lib/apt";`,
@@ -26,7 +26,7 @@ export function installFromMirror(debian: Debian, ...packages: string[]): void {
     `Dir::Etc::SourceList "${debian.root}/etc/apt/sources.list";`,
     `Dir::Etc::SourceParts "${debian.root}/etc/apt/sources.list.d";`,
     `Dir::Etc::TrustedParts "${debian.root}/etc/apt/trusted.gpg.d";`,
-    // The host's apt hooks would modify the host.
+    // Disable the host's apt update hooks, which would modify the host.
     '#clear APT::Update;',
   ]
   put(debian, 'root/apt.conf', `${settings.join('\n')}\n`)
@@ -43,11 +43,11 @@ export const fleetctlJson = <T>(debian: Debian, ...args: string[]): T =>
 export const unitProperty = (debian: Debian, name: string): string =>
   debian.run('systemctl', 'show', '--value', '--property', name, 'fleetd').trim()
 
-/** The processes whose command lines match. */
+/** Returns the pids of the guest's processes whose command line matches `pattern`. */
 export const pidsOf = (debian: Debian, pattern: string): string[] =>
   debian.attempt('pgrep', '-f', pattern).output.split('\n').filter(Boolean)
 
-/** The daemon itself, and not its launcher. */
+/** Returns the pid of the daemon itself, not of its launcher. */
 export const daemonPid = (debian: Debian): string =>
   debian.run('cat', '/var/lib/fleetd/fleetd.pid').trim().split(' ')[0]!
 

@@ -9,7 +9,7 @@ import { fencesOf } from '../docs/read.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 
-// Follows the manual to deploy nginx on three Debian 12 hosts with only systemd and sshd, from a fourth machine.
+// Runs the manual's commands on a laptop to deploy nginx to three Debian 12 hosts that have only systemd and sshd.
 
 const firstCommandsOf = (page: string) =>
   fencesOf(readFileSync(join(ROOT, page), 'utf8'))[0]!
@@ -45,7 +45,9 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new fleet on bare Debian hosts', () =
   const packageOf = (version: string, out: string) =>
     makeDeb({ version, architecture: ownArchitecture(), out: checkout(out) })
 
-  /** The laptop has no internet access, so the build and download commands run outside it and write to its disk. */
+  /**
+   * Runs a command on the laptop. It is offline, so builds and downloads run on the test host and write to its disk.
+   */
   async function type(command: string) {
     if (command === 'npm run package:deb') return packageOf(MANIFEST.version, 'packages')
     if (command === 'examples/nginx/fetch') return execFileSync(checkout(command), { encoding: 'utf8' })

@@ -27,7 +27,7 @@ test("detects that this checkout's dependencies are already installed", () => {
   expect(isInstalled(join(import.meta.dirname, '../..'))).toBe(true)
 })
 
-test('the package has no runtime dependencies, which would break a global install from git', () => {
+test('declares no runtime dependencies, because they would break a global install from git', () => {
   expect(MANIFEST).not.toHaveProperty('dependencies')
 })
 

@@ -9,7 +9,7 @@ import { deployHello } from './support.ts'
 
 // Installs fleetd outside the checkout with npm and pnpm. It uses the npm registry.
 
-/** The last major release that runs on Node 20. */
+/** pnpm 10 is the last major version that runs on Node 20. */
 const PNPM = 'pnpm@10.34.9'
 const TIMEOUT_MS = 400_000
 
@@ -17,7 +17,7 @@ const dir = mkdtempSync(join(tmpdir(), 'fleetd-npm-'))
 const repository = join(dir, 'repository')
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-/** As from a user's shell: without the variables of the npm that runs the tests. */
+/** Runs a command as a user's shell would, without the npm_* variables inherited from the test run. */
 async function run(cwd: string, [program, ...args]: string[], more: NodeJS.ProcessEnv = {}): Promise<string> {
   const own = Object.entries(process.env).filter(([name]) => !/^npm_(?!config_(registry|cache))/.test(name))
   const env = { ...Object.fromEntries(own), npm_config_prefer_offline: 'true', ...more }

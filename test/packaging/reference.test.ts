@@ -13,7 +13,7 @@ const flatten = (keys: readonly Key[]): Key[] => keys.flatMap(key => [key, ...fl
 test.each([
   ['deploy.yaml', deployKeys, deployYamlPage],
   ['fleetd.yaml', fleetdKeys, fleetdYamlPage],
-])('the page of %s describes every key', (_, keysOf, pageOf) => {
+])('the reference page for %s describes every key', (_, keysOf, pageOf) => {
   const [keys, page] = [flatten(keysOf()), pageOf()]
   expect(keys.length).toBeGreaterThan(100)
   expect(keys.filter(({ description }) => !page.includes(prose(description)))).toEqual([])

@@ -11,7 +11,8 @@ import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { installFromMirror, put } from './debian-host.ts'
 
-// One Debian host from "host add", on a LAN with a router that knows one name. The tests build on each other.
+// Tests DNS on a Debian host set up by `fleetctl host add`. The LAN's router resolves a single outside name. Each test
+// depends on the state left by the previous test.
 
 const [ROUTER, HOST, OUTSIDE] = ['192.0.2.1', '192.0.2.11', '198.51.100.7']
 const [FLEET_NAME, OTHER_NAME] = ['db.service.prod.fleet', 'www.example.com']
@@ -20,7 +21,7 @@ const SET_RESOLVER = '/usr/share/fleetd/set-resolver'
 const SOON = { timeout: 60_000, interval: 200 }
 const ROLLOUT = { minHealthy: '1s', deadline: '60s' }
 
-/** The booted Debian has no cgroup controllers. */
+/** Podman settings for the Debian guest, which has no cgroup controllers. */
 const CONTAINERS_CONF = `[containers]
 default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
 default_sysctls = []
@@ -72,7 +73,8 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', 'busybox
       router.run('ip', 'link', 'add', 'lan', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', debian.pid())
       router.run('sh', '-ec', `ip address add ${ROUTER}/24 dev lan; ip link set lan up`)
       inHost(`ip address add ${HOST}/24 dev eth0; ip link set eth0 up; ip route add default via ${ROUTER}`)
-      // The engines need these for their bridges. They apply to the host's network namespace only.
+      // Make network sysctls writable for Docker's and Podman's bridges. They affect only the guest's network
+      // namespace.
       debian.run('sh', '-ec', 'mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net')
       const dnsmasq = ['dnsmasq', '-d', '-C', '/dev/null', '-R', '-h', `--host-record=${OTHER_NAME},${OUTSIDE}`]
       spawn(router.within[0]!, [...router.within.slice(1), ...dnsmasq, '--local=/#/'], { stdio: 'ignore' })

@@ -54,7 +54,7 @@ const examplesIn = (page: string): string[] => [
   ...[...page.matchAll(/\.yaml <<'(\w+)'\n(.*?)^\1$/gms)].map(([, , body]) => body!),
 ]
 
-// Some examples are of other files. test/docs checks that the parsers accept the rest.
+// Skip examples that the parsers reject: those show other file types. test/docs checks that the rest are valid.
 test('the schemas accept every example in the manual that the parsers accept', async () => {
   const examples = ['README.md', ...filesIn('docs', '.md')].map(read).flatMap(examplesIn)
   let accepted = 0
@@ -115,7 +115,7 @@ test.each([
   expect(await verdictsOn('deploy', withRequired(yaml))).toEqual(REJECTED)
 })
 
-test('a deploy file needs a name and a source, unless its environments have them', async () => {
+test('a deploy file needs a name and a source, either at the top level or in its environments', async () => {
   for (const yaml of ['name: a', 'source: .']) expect(await verdictsOn('deploy', yaml)).toEqual(REJECTED)
   expect(await verdictsOn('deploy', 'environments: { a: { name: a, source: . } }', 'a')).toEqual(ACCEPTED)
 })

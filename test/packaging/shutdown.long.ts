@@ -8,11 +8,11 @@ import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 
-// The Debian package under a real systemd, which runs in namespaces of its own and is the only thing that reboots.
+// Tests shutdown of the Debian package under a real systemd. Only the namespaced guest reboots, not the test host.
 
 const JOURNAL = '/var/lib/fleetd/order'
 const note = (what: string): string => `echo ${what} >> ${JOURNAL}`
-/** Longer than the unit's TimeoutStopSec, which fleetd has to extend. */
+/** The drain hook's duration. It exceeds the unit's TimeoutStopSec, so fleetd must extend that timeout. */
 const DRAIN_SECONDS = 25
 
 const LAYER = {

@@ -7,8 +7,8 @@ import { sandbox } from '../support/daemons.ts'
 import { freePort } from '../support/ports.ts'
 
 /**
- * Starts the `fleetd` in `bin` and deploys examples/hello, on a free port, with the `fleetctl` beside it. Returns the
- * app's answer and the executable of the process that was started as the daemon.
+ * Starts the `fleetd` in `bin`, and deploys examples/hello on a free port with the `fleetctl` in `bin`. Returns the
+ * app's HTTP response and the path of the daemon's executable.
  */
 export async function deployHello(bin: string): Promise<{ answer: string; executable: string }> {
   const box = await sandbox()
@@ -31,7 +31,7 @@ export async function deployHello(bin: string): Promise<{ answer: string; execut
 /** A 32-bit ARM shared library, which stands in for a binary of another architecture. */
 export const ARM_BINARY = join(ROOT, 'node_modules/classic-level/prebuilds/linux-arm/classic-level.armv7.node')
 
-/** Writes `dir`/node, which passes for an armhf Node of that version as long as nothing runs it. */
+/** Writes a fake `dir`/node that looks like an armhf Node binary of `version` but cannot be run. */
 export function fakeArmNode(dir: string, version: string): string {
   writeFileSync(join(dir, 'node'), Buffer.concat([readFileSync(ARM_BINARY), Buffer.from(`node.js/v${version}\0`)]))
   writeFileSync(join(dir, 'LICENSE'), 'Node.js: the licence of this test\n')

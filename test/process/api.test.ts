@@ -10,11 +10,11 @@ import { ask } from '../daemon/api/http/ask.ts'
 import { type Call, callsOf, type Description } from '../daemon/api/http/calls.ts'
 import { sandbox } from '../support/daemons.ts'
 
-// `npm run fuzz:api` sends many more, with a new seed each time.
+// The number of generated requests. `npm run fuzz:api` sends many more, with a new seed each time.
 const CALLS = Number(process.env.API_CALLS ?? 400)
 const SEED = Number(process.env.API_SEED ?? (process.env.API_CALLS === undefined ? 1 : Date.now() % 2 ** 31))
 const STREAM_READ_MS = 20
-/** Only for calls that block on purpose. An answer that takes longer is neither checked nor counted. */
+/** The response timeout, needed for calls that block by design. Later responses are neither checked nor counted. */
 const ANSWER_TIMEOUT_MS = 10_000
 
 test(`never returns 500 for ${CALLS} valid and invalid requests generated from the API schema`, async () => {
@@ -78,7 +78,7 @@ function isProblem(status: number, body: string): boolean {
   }
 }
 
-/** Returns the status and the body received before a short timeout. A slower response has no status. */
+/** Sends a request and returns its status and body. The status is undefined if no response arrives in time. */
 function send(socketPath: string, agent: Agent, call: Call): Promise<{ status: number | undefined; body: string }> {
   return new Promise((done, fail) => {
     const headers = call.body === undefined ? {} : { 'content-type': 'application/json' }
@@ -112,7 +112,7 @@ function send(socketPath: string, agent: Agent, call: Call): Promise<{ status: n
       // The daemon has just closed an idle connection. Retry, as a client would.
       if (error.code === 'ECONNRESET' && asked.reusedSocket && status === undefined)
         return void send(socketPath, agent, call).then(done, fail)
-      // If the test aborted the request, the promise is already settled.
+      // This has no effect if the test aborted the request itself, because the promise is then already settled.
       fail(new Error(`${call.method} ${call.path} ${call.body}: ${error.message}`, { cause: error }))
     })
     asked.end(call.body)

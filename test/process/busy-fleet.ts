@@ -10,9 +10,9 @@ export interface BusyFleet {
   readonly box: Sandbox
   readonly first: Daemon
   readonly daemons: readonly Daemon[]
-  /** The host that holds the one permit, for as long as it drains. */
+  /** The host that holds the rollout's only permit. It stays in its drain hook until `release` is called. */
   readonly draining: string
-  /** A host that has a hotfix, and waits for its wave. */
+  /** A host that has a hotfix and is waiting for its wave of the rollout. */
   readonly fixed: string
   readonly failed: string
   /** The evidence that was saved before the hotfix. */
@@ -31,7 +31,7 @@ const COUNT = 6
 
 export async function busyFleet(): Promise<BusyFleet> {
   const box = await sandbox()
-  // The daemons would otherwise outlive the test.
+  // Close the sandbox if setup fails, or the daemons would outlive the test.
   return busy(box).catch(async error => {
     await box.close()
     throw error

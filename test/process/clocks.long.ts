@@ -21,7 +21,7 @@ let first: Daemon
 let ahead: Daemon
 let token: string
 
-/** Sets how far the clock of `ahead` is from this machine's. */
+/** Sets the clock offset of the daemon `ahead` relative to this machine's clock. */
 function shift(ms: number): void {
   writeFileSync(join(box.dir, 'shift.new'), `${ms}`)
   renameSync(join(box.dir, 'shift.new'), join(box.dir, 'shift'))

@@ -37,7 +37,7 @@ test('all receivers ban a peer that sends corrupt chunks, and store none of thos
   const fetchAll = (daemon: Daemon) => daemon.ctl('--timeout', '120s', '--format', 'json', 'image', 'fetch', digest)
   expect((await fetchAll(corrupter)).code).toBe(0)
 
-  // With the honest holder down, every receiver must eventually request a corrupt chunk.
+  // Kill the only honest source of the image, so that every receiver eventually requests a corrupt chunk.
   seed.kill('SIGKILL')
   await seed.exited()
   const fetches = receivers.map(fetchAll)

@@ -1,7 +1,7 @@
 import { serve as serveHonestly } from '../../daemon/images/transfer/upload.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 
-// Named exports override those of `export *`.
+// Re-export the real module. The named export `serve` below overrides the original.
 export * from '../../daemon/images/transfer/upload.ts'
 
 /** Replaces daemon/images/transfer/upload.ts, so that the daemon flips a bit in 1% of the chunks that it sends. */

@@ -15,17 +15,20 @@ const WAYS = Object.entries(DAMAGES)
 const SERVER = `require('node:http').createServer(({ url }, response) =>
   response.end(url === '/pid' ? String(process.pid) : process.env.TOKEN)).listen(process.env.PORT, process.env.FLEET_ADDRESS)`
 
-/** Every kind of file in a data directory. A file that matches none fails the test: decide what its loss means. */
+/**
+ * Classifies the files in a data directory by how fleetd recovers from their loss. An unclassified file fails the test,
+ * so add new files here.
+ */
 const KINDS = {
   key: /^node\.key$/,
-  /** Restored from their spare copies. */
+  /** Files that fleetd restores from their copies in spare/. */
   spared:
     /^(state\/(accepts-releases|boot|bootstrap|consent|drain|epoch|fleet|group|invites|mark-orders|peers|pins|reboot|revocations|run-orders|tags(-extended)?|voted|voter-offers|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
   spare: /^spare\//,
-  /** Rebuilt, or fetched again. */
+  /** Files that fleetd rebuilds or fetches again. */
   replaceable:
     /^(format|accepts-releases|api-(key|cert)\.pem|state\/(time|roll|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence)\/[^/]+)$/,
-  /** Nothing depends on them. */
+  /** Files whose loss has no effect. */
   disposable: /^(inventory|fleetd\.(pid|start)|damaged\/.+|layers\/\w+\/(app\.log.*|restarted-for))$/,
   slot: /^layers\/\w+\/slots\//,
 }
@@ -136,7 +139,7 @@ describe("damage to a voter's data directory", () => {
     return id
   }
 
-  /** Restarts the victim after `harm`, and waits until all that its peers can restore is back. */
+  /** Stops the victim, calls `harm` and restarts it. Then waits for the state that its peers can restore. */
   async function survives(harm: () => void): Promise<void> {
     const before = await infoOf(victim)
     await stop(victim)
@@ -148,7 +151,7 @@ describe("damage to a voter's data directory", () => {
     expect(after.id).toBe(before.id)
     expect(after.epoch).toBeGreaterThan(before.epoch)
     await until(`${returning} to be back`, () => returning.every(file => existsSync(join(victim.dir, file))))
-    // An event with a sequence number that was used before would never arrive.
+    // Fire an event to check that the victim does not reuse sequence numbers: such an event would never be delivered.
     const event = `event-${++events}`
     await until('an event to be fired', async () => (await victim.ctl('event', event)).code === 0)
     await until('the event to be handled', () => ['n0', 'n1'].every(name => handled(name).includes(event)))
@@ -190,7 +193,7 @@ describe("damage to a voter's data directory", () => {
   )
 
   test.each(WAYS)('starts when both the state files and their backup copies are %s', SLOW, async (_, how) => {
-    // Without any trace of `accepts-releases`, the directory counts as one of 0.1 and refuses releases.
+    // Keep `accepts-releases`. Without it, fleetd assumes a data directory from 0.1 and refuses releases.
     await survives(() =>
       damage(
         ofKind('spared', 'spare', 'replaceable').filter(file => !file.endsWith('fleet') && file !== 'accepts-releases'),
@@ -203,7 +206,7 @@ describe("damage to a voter's data directory", () => {
     await until('the drain to be known again', async () => /n1.*drained/.test(await run(victim, 'members')))
     expect(await run(peer, '--format', 'json', 'ledger', 'show', 'web')).toContain('"drain"')
 
-    // The layer has to be installed again, and a drained host starts no app.
+    // Undrain the host so that it can reinstall the layer; a drained host starts no app.
     await run(peer, 'node', 'undrain', 'n1')
     await serves()
     await until('the app that answers to be the supervised one', async () => {
@@ -236,7 +239,7 @@ describe("damage to a voter's data directory", () => {
     await serves()
   })
 
-  test('exits with a remedy only if its key or membership is damaged, and leaves the app running', SLOW, async () => {
+  test('exits with advice if the node key or fleet state is damaged, and leaves the app running', SLOW, async () => {
     const { id } = await infoOf(victim)
     await stop(victim)
     const key = readFileSync(join(victim.dir, 'node.key'))

@@ -10,7 +10,7 @@ function host(voters: string[], sync: string) {
   return { state, node, known: (() => ({ voters })) as never }
 }
 
-test('a host that has just started counts the failing members once its first sync is complete', async () => {
+test('a newly started host waits for its first membership sync before it counts failing members', async () => {
   const { state, node, known } = host(['self', 'a', 'b'], 'pending')
   const ledger = { host: { localKeyOf: () => undefined }, known } as never
   const unavailable = createLayerMembers(node, ledger, {} as never, 'app').unavailable({} as never, true, soon())
@@ -24,7 +24,7 @@ test.each([
   { voters: ['self', 'a', 'b'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'alone', mayAsk: false },
   { voters: ['a'], sync: 'done', mayAsk: true },
-])('may request a permit with voters $voters and first sync $sync: $mayAsk', async each => {
+])('allows a permit request ($mayAsk) when the voters are $voters and the first sync is $sync', async each => {
   const { node, known } = host(each.voters, each.sync)
   expect(await awaitMemberList(node, known, AbortSignal.abort())).toBe(each.mayAsk)
 })

@@ -19,11 +19,11 @@ const plan = signPlan({
 const { body } = plan
 const started = applied(ledgerWith(), { type: 'start', plan, now: NOW })
 const rolling = (at: number): LedgerValue => withRollout(started, { phase: 'rolling', wave: 1, progressAt: millis(at) })
-/** Written by a host whose clock says `at`. */
+/** Returns the ledger value of a soak that began at time `at` on the writer's clock. */
 const soaking = (at: number): LedgerValue =>
   withRollout(rolling(at), { phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) })
 
-/** A host whose clock is `ahead` milliseconds fast. */
+/** Creates the rollout timers of a host whose clock is `ahead` milliseconds fast. */
 function host(ahead = 0, layers: object[] = []) {
   const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
@@ -114,7 +114,7 @@ test('a partitioned host cannot pause a rollout that has since progressed', asyn
   stop()
 })
 
-test('keeps proposing a stall without quorum, despite repeated identical ledger updates', async () => {
+test('keeps proposing to mark a rollout as stalled without quorum, despite duplicate ledger updates', async () => {
   const { asked, observe, stop } = host()
   const value = rolling(Date.now())
   for (let at = 0; at < HOUR; at += 5_000) {
@@ -125,7 +125,7 @@ test('keeps proposing a stall without quorum, despite repeated identical ledger 
   stop()
 })
 
-test('does not mark a rollout as stalled outside its window, even after a late soak end', async () => {
+test('does not mark a rollout as stalled outside its time window, even if its soak ended late', async () => {
   vi.setSystemTime(new Date('2026-03-02T16:00:00Z'))
   const { asked, observe, stop } = host()
   const windows = [{ cron: '0 9 * * *', duration: 2 * HOUR, zone: 'UTC' }]

@@ -1,4 +1,5 @@
-// Fuzzes one path of a dedicated daemon and prints the outcome as JSON. run.ts starts it in a new network namespace.
+// Starts a daemon, fuzzes one of its pre-admission code paths and prints the outcome as JSON. run.ts runs this script
+// in a new network namespace.
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -34,14 +35,17 @@ export interface Campaign {
 /** The daemon's memory limit, enforced by the kernel. */
 const MEMORY_CAP_BYTES = 1024 * MB
 const MAX_VOLLEYS = 8
-/** Long enough for the daemon's own timeouts to end every connection. */
+/** The wait after the last input, long enough for the daemon's own timeouts to close every connection. */
 const SETTLE_MS = LIMITS.admission + 3_000
 
 const campaign: Campaign = JSON.parse(process.argv[2]!)
-// Mutated mDNS answers make the daemon dial arbitrary addresses, which must lead nowhere.
+// Require an isolated network, because mutated mDNS answers make the daemon dial arbitrary addresses.
 if (Object.keys(networkInterfaces()).join() !== 'lo') throw new Error('refusing to fuzz outside a network namespace')
 
-/** Inputs that arrive together, and the single inputs between bursts. The daemon makes at most 16 dials at a time. */
+/**
+ * Once in `every` rounds, `size` inputs are sent at once instead of one. Bursts on the dial path are smaller, because
+ * the daemon makes at most 16 dials at a time.
+ */
 const BURST = { size: campaign.path === 'dial' ? 8 : 48, every: 200 }
 
 const box = await sandbox()
@@ -96,7 +100,7 @@ async function attack(daemon: Daemon, prepare: Prepare, random: Random, seconds:
   const running = new Set<Promise<void>>()
   const end = performance.now() + seconds * 1_000
   for (let round = 1; performance.now() < end && isRunning(daemon); round++) {
-    // On a slow machine the rate drops, rather than attempts piling up until they time out.
+    // Limit concurrency, so that a slow machine lowers the rate instead of queueing attempts until they time out.
     if (running.size >= MAX_VOLLEYS) await Promise.race(running)
     const next: Promise<void> = volley(round % BURST.every === 20 ? BURST.size : 1).finally(() => running.delete(next))
     running.add(next)

@@ -5,14 +5,14 @@ import { decode, encode, type NodeId } from '../../../protocol/index.ts'
 import { handshake, type Identity } from './noise.ts'
 import { negotiate, type Pipe, prefixed, readPrefixed, socketPipe, yamuxStream } from './wire.ts'
 
-/* The valid steps of a connection, which take the fuzzer to the stage that it corrupts. */
+/* Performs the valid steps of connection setup, so that the fuzzer can reach the stage under test. */
 
 /** The daemon under test. */
 export interface Victim {
   readonly port: number
   readonly id: NodeId
   readonly fleet: string
-  /** A valid certificate of the daemon's fleet. */
+  /** Issues a valid certificate that admits `node` to the daemon's fleet. */
   certificateFor(node: NodeId): Uint8Array
 }
 

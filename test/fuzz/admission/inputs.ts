@@ -6,7 +6,7 @@ import { field, join, line, prefixed, repeated, select, YAMUX, yamuxData, yamuxH
 
 /* Malformed input for each protocol: mutations of valid messages, false lengths, and floods of cheap messages. */
 
-/** A DER integer that claims 300 million bytes. */
+/** A DER integer whose length field claims 300 million bytes. */
 export const DER_CLAIM = Buffer.from('028411e1a30001', 'hex')
 const LENGTHS = [0, 1, 12, 255, 4_352, 65_535, 262_144, 262_145, 0x7fff_ffff, 0xffff_ffff]
 const PROTOCOLS = ['/noise', '/yamux/1.0.0', '/tls/1.0.0', ADMISSION_PROTOCOL, '/fleetd/rpc/1', '/meshsub/1.2.0', 'ls']
@@ -17,7 +17,7 @@ export const noise = (random: Random, bytes: number): Buffer =>
 export const mutated = (random: Random, valid: Uint8Array, maxBytes = 16_384): Uint8Array =>
   mutate(random, valid, [valid, DER_CLAIM], maxBytes)
 
-/** Sizes just under the daemon's limits, which make it work hardest, and far over them. */
+/** Repeats `unit` to a random size: just under one of the daemon's limits (its worst case), or far over them. */
 export const flood = (random: Random, unit: Uint8Array): Buffer =>
   repeated(unit, random.pick([200, 200, 1_000, 1_000, 3_900, 15_000, 60_000, 1_000_000])!)
 
@@ -82,7 +82,7 @@ export function yamuxInput(random: Random): Uint8Array {
   )
 }
 
-/** A corruption of one msgpack frame of the admission exchange. */
+/** Returns a corrupted version of one msgpack frame of the admission exchange. */
 export function admissionInput(random: Random, valid: Uint8Array): Uint8Array {
   const nesting = random.pick([[0x91], [0x81, 0], [0xdc, 0xff, 0xff], [0xdd, 0x7f, 0xff, 0xff, 0xff]])!
   return oneOf<Uint8Array>(

@@ -22,7 +22,10 @@ const pointer = (offset: number): number[] => [0xc0 | (offset >> 8), offset & 0x
 const record = (name: readonly number[], type: number, data: Uint8Array): Buffer =>
   join(name, [type >> 8, type & 0xff, 0, 1, 0, 0, 0, 1], prefixed16(data))
 
-/** Questions that each point at the name before, after a first name of 126 labels: the most work per byte. */
+/**
+ * Builds the DNS packet that costs the most to decode per byte: a name of 126 labels, followed by questions that each
+ * hold a compression pointer to the previous name.
+ */
 function pointerChain(count: number): Buffer {
   const first = join(repeated(Buffer.of(1, 97), 252), [0, 0, 12, 0, 1])
   const offsetOf = (index: number): number => (index < 0 ? 12 : 12 + first.byteLength + 6 * index)

@@ -12,7 +12,7 @@ import {
 import { type NodeId, nodeIdOf } from '../../../protocol/index.ts'
 import { exactReads, field, join, type Pipe, prefixed16, readPrefixed16 } from './wire.ts'
 
-/* Noise_XX_25519_ChaChaPoly_SHA256 as libp2p uses it, written out so that any part of a handshake can be corrupted. */
+/* Reimplements libp2p's Noise_XX_25519_ChaChaPoly_SHA256, so that any part of a handshake can be corrupted. */
 
 const NONE = Buffer.alloc(0)
 const TAG = 16
@@ -92,11 +92,11 @@ type Cipher = ReturnType<typeof cipher>
 export interface Corruption {
   /** Changes the identity payload before it is encrypted. */
   readonly payload?: (valid: Buffer) => Uint8Array
-  /** Changes the message that carries it, length prefix included. */
+  /** Changes the handshake message that carries the identity payload, including its length prefix. */
   readonly message?: (valid: Buffer) => Uint8Array
 }
 
-/** Runs a handshake and returns the plaintext side. Each write of up to 64 KiB is one Noise message. */
+/** Runs a handshake and returns a pipe that encrypts and decrypts. Each write of up to 64 KiB is one Noise message. */
 export async function handshake(
   pipe: Pipe,
   role: 'initiator' | 'responder',

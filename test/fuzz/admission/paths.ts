@@ -20,7 +20,7 @@ export interface Context {
   readonly random: Random
 }
 
-/** The connections of one attempt, which the caller closes some time after the input is sent. */
+/** Tracks the sockets of one fuzzing attempt. The caller closes them some time after the input is sent. */
 export interface Sockets {
   connect(): Socket
   own(socket: Socket): void
@@ -33,7 +33,7 @@ type Path = (context: Context) => Prepare | Promise<Prepare>
 const DIAL_TIMEOUT_MS = 6_000
 const MDNS = { port: 5353, group: '224.0.0.251' }
 
-/** The port multiplexer and the first multistream-select. */
+/** Fuzzes the port multiplexer and the first multistream-select negotiation. */
 const port: Path =
   ({ random }) =>
   async ({ connect }) => {
@@ -42,7 +42,7 @@ const port: Path =
     return () => void socket.write(inputs.multistreamInput(random))
   }
 
-/** Both messages of the initiator, the payload inside the second, and the ciphertext that follows. */
+/** Fuzzes Noise: the initiator's two handshake messages, its identity payload, and the ciphertext that follows. */
 const noise: Path =
   ({ random }) =>
   async ({ connect }) => {
@@ -56,7 +56,7 @@ const noise: Path =
         for (let count = random.pick([1, 50, 2_500])!; count > 0; count--) secure.write(new Uint8Array())
       }
     }
-    // Hold the last message back, so that a burst of them arrives at once.
+    // Delay the last handshake message, so that all connections of a burst can send it at the same time.
     const corruption = inputs.noiseCorruption(random)
     let last: Uint8Array = new Uint8Array()
     const message = (valid: Buffer): Uint8Array => {
@@ -67,7 +67,7 @@ const noise: Path =
     return () => raw.write(last)
   }
 
-/** The choice of a muxer, yamux frames, and multistream-select on streams. */
+/** Fuzzes muxer negotiation, yamux frames, and multistream-select on streams. */
 const yamux: Path =
   ({ random }) =>
   async ({ connect }) => {
@@ -76,7 +76,7 @@ const yamux: Path =
     return () => pipe.write(early ? inputs.multistreamInput(random) : inputs.yamuxInput(random))
   }
 
-/** The proof, and the certificate of a peer that knows the fleet id. */
+/** Fuzzes the admission exchange: the proof that a peer knows the fleet id, and the certificate that follows. */
 const admission: Path =
   ({ victim, random }) =>
   async ({ connect }) => {
@@ -89,7 +89,10 @@ const admission: Path =
     return () => stream.write(inputs.admissionInput(random, client.credentials(victim, identity)))
   }
 
-/** TLS handshakes. The daemon answers them only while it has an offer open, so a member keeps asking for offers. */
+/**
+ * Fuzzes TLS handshakes. The daemon accepts TLS only while it has offered a member a bulk transfer connection, so the
+ * fuzzer joins as a member and keeps requesting such offers.
+ */
 const tls: Path = async ({ victim, random }) => {
   const member = await client.admitted(wire.dial(victim.port), victim, newIdentity())
   let streamId = 1
@@ -101,7 +104,7 @@ const tls: Path = async ({ victim, random }) => {
     member.write(wire.yamuxHeader(wire.YAMUX.window, wire.YAMUX.fin, streamId, 0))
     return decodeOffer(decodeResponse(response))
   }
-  // The first offer's name is on the wire, as an eavesdropper would see it. The second keeps the port open.
+  // Use the first offer's name, which an eavesdropper could learn. A second, unused offer keeps TLS enabled.
   const renew = async () => {
     const { name } = await askForOffer()
     await askForOffer()
@@ -117,7 +120,7 @@ const tls: Path = async ({ victim, random }) => {
     const hello = random.pick(await hellos)!
     const socket = connect()
     await once(socket, 'connect')
-    // The first byte alone hands the connection to TLS, so that a burst reaches it at once.
+    // Send the first byte early. It routes the connection to TLS, so a whole burst then reaches TLS at once.
     socket.write(hello.subarray(0, 1))
     return () => void socket.write(tlsInput(random, hello).subarray(1))
   }
@@ -161,10 +164,11 @@ const mdns: Path = async ({ victim, random }) => {
   }
 }
 
-/** The daemon as the dialer: anyone on the LAN can announce an address, and answer there with anything. */
+/** Fuzzes the daemon's outgoing connections: anyone on the LAN can announce an address and reply with any data. */
 const dial: Path = async context => {
   const send = await multicaster()
-  // The daemon dials each address several times and keeps few of them, so an attempt answers whichever dial comes next.
+  // Each attempt answers the next dial to any address, because the daemon dials each address several times and
+  // remembers only a few addresses.
   const hosts = Array.from({ length: 250 }, (_, index) => `127.0.1.${index + 1}`)
   const identities = new Map(hosts.map(host => [host, newIdentity()]))
   const waiting = new Set<(socket: Socket) => void>()

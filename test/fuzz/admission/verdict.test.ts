@@ -22,4 +22,6 @@ test.each<[string, Partial<Outcome>]>([
   ['5 descriptors stayed open', { end: { ...calm, descriptors: 35 } }],
   ['only 0 of 3 attempts reached the path', { inputs: 0 }],
   ['a member was locked out', { errors: ['a member was locked out'] }],
-])('a run fails with: %s', (fault, change) => expect(faultsOf({ ...passing, ...change })).toEqual([fault]))
+])('a fuzzing run is reported as failed with the reason "%s"', (fault, change) =>
+  expect(faultsOf({ ...passing, ...change })).toEqual([fault]),
+)

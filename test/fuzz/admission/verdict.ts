@@ -1,8 +1,8 @@
-/** What probe.mjs reports. Memory is read after a full garbage collection. */
+/** The daemon's resource usage, as reported by probe.mjs. Memory is read after a full garbage collection. */
 export interface Reading {
   /** The most processor time in one turn of the event loop since the previous reading. */
   readonly stallMs: number
-  /** The same for the daemon's scheduled garbage collections, which `stallMs` leaves out. */
+  /** The longest stall caused by the daemon's scheduled garbage collections. `stallMs` excludes these stalls. */
   readonly scheduledGcMs: number
   /** The JavaScript heap and its buffers. */
   readonly liveBytes: number
@@ -17,16 +17,16 @@ export interface Outcome {
   readonly inputs: number
   /** Attempts that the daemon ended before they reached the stage under test. */
   readonly missed: number
-  /** After the warm-up, which compiles the code and fills bounded caches. */
+  /** The reading taken after the warm-up, which compiles the code and fills bounded caches. */
   readonly start: Reading
   readonly end: Reading
-  /** Errors that the daemon logged, and whether it failed to admit a member afterwards. */
+  /** Errors that the daemon logged, plus one if it failed to admit a valid member after the run. */
   readonly errors: readonly string[]
 }
 
 export const MB = 1024 * 1024
 const MAX_STALL_MS = 100
-/** Growth below these is noise: compiled code in the heap, and the allocator's free lists outside it. */
+/** The growth allowed during a run. Less is noise, such as compiled code and the allocator's free lists. */
 const MAX_LIVE_GROWTH_BYTES = 2 * MB
 const MAX_RSS_GROWTH_BYTES = 20 * MB
 const MAX_DESCRIPTOR_GROWTH = 4

@@ -1,12 +1,12 @@
 import { connect, type Socket } from 'node:net'
 
-/** Response timeout. The daemon correctly ignores much malformed input. */
+/** How long to wait for a response. Timeouts are expected, because the daemon ignores much malformed input. */
 const ANSWER_TIMEOUT_MS = 10_000
 
 export const join = (...parts: readonly (Uint8Array | readonly number[])[]): Buffer =>
   Buffer.concat(parts.map(part => (part instanceof Uint8Array ? part : Uint8Array.from(part))))
 
-/** `unit` repeated to about `bytes`. */
+/** Repeats `unit` to a total length of about `bytes`. */
 export const repeated = (unit: Uint8Array, bytes: number): Buffer =>
   Buffer.alloc(Math.max(1, Math.floor(bytes / unit.byteLength)) * unit.byteLength, unit)
 
@@ -62,14 +62,14 @@ export async function readPrefixed(pipe: Pipe): Promise<Buffer> {
 }
 export const readPrefixed16 = async (pipe: Pipe): Promise<Buffer> => pipe.read((await pipe.read(2)).readUInt16BE())
 
-/** Agrees on a protocol. Both ends of multistream-select send the same bytes when they agree. */
+/** Negotiates a protocol with multistream-select, in which the peer accepts by sending the same bytes. */
 export async function negotiate(pipe: Pipe, protocol: string): Promise<void> {
   const proposal = select(protocol)
   pipe.write(proposal)
   if (!(await pipe.read(proposal.byteLength)).equals(proposal)) throw new Error(`the daemon refused ${protocol}`)
 }
 
-/** Reads only on demand, so that unread responses apply backpressure to the daemon. */
+/** Wraps a socket in a Pipe that reads only on demand, so that unread responses apply backpressure to the daemon. */
 export function socketPipe(socket: Socket): Pipe {
   socket.on('error', () => {})
   socket.setNoDelay(true)
@@ -98,7 +98,7 @@ export function socketPipe(socket: Socket): Pipe {
 
 export const dial = (port: number): Socket => connect({ host: '127.0.0.1', port }).on('error', () => {})
 
-/** One yamux stream of a connection, on which nothing else is read. */
+/** Returns a Pipe for one yamux stream. Reading from it discards the frames of all other streams. */
 export function yamuxStream(pipe: Pipe, id: number, role: 'opener' | 'acceptor'): Pipe {
   if (role === 'opener') pipe.write(yamuxHeader(YAMUX.window, YAMUX.syn, id, 0))
   return {

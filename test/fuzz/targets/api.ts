@@ -39,7 +39,10 @@ interface Call {
   readonly body: Buffer | undefined
 }
 
-/** Reads [route, parameter, body, query?]. Any other input is sent as a raw body, which may be invalid JSON. */
+/**
+ * Builds an API call from msgpack [route, parameter, body, query?]. Any other input is sent as a raw body, which may be
+ * invalid JSON.
+ */
 function callOf(input: Uint8Array): Call {
   const tree = parse(input)
   if (!Array.isArray(tree) || tree.length < 3 || tree.length > 4)
@@ -131,7 +134,7 @@ const BODIES: readonly Tree[] = [
   new Map<Tree, Tree>(),
 ]
 
-/** Requests to the local API, over its socket. */
+/** Fuzzes the local API with requests over its Unix socket. */
 export const api: Target = {
   name: 'api',
   maxBytes: 64 * 1024,

@@ -49,7 +49,7 @@ function framesOf(input: Uint8Array): { frames: [string, Buffer][]; rest: Buffer
   return { frames, rest: bytes.subarray(at) }
 }
 
-/** An imported bundle file. */
+/** Fuzzes the reader of imported bundle files. */
 export const bundle: Target = {
   name: 'bundle',
   maxBytes: LIMITS.manifest + 16 * 1024,

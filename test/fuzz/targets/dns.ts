@@ -7,7 +7,7 @@ import { member } from '../../daemon/host/handlers/support.ts'
 import { Broken, type Target } from '../target.ts'
 
 const random = seededRandom(1)
-/** More instances of one service than fit in a response. */
+/** Members that together run more instances of one service than fit in a DNS response. */
 const MEMBERS: readonly MemberSnapshot[] = Array.from({ length: 100 }, (_, n) =>
   member(`n${n}`, {
     addresses: [`/ip4/192.0.2.${n}/tcp/7946`, `/ip6/2001:db8::${n}/tcp/7946`] as Address[],
@@ -33,10 +33,10 @@ const edns = {
 }
 const header = (flags: number, questions: number): number[] => [0, 7, flags, 0, 0, questions, 0, 0, 0, 0, 0, 0]
 
-/** A datagram sent to the `--dns` listener. */
+/** Fuzzes the handling of datagrams sent to the `--dns` listener. */
 export const dns: Target = {
   name: 'dns',
-  // One byte over the limit.
+  // Allow one byte over the limit, so that the size check is tested too.
   maxBytes: MAX_QUERY_BYTES + 1,
   refusals: [],
   seeds: () => [

@@ -13,7 +13,7 @@ const KIND: Readonly<Record<string, DocumentKind>> = {
   'fleetd/copies/1': 'copies',
 }
 
-/** A document that every member stores permanently. */
+/** Fuzzes the validation of documents: operator-signed statements that every member stores permanently. */
 export const document: Target = {
   name: 'document',
   maxBytes: LIMITS.plan + 2_048,

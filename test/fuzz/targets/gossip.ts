@@ -22,7 +22,7 @@ const key = (claims: number[]): Key => ({
   claims,
 })
 
-/** A frame on a neighbour's link. */
+/** Fuzzes the decoder of membership frames received from a neighbour. */
 export const linkFrame: Target = {
   name: 'link-frame',
   maxBytes: LIMITS.linkFrame + 64,
@@ -62,7 +62,7 @@ export const linkFrame: Target = {
   verify: (frame: Frame) => assertSame(frame.type, frame, decodeFrame(encodeFrame(frame))),
 }
 
-/** An event frame on a neighbour's link. */
+/** Fuzzes the decoder of event frames received from a neighbour. */
 export const eventFrame: Target = {
   name: 'event-frame',
   maxBytes: LIMITS.linkFrame + 64,
@@ -81,7 +81,7 @@ export const eventFrame: Target = {
   verify: (frame: EventFrame) => assertSame(frame.type, frame, decodeEventFrame(encodeEventFrame(frame))),
 }
 
-/** A gossip message forwarded by a neighbour. */
+/** Fuzzes the decoder of gossip messages forwarded by a neighbour. */
 export const gossip: Target = {
   name: 'gossip',
   maxBytes: LIMITS.gossip + 2_048,
@@ -98,7 +98,7 @@ export const gossip: Target = {
 
 const DELTA_BASE = Uint8Array.from({ length: 4_000 }, (_, at) => at % 251)
 
-/** The difference between two health reports or ledger notices. */
+/** Fuzzes the delta encoding used for health reports and ledger notices. */
 export const byteDelta: Target = {
   name: 'byte-delta',
   maxBytes: 2 * LIMITS.vitals + 64,

@@ -48,7 +48,7 @@ const MESSAGES: readonly SwarmMessage[] = [
   { type: 'credit', bytes: null },
 ]
 
-/** A message on a chunk channel. */
+/** Fuzzes the decoder of the messages that peers use to exchange image chunks. */
 export const swarmMessage: Target = {
   name: 'swarm-message',
   maxBytes: LIMITS.channelFrame + 64,
@@ -65,7 +65,7 @@ export const swarmMessage: Target = {
   verify: (message: SwarmMessage) => assertSame(message.type, message, decodeMessage(encodeMessage(message))),
 }
 
-/** The messages that describe an image to a node. */
+/** Fuzzes the decoders of the requests and responses that transfer an image's manifest. */
 export const imageDescription: Target = {
   name: 'image-description',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -140,7 +140,7 @@ export const manifest: Target = {
   },
 }
 
-/** The input is a chunk index; a matching manifest is generated for it. */
+/** Fuzzes the chunk index decoder. A matching manifest is generated for each input. */
 export const chunkIndex: Target = {
   name: 'chunk-index',
   maxBytes: 1024 * 1024,
@@ -162,7 +162,7 @@ const EDITED = Buffer.concat([OLD.subarray(0, 20_000), Buffer.alloc(300, 7), OLD
 const SALTED = Buffer.alloc(SALT_BYTES, 3)
 const PIECES = piecesOf(OLD)
 
-/** A chunk encoded as a patch against local data. */
+/** Fuzzes the decoding of a chunk that is sent as a patch against local data. */
 export const chunkPatch: Target = {
   name: 'chunk-patch',
   maxBytes: 1024 * 1024,

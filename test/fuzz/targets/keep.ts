@@ -31,7 +31,7 @@ const line = nextEntry({ seq: 0, hash: auditGenesis(NODE) }, NOW, {
   ...{ kind: 'plan-refused', subject: 'web', by: '', text: 'no', detail: { plan: image('p') } },
 }).line
 
-/** Audit log requests and responses, and the lines of another node's log. */
+/** Fuzzes the decoders of audit log requests and responses, including the lines of another node's log. */
 export const auditMessage: Target = {
   name: 'audit-message',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -87,7 +87,7 @@ const kept: DriftReport = {
   ],
 }
 
-/** A node's report on its running layers. */
+/** Fuzzes the parser of the drift report that a node sends about its running layers. */
 export const keptReport: Target = {
   name: 'kept-report',
   maxBytes: LIMITS.rpcMessage + 64,
@@ -114,7 +114,7 @@ const evidence: Evidence = {
 }
 const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value))
 
-/** An evidence bundle that another node sends for storage. */
+/** Fuzzes the decoder of evidence bundles that another node sends for storage. */
 export const evidenceBundle: Target = {
   name: 'evidence-bundle',
   maxBytes: LIMITS.evidence + 64,

@@ -9,7 +9,7 @@ const TAG = serviceTag(FLEET)
 const told: { peer: NodeId; addresses: readonly Address[] }[] = []
 let answers = 0
 
-/** The internals of libp2p's mDNS discovery, which gets a fake socket here. */
+/** The private members of libp2p's mDNS discovery, used here to inject packets and a fake socket. */
 interface Ears {
   mdns: unknown
   _onMdnsQuery(packet: unknown): void
@@ -36,7 +36,7 @@ const response = (tag: string, ...texts: string[]): Uint8Array =>
     ],
   })
 const query = packet.encode({ type: 'query', questions: [{ name: TAG, type: 'PTR' }] })
-/** A name that points back at itself, and one that is as long as pointers can make it. */
+/** Builds the DNS header for the two packets below: a compression pointer loop, and many pointers to one long name. */
 const header = (answers: number): number[] => [0, 0, 0x84, 0, 0, 0, answers >> 8, answers & 255, 0, 0, 0, 0]
 const loop = Uint8Array.from([...header(1), 0xc0, 12, 0, 12, 0, 1, 0, 0, 0, 1, 0, 0])
 const pointing = Uint8Array.from([
@@ -46,10 +46,10 @@ const pointing = Uint8Array.from([
   ...[...new Array(699)].flatMap(() => [0xc0, 12, 0, 16, 0, 1, 0, 0, 0, 1, 0, 0]),
 ])
 
-/** A packet from the LAN. multicast-dns drops it if it does not decode, and otherwise passes it to discovery. */
+/** Fuzzes mDNS discovery with packets from the LAN. As in multicast-dns, packets that do not decode are dropped. */
 export const mdns: Target = {
   name: 'mdns',
-  // mDNS messages cannot be larger.
+  // Slightly above the maximum size of an mDNS message.
   maxBytes: 9_100,
   refusals: [],
   seeds: () => [

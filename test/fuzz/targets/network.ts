@@ -102,7 +102,7 @@ const answering = ([opening]: readonly Uint8Array[]) => {
   return encode([nonce, proof(['listener', PEER, NODE, theirs, nonce])])
 }
 
-/** The admission handshake with an untrusted peer. The first byte selects the frame that the input replaces. */
+/** Fuzzes the admission handshake. The input's first byte selects which frame the remaining bytes replace. */
 export const handshake: Target = {
   name: 'handshake',
   maxBytes: ADMISSION_FRAME + 64,
@@ -134,7 +134,7 @@ export const handshake: Target = {
 
 const MAX_FRAME = 8 * 1024
 
-/** A stream split into pieces whose size the first byte selects. The frames must not depend on the split. */
+/** Fuzzes stream framing. The first byte sets the size of each read, which must not affect the decoded frames. */
 export const framing: Target = {
   name: 'framing',
   maxBytes: 64 * 1024,

@@ -16,7 +16,7 @@ let port = 0
 /** After sending everything, the client disconnects if it receives nothing for this many milliseconds. */
 const SILENCE = 2_000
 
-/** Returns everything received on one connection. With `leave`, the client disconnects right after sending. */
+/** Sends `bytes` on a new connection and returns all data received. With `leave`, disconnects right after sending. */
 function exchange(bytes: Uint8Array, leave = false): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
@@ -138,7 +138,7 @@ const SEEDS: readonly Tree[] = [
   ],
 ]
 
-/** Sequences of HTTP requests to the registry: uploads, manifests and malformed HTTP. */
+/** Fuzzes the registry with sequences of HTTP requests: uploads, manifests and malformed HTTP. */
 export const ociHttp: Target = {
   name: 'oci-http',
   maxBytes: 64 * 1024,

@@ -19,7 +19,7 @@ import { assertSame, Broken, HOSTILE, nils, type Target } from '../target.ts'
 const text = (value: string): Uint8Array => Buffer.from(value, 'latin1')
 const SIZE = 1_000
 
-/** A registry request's path, `ns`, Range and Content-Range, one per line. */
+/** Fuzzes registry request parsing. The input has four lines: path, `ns` parameter, Range and Content-Range. */
 export const ociRequest: Target = {
   name: 'oci-request',
   maxBytes: 16 * 1024,
@@ -67,7 +67,7 @@ const descriptor = (size: number) => ({ mediaType: MEDIA_TYPE.manifest, digest: 
 const manifest = { schemaVersion: 2, config: descriptor(1), layers: [descriptor(2)], subject: descriptor(3) }
 const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value))
 
-/** An OCI manifest or index pushed to any node. */
+/** Fuzzes the parser of OCI manifests and indexes that clients push. */
 export const ociDocument: Target = {
   name: 'oci-document',
   maxBytes: MAX_DOCUMENT_BYTES + 64,
@@ -98,7 +98,7 @@ export const ociDocument: Target = {
   run: parseDocument,
 }
 
-/** Peer requests and responses about registry pushes. */
+/** Fuzzes the decoders of the messages with which peers synchronise registry pushes. */
 export const pushMessage: Target = {
   name: 'push-message',
   maxBytes: LIMITS.rpcMessage + 64,

@@ -17,7 +17,7 @@ const store = {
 const windows: Uint8Array[] = []
 await makePatch(store, PAIR, { similarOnly: false, signal, emit: async each => windows.push(encodeWindow(each)) > 0 })
 
-/** One window of an image patch, from a peer or a bundle. */
+/** Fuzzes decoding and applying one window (segment) of an image patch, as received from a peer or a bundle. */
 export const patchWindow: Target = {
   name: 'patch-window',
   maxBytes: 64 * 1024,
@@ -38,7 +38,7 @@ export const patchWindow: Target = {
 
 const MESSAGES = [openRequest, openResponse, readRequest, readResponse]
 
-/** The requests and responses that exchange a patch. The first byte chooses which. */
+/** Fuzzes the decoders of patch transfer messages. The input's first byte selects the message type. */
 export const patchMessage: Target = {
   name: 'patch-message',
   maxBytes: 600 * 1024,
@@ -54,7 +54,7 @@ export const patchMessage: Target = {
   run: input => MESSAGES[(input[0] ?? 0) % MESSAGES.length]!.decode(input.subarray(1)),
 }
 
-/** A chunk index as a difference from another. */
+/** Fuzzes the decoding of a chunk index that is sent as a delta against another index. */
 export const indexDelta: Target = {
   name: 'index-delta',
   maxBytes: 4 * 1024,

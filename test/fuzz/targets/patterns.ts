@@ -5,7 +5,7 @@ import { Broken, type Target } from '../target.ts'
 /** Tag values of up to the maximum length, chosen to slow down a backtracking matcher. */
 const VALUES = ['a'.repeat(LIMITS.tagValue), `${'ab'.repeat(LIMITS.tagValue / 2 - 1)}c`, '', 'web-1.example']
 
-/** The tag patterns of another member's query: up to eight, one per line. */
+/** Fuzzes the tag patterns in another member's query. The input has up to eight patterns, one per line. */
 export const tagPatterns: Target = {
   name: 'tag-patterns',
   maxBytes: LIMITS.tagPatterns * (LIMITS.tagPattern + 2),

@@ -4,7 +4,7 @@ import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
 
 const query = sha256(Buffer.from('query'))
 
-/** Query responses that a neighbour relays towards the originator. */
+/** Fuzzes the decoder of the batched responses that a neighbour relays towards a query's originator. */
 export const answerBatch: Target = {
   name: 'answer-batch',
   maxBytes: LIMITS.rpcMessage + 64,

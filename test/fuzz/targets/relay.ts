@@ -4,7 +4,7 @@ import { type Address, encode, FleetError, LIMITS } from '../../../protocol/inde
 import { assertSame, Broken, HOSTILE, nils, type Target } from '../target.ts'
 import { NODE } from '../world.ts'
 
-/** Dial-back requests and responses, and their addresses, which may be relayed. */
+/** Fuzzes the messages that ask a peer to dial back to test reachability, including relay addresses in them. */
 export const reach: Target = {
   name: 'reach',
   maxBytes: LIMITS.addresses * 300 + 64,

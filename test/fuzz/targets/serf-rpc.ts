@@ -10,7 +10,7 @@ interface Request {
   readonly body: unknown
 }
 
-/** Frames, decodes and validates a client's requests after the handshake, for as long as they are valid. */
+/** Parses the requests that a client sends after the handshake. Stops at an unknown command; throws on invalid data. */
 function requestsIn(pieces: readonly Uint8Array[]): Request[] {
   const framer = createFramer(() => SERF_LIMITS.message)
   const requests: Request[] = []
@@ -59,7 +59,7 @@ const REQUESTS: readonly Uint8Array[] = [
   request('get-coordinate', { Node: 'alpha' }),
 ]
 
-/** Input from Serf RPC clients. The result must not depend on how the stream is split. */
+/** Fuzzes the parser of Serf RPC requests. The result must not depend on how the stream is split. */
 export const serfRpc: Target = {
   name: 'serf-rpc',
   maxBytes: SERF_LIMITS.message + 1024,

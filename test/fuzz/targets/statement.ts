@@ -82,7 +82,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: HANDOVER, by: NODE_KEY, open: bytes => open(HANDOVER, AUTHORITY.fleet, bytes) },
 ]
 
-/** Reads only the prefix, so that the timed run includes no decoding but the daemon's. */
+/** Finds a statement's domain in its first bytes without decoding it, so that only the daemon's decoding is timed. */
 const domainOf = (input: Uint8Array): string | undefined =>
   /fleetd\/[a-z-]+\/\d+/.exec(Buffer.from(input.subarray(0, 64)).toString('latin1'))?.[0]
 
@@ -217,7 +217,7 @@ export const STATEMENTS: readonly Statement<unknown>[] = [
   signed(HANDOVER, { previous: null, heir: NODE, except: ['web'] }, NODE_KEY),
 ]
 
-/** A validly signed worst-case body that `sign` would never produce. */
+/** Builds a validly signed statement around a worst-case body that `sign` would never produce. */
 const heavy = (kind: StatementKind<unknown>, body: unknown): Uint8Array =>
   resign(print([encode([kind.domain, AUTHORITY.fleet, NOW, body]), []]))
 const crowded = (count: number, value: unknown) =>

@@ -5,7 +5,7 @@ import { Broken, HOSTILE, type Target } from '../target.ts'
 
 const padded = (text: string): Buffer => Buffer.concat([Buffer.from(text), Buffer.alloc(512 - text.length)])
 
-/** The content of an image of kind `tree`. */
+/** Fuzzes the reader of tar archives, which hold the content of images of kind `tree`. */
 export const tar: Target = {
   name: 'tar',
   maxBytes: 64 * 1024,

@@ -6,7 +6,7 @@ import { AUTHORITY, INVITE_OF_NODE, INVITED, NOW, OPERATOR } from '../world.ts'
 const chain = AUTHORITY.chain.map(({ bytes }) => bytes)
 const parts = [packChain(chain), INVITE_OF_NODE.bytes, INVITED.seed, ['/ip4/192.0.2.1/tcp/7946']] as const
 
-/** An invite token. The input is the token's decoded bytes. */
+/** Fuzzes the invite token parser. The input is the token's payload before base64url encoding. */
 export const token: Target = {
   name: 'token',
   maxBytes: 256 * 1024 + 64,

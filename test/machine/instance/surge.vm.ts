@@ -11,10 +11,10 @@ import { buildSystem } from '../systems.ts'
 import { changeFiles, FAULTS } from '../variants.ts'
 import { BOOT_SECONDS, sendToMonitor } from '../vm.ts'
 
-// Follows examples/instance/README.md. Each test starts from the host that the one before it left.
+// Runs the steps of examples/instance/README.md. Each test depends on the state left by the previous test.
 
 const EXAMPLE = join(ROOT, 'examples/instance')
-/** Where root-a starts: see examples/machine/common.sh. */
+/** The offset of the root-a partition in the disk image, as laid out by examples/machine/common.sh. */
 const ROOT_OFFSET_BYTES = 257 * 2 ** 20
 const POLL = { seconds: BOOT_SECONDS, everyMs: 1000 }
 const env = { ...process.env, ACCEL: 'tcg' }
@@ -38,7 +38,7 @@ async function vms(): Promise<{ name: string; pid: string }[]> {
   return rows.map(row => ({ name: row.split(' ')[0]!, pid: row.split(' ')[1]! }))
 }
 
-/** A process that has ended has no working directory, even before it is reaped. */
+/** Checks whether a process is running. Uses /proc/PID/cwd, which is already gone for a zombie process. */
 const isRunning = (pid: string): boolean => existsSync(`/proc/${pid}/cwd`)
 
 const member = async (name: string) =>
@@ -80,7 +80,7 @@ test('Packer builds two versions of the host image', async () => {
   expect(await debugfs('ls /etc/ssh')).not.toContain('ssh_host_')
 })
 
-test('launching a name twice starts one VM, which joins and serves', async () => {
+test('two launches with the same name start only one VM, which joins the fleet and serves HTTP', async () => {
   const [program = '', ...args] = [...lab.host.within, join(EXAMPLE, 'pool'), pool, 'serve']
   const sshd = spawn(program, args, { env, stdio: ['ignore', 'ignore', 'pipe'] })
   let said = ''
@@ -94,7 +94,7 @@ test('launching a name twice starts one VM, which joins and serves', async () =>
   expect(await (await pageOf('web'))()).toBe('version 1')
 })
 
-test("the VMs' key can only launch and terminate, and only with valid names", async () => {
+test("the VMs' SSH key allows only the launch and terminate commands, and only with valid names", async () => {
   const ask = (...request: string[]) =>
     onHost(
       ...['ssh', '-n', '-F', '/dev/null', '-p', '2222', '-i', join(pool, 'guest/key'), '-o', 'BatchMode=yes'],

@@ -12,7 +12,7 @@ import {
 } from '../../../protocol/index.ts'
 import { nodeNumber } from '../support.ts'
 
-/** True round trips between nodes, milliseconds. */
+/** A matrix of the true round-trip times between nodes, in milliseconds. */
 type Truth = readonly (readonly number[])[]
 
 const world = (nodes: number, between: (i: number, j: number) => number): Truth => {
@@ -24,7 +24,7 @@ const world = (nodes: number, between: (i: number, j: number) => number): Truth 
 const gauss = (random: Random): number =>
   Math.sqrt(-2 * Math.log(1 - random.float())) * Math.cos(2 * Math.PI * random.float())
 
-/** Each node measures a random other one a thousand times; then the relative errors of all estimates. */
+/** Runs 1,000 rounds in which each node measures a random peer. Returns the relative errors of the RTT estimates. */
 function learn(truth: Truth, seed: number): { average: number; largest: number } {
   const random = seededRandom(seed)
   const ids = truth.map((_, i) => nodeNumber(i))
@@ -117,7 +117,8 @@ test('bounds how far a single measurement can move the coordinate', () => {
       for (const [index, [theirs, rtt]] of claims.entries()) {
         const before = node.own
         node.observe(nodeNumber(index), theirs, rtt)
-        // Gravity adds at most (10 / 150)^2, and only at the edge of the range.
+        // The margin allows for Vivaldi's gravity term, which peaks at (10 / 150)^2 at the edge of the coordinate
+        // range.
         expect(movedBy(before, node.own)).toBeLessThanOrEqual(0.05 / 4 + 0.001)
       }
     }),

@@ -3,7 +3,7 @@ import type { MembershipEffect, MembershipInit, VerifiedStatement } from '../../
 import { DISMISSAL, type NodeId } from '../../../protocol/index.ts'
 import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0, unsigned, vitals } from '../support.ts'
 
-// Members that are absent for hours or days.
+// Tests the handling of members that are absent for hours or days.
 
 const HOUR = 3_600_000
 const DAY = 24 * HOUR
@@ -53,7 +53,7 @@ test.each([
   [HOUR, true],
   [DAY + HOUR, false],
 ])(
-  'an intermittent node isolated for %i ms still shares its member records: %s',
+  'an intermittent node stops sharing member records after a day of isolation (%i ms, shares: %s)',
   (away, tells) => {
     const at = bench(ship)
     for (const node of [a, b]) at.hear({ kind: 'record', statement: record(node) })
@@ -67,7 +67,7 @@ test.each([
   60_000,
 )
 
-test('after a day with only intermittent peers, shares only the records of linked members', () => {
+test("after a day with only intermittent peers, shares only its own and its connected peers' records", () => {
   const at = bench(ship)
   const [self, c] = [nodeNumber(0), nodeNumber(3)]
   const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))

@@ -9,14 +9,14 @@ function after(rounds: number, late: number, accrual = createAccrual()): Accrual
   }
   return accrual
 }
-/** How many probes of an interval each a daemon has to leave unanswered while its host answers. */
+/** Returns how many probes, one per interval, a daemon must miss to be suspected while its host still accepts TCP. */
 function probesNeeded(accrual: Accrual, members: number): number {
   let probes = 1
   while (!accrual.isSignificant({ intervals: 1 + probes, probes, tcpProbes: 0 }, members)) probes += 1
   return probes
 }
 
-test('missed probes needed for a suspicion grow logarithmically with fleet size', () => {
+test('the number of missed probes needed to suspect a node grows logarithmically with fleet size', () => {
   expect([3, 100, 1_000, 10_000].map(members => probesNeeded(createAccrual(), members))).toEqual([1, 1, 2, 3])
 })
 

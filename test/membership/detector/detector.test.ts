@@ -9,10 +9,10 @@ import { nodeNumber, T0 } from '../support.ts'
 
 const SUBJECT = nodeNumber(1)
 const RELAYS = [nodeNumber(2), nodeNumber(3)] as const
-// Half the interval, so the direct and indirect phases of a probe take equally long.
+// The probe timeout is half the probe interval, so the direct and indirect phases of a probe take equally long.
 const profile = { ...lan(), probeTimeout: 500 }
 
-/** The detector's inputs as plain values. `said` logs its actions. */
+/** The fake environment that the detector reads. `said` records the detector's actions. */
 const world = {
   now: T0,
   said: [] as unknown[][],
@@ -124,7 +124,7 @@ test('ignores an ack from the wrong node or with the wrong serial', () => {
   expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
 })
 
-test('a large fleet needs several missed probes, and any traffic resets the count', () => {
+test('suspects a node in a large fleet only after several missed probes with no traffic in between', () => {
   world.members = 10_000
   world.relays = []
   probed()
@@ -235,7 +235,7 @@ test('a missed probe does not affect the local health score when there are no re
   expect(awareness.score).toBe(0)
 })
 
-test("measures a live subject's RTT every tenth round, or every other round at first", () => {
+test("measures a live subject's RTT every other round at first, and then every tenth round", () => {
   const rounds = (measurements: number, count: number): number => {
     world.measurements = measurements
     world.said.length = 0
@@ -376,7 +376,7 @@ describe('TCP probes', () => {
     }
   }
 
-  test('TCP-probes a late subject at once and reports unreachable if there is no reply', () => {
+  test('sends a TCP probe as soon as a subject is late, and reports it unreachable if that gets no reply', () => {
     usually('open')
     silent()
     expect(of('probe')).toHaveLength(1)
@@ -416,7 +416,7 @@ describe('TCP probes', () => {
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'refused']])
   })
 
-  test('needs two failed TCP probes in a row if the host replied after its daemon went silent', () => {
+  test('reports a silent subject whose host accepted TCP as unreachable only after two failed TCP probes', () => {
     usually('open')
     // No relays, so the local health score stays unchanged.
     world.relays = []
@@ -447,7 +447,7 @@ describe('TCP probes', () => {
   })
 
   test.each<TcpProbeResult>(['none', 'refused'])(
-    'does not count a failed TCP probe as evidence if the baseline result was %s',
+    'ignores a failed TCP probe if the result was already "%s" while the subject was alive',
     usual => {
       usually(usual)
       silent()
@@ -457,10 +457,10 @@ describe('TCP probes', () => {
     },
   )
 
-  test("discards the TCP probe baseline when the subject's addresses change", () => {
+  test("forgets a subject's usual TCP probe result when its addresses change", () => {
     usually('open')
     detector.moved(SUBJECT)
-    // The next TCP probe starts early, to learn a new baseline. It only fails once the subject has missed a probe.
+    // The detector sends an early TCP probe to learn the new usual result. Fail it after a direct probe times out.
     while (of('relay').length === 0) pass(100)
     detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     pass(profile.probeTimeout)
@@ -468,7 +468,7 @@ describe('TCP probes', () => {
   })
 })
 
-test('probes an only indirectly reachable subject at most once per interval', () => {
+test('probes a subject at most once per interval if only indirect probes reach it', () => {
   const answer = (): void => {
     for (const [, relay, id] of of('relay').splice(0)) detector.relayed(id as number, relay as NodeId, true)
   }
@@ -476,7 +476,7 @@ test('probes an only indirectly reachable subject at most once per interval', ()
     pass(100)
     answer()
   }
-  // Ten seconds, with two relays per round.
+  // Ten seconds allow ten probe rounds, each with two relays.
   expect(of('relay').length).toBeLessThanOrEqual(2 * 10)
   expect(of('unheard')).toEqual([])
 })

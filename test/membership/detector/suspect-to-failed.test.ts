@@ -17,14 +17,16 @@ const SIZE = 50
 const SUBJECT = nodeNumber(1)
 const [A, B, C, STRANGER] = [nodeNumber(11), nodeNumber(12), nodeNumber(13), nodeNumber(14)]
 const profile = lan()
-/** The suspicion timeout in milliseconds for this many observers. Timers due within 20 ms fire at once. */
+/**
+ * Returns the suspicion timeout in milliseconds when `observers` observers agree. Timers may fire up to 20 ms early.
+ */
 const lasts = (observers: number): number => Math.round(suspicionTimeout(profile, SIZE, observers - 1))
 
 let assigned: Set<NodeId>
 let awareness: Awareness
 let timers: SuspicionTimers
 let member: Member
-/** B as a member. */
+/** The member entry of observer B, for tests in which B is itself suspected. */
 let observer: Member
 beforeEach(() => {
   assigned = new Set([A, B, C])
@@ -74,7 +76,7 @@ const doubt = (
   ;(of.entry.suspicions as Map<NodeId, unknown>).set(by, suspicion(of.id, change))
   timers.update(millis(T0 + after), of, introduced)
 }
-/** When it counts as failed, in milliseconds from the first suspicion. */
+/** Returns the milliseconds from the first suspicion until the subject counts as failed. */
 const failsAfter = (): number => Math.round(timers.failsAt(millis(T0), member) - T0)
 
 describe('suspicions with "silence" evidence', () => {
@@ -136,13 +138,13 @@ describe('suspicions with "refused" evidence', () => {
     expect(failsAfter()).toBe(profile.refusedGrace)
   })
 
-  test('starts the grace period at the refusal, not at the earlier silence', () => {
+  test('starts the grace period when a connection is refused, not when the subject first went silent', () => {
     doubt(A, 0)
     doubt(A, 1_000, { evidence: 'refused' })
     expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
   })
 
-  test('uses the long timeout for a refusal from an unassigned observer', () => {
+  test('uses the long timeout if the refusal is reported by a node not assigned to observe the subject', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))
@@ -196,7 +198,7 @@ test('shortens a running timeout when the local health score recovers', () => {
   expect(failsAfter()).toBe(lasts(3))
 })
 
-test("counts an observer's confirmation only once the rings assign it to the subject", () => {
+test('counts a confirmation only once its sender is assigned to observe the subject', () => {
   doubt(A, 0)
   doubt(STRANGER, 0)
   expect(failsAfter()).toBe(lasts(1))
@@ -214,7 +216,7 @@ test('extends suspicion timeouts by the length of a local pause', () => {
 describe('suspicions with "unreachable" evidence', () => {
   const UNREACHABLE = { evidence: 'unreachable' } as const
 
-  test('fails the subject one grace period after the first report once three observers agree', () => {
+  test('if three observers agree, marks the subject as failed one grace period after the first report', () => {
     doubt(A, 0, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))
     doubt(B, 100, UNREACHABLE)
@@ -238,13 +240,13 @@ describe('suspicions with "unreachable" evidence', () => {
     expect(failsAfter()).toBe(profile.unreachableGrace)
   })
 
-  test('keeps the silence timer running when an observer upgrades its evidence', () => {
+  test('does not restart the suspicion timer when evidence changes from "silence" to "unreachable"', () => {
     doubt(A, 0)
     doubt(A, 300, UNREACHABLE)
     expect(failsAfter()).toBe(lasts(1))
     doubt(B, 300, UNREACHABLE)
     doubt(C, 300, UNREACHABLE)
-    // Three agree: the grace is from when it was first found unreachable, not from when it fell silent.
+    // Once three observers agree, the grace period counts from the first "unreachable" report.
     expect(failsAfter()).toBe(300 + profile.unreachableGrace)
   })
 })

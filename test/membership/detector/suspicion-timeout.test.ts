@@ -7,7 +7,7 @@ test.each([
   [100, 20, 60],
   [1_000, 30, 90],
   [10_000, 40, 120],
-])('with %i members a confirmed suspicion lasts %f s and a lone one %f s', (members, min, max) => {
+])('with %i members, a suspicion times out after %f s if confirmed and %f s if unconfirmed', (members, min, max) => {
   expect(suspicionTimeout(lan(), members, 2) / 1_000).toBeCloseTo(min, 0)
   expect(Math.abs(suspicionTimeout(lan(), members, 0) / 1_000 - max)).toBeLessThan(1)
 })

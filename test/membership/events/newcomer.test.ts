@@ -26,7 +26,7 @@ const machineOf = (self: NodeId): EventsMachine =>
     },
   })
 
-/** A founder and two new nodes. Frames are queued until `run` delivers them. */
+/** Simulates a fleet's first member and two new nodes. Frames are queued until `run` delivers them. */
 function pair() {
   const machines = new Map([member, newcomer, another].map(id => [id, machineOf(id)]))
   const onTheWay: { from: NodeId; to: NodeId; frame: Uint8Array }[] = []

@@ -53,7 +53,7 @@ test('declares missing events lost only once no neighbour is supplying them', ()
   expect(order.expiresAt()).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('does not count time on hold towards the timeout for missing events', () => {
+test('does not count the time that delivery is paused towards the timeout for missing events', () => {
   const { order, delivered, lost } = ordered()
   order.hold()
   order.take(at(0), event(2), peer)

@@ -125,7 +125,7 @@ test('the overlay reaches all of 200 nodes within six hops', () => {
   expect(reached.size).toBe(200)
 })
 
-test('a node outside the rings attaches to three peers and keeps the rest when one fails', () => {
+test('a node outside the overlay rings connects to three peers, and keeps the other two if one fails', () => {
   const self = nodeNumber(999)
   const overlay = overlayOf(self, nodes(30))
   const before = overlay.attachments()

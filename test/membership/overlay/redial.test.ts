@@ -41,12 +41,12 @@ test('dials an unknown node discovered on the LAN, but not a known non-neighbour
   expect(seen(nodeNumber(99), at(99)), 'a stranger').toBe(1)
 })
 
-test('periodically releases a link to a non-neighbour instead of disconnecting it', () => {
+test('periodically marks a link to a non-neighbour as unneeded instead of disconnecting it', () => {
   const one = bench()
   const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
   for (const node of others) one.hear({ kind: 'record', statement: record(node) })
   const peer = others.find(node => !one.machine.neighbours().includes(node))!
-  // With a link to every neighbour nothing else is due.
+  // Connect every neighbour too, so that no pending dial wakes the state machine.
   const linked = [...one.machine.neighbours(), peer]
   for (const node of linked) one.give({ type: 'linkUp', peer: node })
   const told: string[] = []

@@ -42,7 +42,7 @@ test('accepts each query at most once despite duplicates and reordering', () => 
           .filter(each => inbox.hear(now, each) === 'take')
           .map(({ id }) => id)
         expect(new Set(taken).size).toBe(taken.length)
-        // Every query of the newest epoch seen so far is accepted, if it is within the window.
+        // A query is accepted unless a query of a newer epoch preceded it. All sequence numbers fit the replay window.
         const expected = new Set(
           asked
             .filter(({ epoch }, at) => asked.slice(0, at).every(before => before.epoch <= epoch))
@@ -90,7 +90,7 @@ test('rate-limits queries per originator', () => {
   expect(inbox.hear(now, query({ node: nodeNumber(2) }))).toBe('take')
   // A rate-limited query is not marked as seen, so it can be retried a second later.
   expect(inbox.hear(millis(T0 + 1_000), query({ seq: 300 }))).toBe('take')
-  // Large queries use more of the limit.
+  // Large queries count more towards the rate limit.
   const other = createInbox(now)
   const large = (seq: number) => other.hear(now, query({ seq, payload: new Uint8Array(64 * 1024) }))
   expect(Array.from({ length: 50 }, (_, seq) => large(seq + 1)).filter(verdict => verdict === 'take')).toHaveLength(22)

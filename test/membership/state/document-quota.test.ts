@@ -7,7 +7,7 @@ import { type DocumentKind, encodeDocument, sha256 } from '../../../protocol/ind
 test.each([
   ['number', 16, MAX_DOCUMENTS],
   ['size', 256_000, 262],
-])('accepts revocations and policies when plans fill their quota by %s', (_, size, fitting) => {
+])('accepts revocations and policies even when plans have reached the limit on document %s', (_, size, fitting) => {
   const table = createTable(createNodeIndex())
   const idOf = (name: string) => sha256(Buffer.from(name))
   const plan = encodeDocument('plan', new Uint8Array(size))

@@ -61,7 +61,7 @@ const frame: fc.Arbitrary<Frame> = fc.oneof(
   fc.record({ type: fc.constant('items' as const), items: fc.array(item), last: fc.boolean() }),
 )
 
-/** Decoded bytes are a Buffer, which toEqual distinguishes from an equal Uint8Array. */
+/** Recursively converts Buffers to Uint8Arrays. Decoding returns Buffers, which toEqual treats as a different type. */
 const bytesAlike = (value: unknown): unknown =>
   value instanceof Uint8Array ? Uint8Array.from(value) : Array.isArray(value) ? value.map(bytesAlike) : fields(value)
 const fields = (value: unknown): unknown =>
@@ -100,7 +100,7 @@ test('throws only FleetError on malformed input', () => {
       refused,
     ),
   )
-  // Frames with one byte changed decode to a frame or are refused, and never do anything else.
+  // A frame with one byte changed must either decode or be rejected with a FleetError.
   fc.assert(
     fc.property(frame, fc.nat(), fc.nat({ max: 255 }), (each, at, byte) => {
       const bytes = Uint8Array.from(encodeFrame(each))

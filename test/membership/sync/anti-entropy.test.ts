@@ -25,7 +25,7 @@ import { nodeNumber, record, T0 } from '../support.ts'
 const now = millis(T0)
 const [A, B] = [nodeNumber(1), nodeNumber(2)]
 
-/** Carries frames between two tables until none is left. Counts items and bytes. */
+/** Runs an anti-entropy exchange between two tables to completion. Returns the number of items and bytes sent. */
 function exchange(
   a: MembershipTable,
   b: MembershipTable,
@@ -146,7 +146,7 @@ test.each([
     }
   }
   exchange(a, b, said)
-  // An offer lists at most MAX_KEYS, so the other side starts an exchange too, as on every new link.
+  // One exchange offers at most MAX_KEYS entries, so run the reverse exchange too, as happens on every new link.
   if (mine === 1) exchange(b, a, said)
   expect(a.digests()).toEqual(b.digests())
 })
@@ -182,7 +182,7 @@ test('requests a large backlog in batches, one batch at a time', () => {
   expect(puller.backlog()).toBe(0)
 })
 
-test('deduplicates and caps a reply, and does not mark a truncated reply as last', () => {
+test('deduplicates and caps the items of a sync reply, and does not mark a truncated reply as complete', () => {
   const table = createTable(createNodeIndex())
   const ids = Array.from({ length: 20 }, (_, at) => {
     const bytes = new Uint8Array(256 * 1024).fill(at)

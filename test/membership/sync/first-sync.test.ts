@@ -23,7 +23,7 @@ function started() {
 
 const items = (index: number, last: boolean) => ({ type: 'items', items: [['record', records[index]!.bytes]], last })
 
-test('the first sync is complete when every member that the peer listed has arrived', () => {
+test('the first sync completes once the records of all members listed by the peer have arrived', () => {
   const { node, receive, hasSynced } = started()
   receive({ type: 'items', items: [], last: true })
   expect(hasSynced()).toBe(false)
@@ -35,14 +35,14 @@ test('the first sync is complete when every member that the peer listed has arri
   expect(node.status(other)).toBe('alive')
 })
 
-test('a peer with an equal table completes the first sync', () => {
+test('the first sync completes at once if the peer has an identical member table', () => {
   const { sent, receive, hasSynced } = started()
   const digest = sent.flatMap(effect => (effect.type === 'send' && effect.frame.type === 'digest' ? effect.frame : []))
   receive(digest[0])
   expect(hasSynced()).toBe(true)
 })
 
-test('a link that breaks during the first sync does not complete it', () => {
+test('the first sync stays incomplete if the link breaks midway', () => {
   const { node, receive, hasSynced } = started()
   receive(keys)
   node.give({ type: 'linkDown', peer })

@@ -4,7 +4,7 @@ import { bench, nodeNumber, record, vitals } from '../support.ts'
 test.each([
   [16, 16],
   [20, 0],
-])('applies the regossip limit to a split frame as a whole: of %i records, gossips %i', (count, gossiped) => {
+])('limits re-gossip per sync frame, not per piece (%i records received, %i gossiped)', (count, gossiped) => {
   const peer = nodeNumber(1)
   const records = Array.from({ length: count }, (_, at) => record(nodeNumber(at + 1)))
   const statementOf = (bytes: Uint8Array) => records.find(each => each.bytes === bytes)!
@@ -24,17 +24,20 @@ test.each([
   [{ seq: 2 }, true],
   [{ seq: 3 }, false],
   [{ epoch: 2, seq: 2 }, false],
-])('expects a delta for a synced health report only if it is next in sequence: %o', (change, isNext) => {
-  const peer = nodeNumber(1)
-  const statement = vitals(peer, change)
-  const node = bench({ open: () => ({ kind: 'vitals', statement }) })
-  node.give({ type: 'linkUp', peer })
-  node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
-  node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
-  const effects = node.give({
-    type: 'frame',
-    peer,
-    frame: { type: 'items', items: [['vitals', statement.bytes]], last: true },
-  })
-  expect(effects.filter(each => each.type === 'publish').map(each => each.nextReportOf === peer)).toEqual([isNext])
-})
+])(
+  'flags a synced health report as possibly ahead of its gossip only if it is next in sequence: %o',
+  (change, isNext) => {
+    const peer = nodeNumber(1)
+    const statement = vitals(peer, change)
+    const node = bench({ open: () => ({ kind: 'vitals', statement }) })
+    node.give({ type: 'linkUp', peer })
+    node.give({ type: 'gossip', heard: { kind: 'record', statement: record(peer) } })
+    node.give({ type: 'gossip', heard: { kind: 'vitals', statement: vitals(peer) } })
+    const effects = node.give({
+      type: 'frame',
+      peer,
+      frame: { type: 'items', items: [['vitals', statement.bytes]], last: true },
+    })
+    expect(effects.filter(each => each.type === 'publish').map(each => each.nextReportOf === peer)).toEqual([isNext])
+  },
+)

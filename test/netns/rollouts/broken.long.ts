@@ -13,7 +13,7 @@ test.skipIf(lacks(...NAMESPACES))(
     await bundleDaemon(program, { 'rollout/ledger/budget.ts': 'test/netns/rollouts/no-budget.ts' })
     const fleet = await rolloutFleet(7, { program })
     try {
-      // Otherwise it is up to chance whether the first hosts are back before the others begin.
+      // Block the drain hooks so that updates overlap. Otherwise the first hosts might finish before the others begin.
       fleet.stallDrains()
       await fleet.begin(0)
       await expect

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { examine, type Happening, mostAtOnce, type Sighting, type Trace } from './checker.ts'
 
-/** The events that a node logs for one replacement. */
+/** Returns the events that a node logs during one update. */
 function replacement(node: string, token: number, at: number): Happening[] {
   return [
     { node, at, what: 'permit-taken', token },

@@ -1,6 +1,6 @@
 /**
- * The recorded history of a group, including both sides of every partition. The checker is a pure function of it. Times
- * are in milliseconds on the wall clock that all processes share.
+ * The recorded history of a group, including both sides of every partition. It is the checker's only input. Times are
+ * in milliseconds on the wall clock that all processes share.
  */
 export interface Trace {
   /** The budget: how many hosts may be down at once. */
@@ -32,7 +32,7 @@ export interface Sighting {
   readonly generation: number
   readonly nextToken: number
   readonly permits: readonly number[]
-  /** The whole value. Reads of the same version must agree on it. */
+  /** The serialised ledger value, which must be identical in all reads of the same version. */
   readonly content: string
 }
 
@@ -44,7 +44,7 @@ export interface Interval {
   readonly end: number
 }
 
-/** A re-read of the permit is good for this long (`PERMIT_READ_VALID_MS` of rollout/replacement). */
+/** How long a host may rely on its last read of its permit. Mirrors `PERMIT_READ_VALID_MS` in rollout/replacement. */
 const PERMIT_READ_VALID_MS = 5_000
 
 /** Returns the violations in a trace. Each starts with the name of the invariant. */
@@ -52,7 +52,9 @@ export function examine(trace: Trace): string[] {
   return [...budget(trace), ...tokens(trace), ...outages(trace), ...history(trace), ...acknowledged(trace)]
 }
 
-/** Disruptions as the daemons logged them, from the first drain under a token until just before its release. */
+/**
+ * Returns the out-of-service intervals in the daemons' logs: from a permit's first drain until just before its release.
+ */
 export function disruptionsOf({ happenings }: Trace): Interval[] {
   const found = new Map<string, Interval>()
   for (const happening of inOrder(happenings)) {
@@ -71,7 +73,7 @@ export function disruptionsOf({ happenings }: Trace): Interval[] {
   return [...found.values()]
 }
 
-/** Outages as the programs logged them. The time before the first start does not count. */
+/** Returns the downtime intervals in the programs' own logs, excluding the time before a program first started. */
 export function outagesOf({ happenings }: Trace): Omit<Interval, 'token'>[] {
   const open = new Map<string, number>()
   const found: Omit<Interval, 'token'>[] = []
@@ -98,7 +100,7 @@ export function mostAtOnce(list: readonly Pick<Interval, 'node' | 'begin' | 'end
   return most
 }
 
-/** I1: at most K hosts are down at once, according to both the daemons and the programs. */
+/** Checks the budget (invariant I1): at most K hosts are down at once, according to both daemons and programs. */
 function* budget(trace: Trace): Generator<string> {
   const disrupted = mostAtOnce(disruptionsOf(trace))
   if (disrupted.count > trace.k)
@@ -107,7 +109,10 @@ function* budget(trace: Trace): Generator<string> {
   if (down.count > trace.k) yield `I1: ${down.count} programs are down at ${down.at}, and K is ${trace.k}`
 }
 
-/** I2: a token belongs to one node and is used once, a node's tokens increase, and every drain has a granted token. */
+/**
+ * Checks permit tokens (invariant I2): each belongs to one node and is used once, a node's tokens increase, and every
+ * drain has a granted token.
+ */
 function* tokens(trace: Trace): Generator<string> {
   const owners = new Map<number, string>()
   const taken = new Map<string, { token: number; at: number }>()
@@ -135,7 +140,7 @@ function* tokens(trace: Trace): Generator<string> {
   }
 }
 
-/** Every outage is covered by a permit of the newest generation that a quorum read has shown. */
+/** Checks that every outage happens under a permit, and not for a rollout already known to be superseded. */
 function* outages(trace: Trace): Generator<string> {
   const disruptions = disruptionsOf(trace)
   for (const { node, begin, end } of outagesOf(trace)) {
@@ -152,7 +157,10 @@ function* outages(trace: Trace): Generator<string> {
   }
 }
 
-/** Linearizability: each version has one value, and no read is older than one that completed before it began. */
+/**
+ * Checks linearizability: each ledger version has one value, and a read never returns an older version than any read
+ * that had already completed.
+ */
 function* history({ sightings }: Trace): Generator<string> {
   const contents = new Map<string, Sighting>()
   for (const sighting of sightings) {
@@ -176,7 +184,7 @@ function* history({ sightings }: Trace): Generator<string> {
   }
 }
 
-/** Every acknowledged write is visible to all later reads. */
+/** Checks that every acknowledged ledger write is visible to all later reads. */
 function* acknowledged(trace: Trace): Generator<string> {
   const disruptions = disruptionsOf(trace)
   for (const happening of trace.happenings) {

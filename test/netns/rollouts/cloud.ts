@@ -7,7 +7,7 @@ import { on } from '../support.ts'
 
 export const GROUP = 'web'
 
-/** The server that every host runs. Its image sets the response, and it logs when it starts serving. */
+/** The HTTP server on every host. It responds with the status code in its image, and logs when it starts serving. */
 const SERVER = `
 import { createServer } from 'node:http'
 import { appendFileSync, readFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ createServer((_, response) => response.writeHead(status).end()).listen(8080, '12
 })
 `
 
-/** Sends an idempotent request to the cloud and waits for it to complete. */
+/** Returns a shell script that sends an idempotent request to the fake cloud and waits for it to complete. */
 const ask = (dir: string, what: string): string => `
 ask=${dir}/ask/${what}-$FLEET_HOST
 [ -e $ask.done ] && exit 0
@@ -37,7 +37,7 @@ export interface Cloud {
   close(): Promise<void>
 }
 
-/** The files of an image whose hosts respond with `status`. */
+/** Writes the files of an image whose hosts respond with HTTP `status`, and returns their directory. */
 export function content(box: Sandbox, version: string, status = 200): string {
   const dir = join(box.dir, `image-${version}`)
   mkdirSync(dir)
@@ -103,7 +103,9 @@ export function cloudOn(world: World, lan: Lan, box: Sandbox, invite: string): C
     },
   }
 
-  /** Like a cloud API: launches one host per name, and none after that name is terminated. */
+  /**
+   * Handles a launch or terminate request. Like a cloud API, it launches each name only once, even after termination.
+   */
   const serve = async (asked: string): Promise<void> => {
     const [, what, name] = /^(launch|terminate)-(.+)\.ask$/.exec(asked)!
     const [from = '', , replaces] = readFileSync(join(dir, 'ask', asked), 'utf8').split('\n')

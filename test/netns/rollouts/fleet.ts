@@ -34,7 +34,7 @@ export interface RolloutFleet {
   image(at: number): Promise<string>
   /** Starts a rollout of a new image on this daemon, and resolves once it is under way. */
   begin(at: number): Promise<string>
-  /** With a budget of K, unless flags say otherwise. */
+  /** Runs `fleetctl rollout start` on daemon `at`. The disruption budget is K unless `flags` override it. */
   start(at: number, image: string, ...flags: string[]): Promise<CtlResult>
   status(at: number): Promise<RolloutStatusView>
   ledger(at: number): Promise<LedgerView>
@@ -43,27 +43,27 @@ export interface RolloutFleet {
   until(at: number, what: string, holds: (status: RolloutStatusView) => boolean): Promise<RolloutStatusView>
   done(at: number): Promise<RolloutStatusView>
   ids(at: number): Promise<Map<string, NodeId>>
-  /** Indexes of the hosts whose daemons vote. */
+  /** Returns the indexes of the hosts that are ledger voters. */
   voters(at: number): Promise<number[]>
-  /** Waits for the next of these hosts to drain under a permit, and returns it with its token. */
+  /** Waits until one of the hosts in `among` starts draining, and returns its index and permit token. */
   nextHolder(among: readonly number[]): Promise<{ index: number; token: number }>
   /** Makes all further drain hooks block. */
   stallDrains(): void
-  /** Partitions these sides in both directions. */
+  /** Partitions the network into `sides` (lists of host indexes), blocking traffic in both directions. */
   cut(...sides: readonly (readonly number[])[]): void
   heal(): void
   /** Simulates a power cut by killing every process on the host. */
   powerOff(index: number): Promise<void>
   /** Restarts the host's daemon on its existing data directory. */
   powerOn(index: number): Promise<void>
-  /** Writes the host off. `node` selects the identity if the name has since been reused. */
+  /** Writes off a host as permanently lost. Pass `node` to select it by id if its name has since been reused. */
   writeOff(at: number, index: number, node?: NodeId): Promise<void>
-  /** Checks all invariants, the minimum number of replacements, and that concurrency reached `least` (default K). */
+  /** Asserts all invariants, that at least `replacements` updates ran, and that `least` (default K) ran at once. */
   judge(replacements: number, least?: number): void
   close(): Promise<void>
 }
 
-/** `program`: another build of the daemon. */
+/** Starts a fleet of `count` hosts. `options.program` selects a different build of the daemon. */
 export async function rolloutFleet(count: number, options: { program?: string } = {}): Promise<RolloutFleet> {
   const world = createWorld()
   const box = await sandbox()
@@ -81,9 +81,9 @@ export async function rolloutFleet(count: number, options: { program?: string } 
         command: ['sh', '-c', PROGRAM],
         env: { TRACE: traceOf(hosts[index]!.name) },
         stopTimeout: '2s',
-        // Long enough that a host can be stopped in the middle of it.
+        // The drain hook sleeps so that a test can stop a host while it is draining.
         hooks: { drain: `sleep 0.3; while [ -e ${stallFile} ]; do sleep 1; done` },
-        // Each check starts a process. Nine daemons that do so more often starve each other on a busy machine.
+        // Check only once a second: each check starts a process, and nine daemons could overload a busy machine.
         checks: [{ name: 'runs', exec: 'true', interval: '1s', timeout: '5s', failures: 3 }],
       },
     },

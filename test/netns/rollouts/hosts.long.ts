@@ -6,7 +6,7 @@ import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
-// The trace is checked after each test. The tests share one fleet, which loses two hosts and a disk.
+// These tests share one fleet, which loses two hosts and a disk. Each ends by checking the rollout invariants.
 
 describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts, budget of two)', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]
@@ -42,10 +42,10 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await holder
     await lose(initiator!)
     await allButOne()
-    // Write it off even if the rollout is done, or it would count against the budget of later rollouts.
+    // Write off the lost host even if the rollout is done, or it would count against the budget of later rollouts.
     await fleet.writeOff(0, initiator!)
     await fleet.done(0)
-    // The lost host uses half of the budget.
+    // Expect only one update at a time, because the lost host uses half of the budget.
     judged(here.length, 1)
   }, 240_000)
 
@@ -64,7 +64,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     judged(here.length)
   }, 240_000)
 
-  test('a permit holder frozen for 30 s drops the aborted rollout and catches up with the next', async () => {
+  test("a permit holder frozen for 30 s abandons an aborted rollout and installs the next rollout's image", async () => {
     const holding = fleet.nextHolder(here.filter(index => index !== 0))
     await fleet.begin(0)
     const { index, token } = await holding
@@ -75,7 +75,8 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await eventually('30 s to be over', () => performance.now() - stopped >= 30_000, { seconds: 60, everyMs: 500 })
     expect((await fleet.ledger(0)).permits.map(permit => permit.token)).toContain(token)
     fleet.daemons[index]!.kill('SIGCONT')
-    // The roster lacks it if it was failed before the draft, and the rollout may end without it. It then catches up.
+    // If the frozen host was marked failed before the plan was drafted, the rollout may finish without it. Wait for
+    // that host to catch up too.
     const caughtUp = await fleet.until(
       0,
       'all to be updated',
@@ -97,7 +98,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     for (const index of voters) fleet.daemons[index]!.kill('SIGKILL')
     for (const index of voters) await fleet.daemons[index]!.exited()
     await passed(3)
-    // One by one, the last could be down for longer than the deadline, and the first would skip them.
+    // Restart the voters in parallel. Otherwise the last could stay down past the deadline and be skipped.
     await Promise.all(voters.map(index => fleet.powerOn(index)))
     expect(await fleet.done(0)).toMatchObject({ ok: here.length, failed: 0 })
     judged(here.length)

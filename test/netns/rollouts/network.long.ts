@@ -7,7 +7,7 @@ import { NAMESPACES } from '../../support/netns.ts'
 import { addressOf, allSeeAlive, passed } from '../support.ts'
 import { K, type RolloutFleet, rolloutFleet } from './fleet.ts'
 
-// After each test, the combined trace of both sides of the partition is checked.
+// Each test ends by checking the rollout invariants against the events recorded on both sides of the partition.
 
 describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven hosts, budget of two)', () => {
   const ALL = [0, 1, 2, 3, 4, 5, 6]
@@ -56,7 +56,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
     for (const index of [4, 5, 6]) fleet.hosts[index]!.deafTo(...[0, 1, 2, 3].map(addressOf))
     await passed(8)
     fleet.heal()
-    // And the other way round, for a minority of the voters.
+    // Now block the opposite direction: a minority of the voters receives nothing from the other hosts.
     for (const index of [0, 1]) fleet.hosts[index]!.deafTo(...[2, 3, 4, 5, 6].map(addressOf))
     await passed(8)
     await judged()

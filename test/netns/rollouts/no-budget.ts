@@ -3,5 +3,5 @@ export * from '../../../rollout/ledger/budget.ts'
 
 export const overBudget = (): undefined => undefined
 export const overAppBudget = overBudget
-/** Without this, a host that has seen the others' permits would not ask for its own. */
+/** Treats no permit as a disruption. Otherwise a host that sees the others' permits would not request its own. */
 export const disrupts = (): boolean => false

@@ -7,7 +7,7 @@ import type { Happening, Sighting, Trace } from './checker.ts'
 
 /** The interval between ledger reads, in milliseconds. */
 const LOOK_EVERY = 150
-/** The read timeout, in milliseconds. A daemon may be stopped or have no quorum. */
+/** The timeout of a ledger read, in milliseconds. Reads can hang if a daemon is frozen or has no quorum. */
 const PATIENCE = 4_000
 const EVENTS = ['permit-taken', 'permit-returned', 'disrupt-begin', 'disrupt-end'] as const
 
@@ -15,7 +15,7 @@ const EVENTS = ['permit-taken', 'permit-returned', 'disrupt-begin', 'disrupt-end
 export interface Recorder {
   /** Adds a daemon process to the trace. Call it again after each restart. */
   follow(daemon: Daemon): void
-  /** Records an action of the test on a member. */
+  /** Adds an event that the test itself caused, such as a write-off, to the trace. */
   note(happening: Happening): void
   /** Saves the audit log of a data directory that is about to be removed. */
   rescue(daemon: Daemon): void
@@ -27,7 +27,7 @@ export interface Recorder {
   stop(): void
 }
 
-/** `programs`: the file that the program of a member writes to. */
+/** Starts recording a group. `programs` maps a member's name to the log file of its program. */
 export function createRecorder(group: string, programs: (name: string) => string): Recorder {
   const daemons: Daemon[] = []
   const noted: Happening[] = []
@@ -58,7 +58,7 @@ export function createRecorder(group: string, programs: (name: string) => string
       since = Date.now()
     },
     trace(k) {
-      // A restarted daemon shares the audit log and the program of its predecessor.
+      // Read each host's audit log and program log only once, because a restarted daemon uses the same files.
       const hosts = [...new Map(daemons.map(daemon => [daemon.name, daemon])).values()]
       const happenings = [
         ...noted,
@@ -92,7 +92,7 @@ function look({ name, socket }: Daemon, group: string): Promise<Sighting> {
         const value = JSON.parse(body) as LedgerView
         const { epoch, version, generation, nextToken } = value
         const permits = value.permits.map(({ token }) => token)
-        // Node names come from the member that was queried.
+        // Omit node names from the comparison: the queried member adds them, so they may differ between reads.
         const content = JSON.stringify(value, (key, field) => (key === 'name' ? undefined : field))
         done({ by: name, asked, answered, epoch, version, generation, nextToken, permits, content })
       })
@@ -122,7 +122,7 @@ function readAudit({ name, dir }: Daemon): Happening[] {
   })
 }
 
-/** Lines of `running MILLISECONDS IMAGE` and `stopped MILLISECONDS`. */
+/** Parses a program's log, whose lines are `running MILLISECONDS IMAGE` or `stopped MILLISECONDS`. */
 function readProgram(node: string, file: string): Happening[] {
   if (!existsSync(file)) return []
   return readFileSync(file, 'utf8')

@@ -82,7 +82,7 @@ beforeAll(async () => {
   const { digest, from } = await build('v1')
   await Promise.all(HOSTS.map(name => cloud.boot(name, from, { image: digest })))
   await allRun('v1')
-  // The group's voters are growing to three: until those agree there is no quorum.
+  // Retry the first rollout, because the group has no quorum while its voter set is growing to three.
   await eventually('the first plan to be carried out', async () => (await start('v1')).code === 0, { seconds: 300 })
 }, 900_000)
 afterAll(async () => {
@@ -107,7 +107,7 @@ test.skipIf(skip)(
 )
 
 test.skipIf(skip)(
-  'terminates the new host of a broken image and leaves the old hosts untouched',
+  'terminates a new host launched from a broken image, and leaves the old hosts untouched',
   async () => {
     const before = [...cloud.hosts.keys()].sort()
     await build('v3', 500)
@@ -121,7 +121,7 @@ test.skipIf(skip)(
 )
 
 test.skipIf(skip)(
-  'a daemon killed during a launch resumes with the same new host and leaks none',
+  'a daemon killed while launching its replacement resumes without launching a second host',
   async () => {
     await build('v4')
     const count = cloud.made.length

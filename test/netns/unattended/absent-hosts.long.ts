@@ -9,7 +9,7 @@ import { votersBecome } from '../../support/voters.ts'
 import { eventually } from '../../support/wait.ts'
 import { addressOf, allSee, allSeeAlive, hostsOn, on, passed } from '../support.ts'
 
-/** A failed host takes one place in the budget. */
+/** Allows two unavailable hosts, because a failed host already counts as one. */
 const ROLLOUT = { ...PATIENT, maxUnavailable: 2 }
 const COMMAND = 'echo $VERSION $TOKEN > $FLEET_DATA/index.html; exec busybox httpd -f -p 8080 -h $FLEET_DATA'
 
@@ -31,7 +31,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       world?.close()
     })
 
-    /** Four hosts that run v1. The last is of this class. */
+    /** Starts four hosts that run v1. The last host has the node class `lastClass`. */
     async function startFleet(lastClass: string): Promise<void> {
       const first = await box.start({ ...on(hosts[0]!), group: 'web', init: true })
       const { token } = await first.json<{ token: string }>('invite', '--group', 'web')
@@ -71,7 +71,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
         { seconds: 120, everyMs: 500 },
       )
 
-    /** A device that leaves during its turn keeps its permit, which is another case. */
+    /** Disconnects the device once no permit is held. Disconnecting it mid-update would leave its permit held. */
     async function goOutOfRange(): Promise<void> {
       const isIdle = async () =>
         (await daemons[0]!.json<{ permits: unknown[] }>('ledger', 'show', 'web')).permits.length === 0
@@ -80,7 +80,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       hosts[3]!.cable('eth0', 'down')
     }
 
-    test('reports a device that has just gone offline, which catches up later', async () => {
+    test('reports a device that has just gone offline, and updates it when it returns', async () => {
       await startFleet('intermittent')
       for (const [command, served] of [
         [() => release('v2'), 'v2'],
@@ -122,7 +122,8 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))(
       const outage = passed(15)
       await release('v2')
       await outage
-      // After a long outage the kernel retransmits only every two minutes. Here the old connections stay silent.
+      // Drop all packets of the old connections, to mimic a long outage, after which TCP retransmits only every two
+      // minutes.
       const ports = hosts[3]!.run('ss', '-tnH', 'state', 'established').matchAll(/10\.77\.0\.\d+:(\d+)/g)
       for (const port of new Set([...ports].map(([, each]) => each).filter(each => each !== '7946')))
         for (const end of ['sport', 'dport']) hosts[3]!.drop(`iifname eth0 tcp ${end} ${port}`)

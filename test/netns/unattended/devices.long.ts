@@ -13,11 +13,11 @@ import { type Machine, served } from './lan-fleet.ts'
 
 const DEVICES = 12
 const BASE_BYTES = 1_000_000
-/** Each release replaces this many bytes with others that cannot be compressed. */
+/** The number of bytes that change in each release. The new bytes are incompressible. */
 const CHANGE_BYTES = 100_000
 const POLL = { timeout: 1_200_000, interval: 2_000 }
 
-/** A shore host and group `ships`, whose devices run v0. The last device is not plugged in again after that. */
+/** Starts an always-online `shore` host and a group of devices that run v0. The last device then stays offline. */
 async function ships(rollout: object) {
   const world = createWorld()
   const box = await sandbox()
@@ -60,7 +60,7 @@ async function ships(rollout: object) {
   return { box, shore, devices, stored, release }
 }
 
-/** Online for 20 to 40 s, and offline for 60 to 180 s: a fifth of the time. */
+/** Keeps toggling a host's link: up for 20 to 40 s, then down for 60 to 180 s. It is online a fifth of the time. */
 function comeAndGo({ cable }: Host, seed: number): void {
   const random = seededRandom(seed)
   let timer: NodeJS.Timeout

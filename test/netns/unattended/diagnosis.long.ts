@@ -12,16 +12,16 @@ import { lanFleet, type Machine, POLL, runPrinted, served } from './lan-fleet.ts
 const WEB = '127.0.0.1:7980'
 const SLOW = { rollout: { minHealthy: '5s' } }
 const SHOP = '--group web --app shop'
-/** A directory for a screenshot of each situation. */
+/** If set, the directory in which each test saves a screenshot of the web UI. */
 const SCREENSHOTS = process.env.FLEETD_TEST_SCREENSHOTS
 
 interface Diagnosis {
   readonly cause: string
-  /** A command, or the advice if there is nothing to run. */
+  /** The expected remedy: a suggested command, or the text of the advice if there is no command. */
   readonly remedy: string
   /** The host that `rollout explain` is asked about. */
   readonly about: Machine
-  /** Absent if the situation arises after the last deploy. */
+  /** The deploy command that must also print the diagnosis. Omitted if the problem arises after the last deploy. */
   readonly deploy?: CtlRun
 }
 
@@ -88,7 +88,7 @@ describe.skipIf(lacks(...NEEDS))(
       await allServe('v2')
     })
 
-    test('reports a failed host that exhausts the budget, and the abort that later holds it back', async () => {
+    test('reports a failed host that exhausts the budget, and later that an aborted rollout blocks its update', async () => {
       const { live, release, allServe } = await fleetOnV1()
       const [here, waiting, victim] = live
       await cutOff(victim, here)
@@ -159,7 +159,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expect
         .poll(async () => (await here.json('members')).members, POLL)
         .toContainEqual(expect.objectContaining({ health: 'failing' }))
-      // A failing host that the rollout selects goes first, and blocks nothing.
+      // Exclude the failing host from the rollout. If selected, it would be updated first and block nothing.
       const others = ['--select', 'ring=first', '--max-unavailable', '1', '--min-healthy', '1s']
       const deploy = here.ctl('rollout', 'start', '--layer', 'shop', '--image', 'shop:v1', ...others)
       const diagnosis = { cause: 'n2 fails its checks', remedy: 'fleetctl status', about: victim, deploy }
@@ -218,7 +218,7 @@ describe.skipIf(lacks(...NEEDS))(
       const { live, release, allServe } = await lanFleet(3, ['--web', WEB])
       const [here, , about] = live
       await here.ctl(...release('v1', { check: 'false', rollout: { deadline: '5s' } }))
-      // Unlike `deploy`, this pauses a first release that fails.
+      // Use `rollout start`, which, unlike `deploy`, pauses when an app's first release fails.
       const again = ['--group', 'web', '--layer', 'shop', '--image', 'shop:v1', '--force', '--max-failed', '1']
       const deploy = here.ctl('rollout', 'start', ...again, '--deadline', '5s', '--min-healthy', '1s')
       expect(await deploy).toMatchObject({ code: 4 })
@@ -243,7 +243,7 @@ describe.skipIf(lacks(...NEEDS))(
       await expectNoProblem(here)
     })
 
-    test('reports a rollout stalled by a ready hook, which resumes automatically', async () => {
+    test('reports a rollout stalled by a ready hook, and resumes automatically once the hook passes', async () => {
       const { box, live, release, allServe } = await lanFleet(3)
       const [here] = live
       const gate = join(box.dir, 'gate')

@@ -19,13 +19,13 @@ export interface Machine extends Daemon {
 }
 
 export interface Release {
-  /** Another health check. */
+  /** A command to run as a health check, in addition to the HTTP check. */
   readonly check?: string
   readonly hooks?: object
   readonly rollout?: object
 }
 
-/** Group web on one LAN, for the current test. Its app `shop` is busybox httpd, which serves its own version. */
+/** Starts group `web` on one LAN for the current test. Its app `shop` is a busybox httpd that serves its version. */
 export async function lanFleet(count: number, flags: readonly string[] = [], { hasLauncher = false } = {}) {
   const world = createWorld()
   const lan = world.lan()
@@ -106,7 +106,7 @@ export async function lanFleet(count: number, flags: readonly string[] = [], { h
 
 export const served = ({ host }: Machine): string => host.run('sh', '-c', 'curl -sm 5 127.0.0.1:8080/version || true')
 
-/** Runs the first command in `output` that begins with these words, as it was printed. */
+/** Finds the first `fleetctl WORDS ...` command suggested in `output`, runs it verbatim and expects success. */
 export async function runPrinted(daemon: Daemon, output: string, words: string): Promise<void> {
   const [, command] = output.match(new RegExp(`fleetctl (${words} [^);\\n]*)`)) ?? []
   expect(command, output).toBeDefined()

@@ -14,7 +14,7 @@ import { addressOf, fleetOn, hostsOn, on, passed } from '../support.ts'
 const NEW_LEASE = '10.77.0.50'
 const WAIT = { seconds: 90, everyMs: 500 }
 
-/** A web server that appends the address that it listens on to its page at each start. */
+/** Returns the command for a web server. Each start appends the listen address to the page that it serves. */
 const serverOn = (address: string, port: number): string =>
   `echo ${address} >> $FLEET_DATA/index.html; exec busybox httpd -f -p ${address}:${port} -h $FLEET_DATA`
 const BOUND = { command: serverOn('$FLEET_ADDRESS', 8080), checks: [httpCheck(8080)] }
@@ -58,7 +58,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
   const release = async (daemon: Daemon, name: string, run: object, source = '.'): Promise<void> =>
     expectExit(await deploy(daemon, join(box.dir, name), { name, run, source }), 0)
 
-  test('rebinds a program to a lease that arrives late or changed while fleetd was down', async () => {
+  test('restarts a program on a DHCP address that arrives late or changed while fleetd was down', async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     setLease(host, null)
     const daemon = await box.start({ ...on(host), init: true })
@@ -101,7 +101,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
     expect(await pageAt(client, NEW_LEASE)).toEqual([addressOf(0), addressOf(0), NEW_LEASE])
   })
 
-  test('does not restart a program without a permit while its old address is still valid', async () => {
+  test('waits for a permit before moving a program to a new address if its old address still works', async () => {
     const hosts = hostsOn(world, lan, 3)
     const [host, client] = hosts as [Host, Host]
     const [daemon, ...others] = (await fleetOn(box, hosts, { group: 'web', flags: [] })) as [Daemon, ...Daemon[]]
@@ -126,7 +126,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases'
   test.skipIf(lacks(...PODMAN_NEEDS, 'nsenter'))("republishes a container's ports on the new address", async () => {
     const [host, client] = hostsOn(world, lan, 2) as [Host, Host]
     const closePodman = await privatePodman()
-    // `ip netns exec` would hide the cgroups from podman.
+    // Use nsenter, because `ip netns exec` would hide the cgroups from podman.
     const daemon = await box.start({ ...on(host), within: ['nsenter', `--net=/run/netns/${host.space}`], init: true })
     try {
       const archive = join(box.dir, 'image.tar')

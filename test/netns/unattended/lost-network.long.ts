@@ -53,11 +53,11 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a 
     const verifier = firstToVerifyV2(live)
     await live[0].ctl(...deploy, '--detach')
     const victim = await verifier
-    // Unlike a pulled cable, this shows only when a request times out.
+    // Drop packets rather than take the link down, so that the host notices only when a request times out.
     victim.host.drop('iifname eth0')
     live.push(...live.splice(live.indexOf(victim), 1))
     await expect.poll(() => victim.log(), POLL).toContain('not healthy within 1.5 s')
-    // A failure of the next attempt would count against the release.
+    // Pause to prevent a retry, whose failing check would count against the release.
     expect(await live[0].ctl('rollout', 'pause')).toMatchObject({ code: 0 })
     victim.host.hearAll()
     await expect.poll(ledger, POLL).toMatchObject({ permits: [] })

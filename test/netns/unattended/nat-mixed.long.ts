@@ -30,7 +30,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
     ['0.2', V0_2.fleetd],
     ['this version', FLEETD],
   ])(
-    'a new and a 0.2 host reach each other through a relay of %s, also after it restarts',
+    'a current and a 0.2 host connect through a relay that runs %s, even after the relay restarts',
     async (_version, relayProgram) => {
       const wan = world.lan()
       const [publicHost] = hostsOn(world, wan, 1)
@@ -53,7 +53,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
     400_000,
   )
 
-  /** Each host fetches an image that only the other has, which takes a relayed connection. */
+  /** Checks that relaying works, by making each NATed host fetch an image that only the other has. */
   async function expectRelayed(relay: Daemon, [a, b]: readonly [Daemon, Daemon]): Promise<void> {
     await allSeeAlive([relay, a, b], 90)
     for (const daemon of [a, b])

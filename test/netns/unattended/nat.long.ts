@@ -25,7 +25,10 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
     world?.close()
   })
 
-  /** No host has a zone, and both sites use the same private addresses, as routers do out of the box. */
+  /**
+   * Starts public hosts and two NAT sites. No host has a zone, and both sites use the same private subnet, as routers
+   * do by default.
+   */
   async function startFleet(publicCount: number, siteSize: number) {
     const wan = world.lan()
     const publicHosts = hostsOn(world, wan, publicCount)
@@ -36,9 +39,9 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
     return { publicHosts, sites, daemons }
   }
 
-  // With four at a site, a host's three reservations could all go to its own site.
+  // With four hosts per site, a host could wrongly pick all three of its relays from its own site.
   test.each([1, 4])(
-    'doctor raises no alarm with one public host and %i at each site, also after the relay restarts',
+    'doctor finds no problem with one public relay and sites of size %i, even after the relay restarts',
     async siteSize => {
       const { daemons } = await startFleet(1, siteSize)
       await expectNoAlarm(daemons)
@@ -53,7 +56,7 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
 
   test('a deploy survives a relay failure and sends at most 1.5 image copies over each uplink', async () => {
     const { publicHosts, sites, daemons } = await startFleet(2, 2)
-    // Slow enough for the relay to be killed in mid-transfer.
+    // Throttle the uplinks so that the relay can be killed in mid-transfer.
     for (const { router } of sites) router.rateBothWays('wan', '20mbit')
     const before = sites.map(uplinkBytes)
     const copies = (): number[] => sites.map((site, at) => (uplinkBytes(site) - before[at]!) / IMAGE_BYTES)
@@ -112,10 +115,10 @@ async function seesRelays(daemon: Daemon, publicCount: number): Promise<void> {
 const bytesOn = (host: Host, iface: string, direction: 'rx' | 'tx'): number =>
   Number(host.run('cat', `/sys/class/net/${iface}/statistics/${direction}_bytes`))
 
-/** Both directions together, with headers, acknowledgements and gossip. */
+/** Returns the bytes sent and received on a site's uplink, including headers, acknowledgements and gossip. */
 const uplinkBytes = ({ router }: NatSite): number => bytesOn(router, 'wan', 'rx') + bytesOn(router, 'wan', 'tx')
 
-/** Returns the path of the app's deploy.yaml. */
+/** Writes a test app with IMAGE_BYTES of assets, and returns the path of its deploy.yaml. */
 function writeApp(dir: string): string {
   mkdirSync(join(dir, 'shop'))
   writeFileSync(join(dir, 'shop/assets.bin'), randomBytes(IMAGE_BYTES))

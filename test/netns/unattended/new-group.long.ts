@@ -29,7 +29,7 @@ async function leave(daemon: Daemon): Promise<void> {
 describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has left', () => {
   beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
-  test('a new group deploys, and the founder joins its ledger when it returns', async () => {
+  test('a new group can deploy, and the founder becomes one of its voters after rejoining', async () => {
     const hosts = hostsOn(world, world.lan(), 4)
     const [founder, second] = (await box.fleet(2, at => ({ ...on(hosts[at]!), group: 'web' }))) as [Daemon, Daemon]
     await allSeeAlive([founder, second])
@@ -44,7 +44,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await votersBecome(db, 1, 'db')
     await deploy(box, db, 'db', 'v1')
 
-    // Alone, it would begin a second ledger if it still could.
+    // Restart the founder in isolation, to check that it can no longer create a second ledger for the group.
     hosts[0]!.cable('eth0', 'down')
     const returned = await founder.restart({ init: false })
     expect((await returned.ctl('ledger', 'show', 'db')).code).not.toBe(0)
@@ -54,7 +54,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     expect(await returned.json('ledger', 'show', 'db')).toMatchObject({ generation: 1 })
   }, 400_000)
 
-  test('a new group gets its voters although all but one member left at once', async () => {
+  test('a new group gets voters even after all but one of the original members left at the same time', async () => {
     const hosts = hostsOn(world, world.lan(), 6)
     const first = await box.fleet(3, at => ({ ...on(hosts[at]!), group: 'web' }))
     await votersBecome(first[2]!, 3)
@@ -70,7 +70,7 @@ describe.skipIf(lacks(...NAMESPACES))('new groups after the founding node has le
     await leave(founder)
     await operator(V0_2.fleetctl, box, heir).json('revoke', founder.name, '--reason', 'retired')
 
-    // Only the heir can vouch for the founder's handover.
+    // The founder is revoked, so new hosts can trust its handover only through its successor (`heir`).
     const fresh = await Promise.all(hosts.slice(2, 4).map(host => addHost(box, heir, on(host))))
     await votersBecome(heir, 3)
     await leave(heir)

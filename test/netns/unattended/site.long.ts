@@ -21,7 +21,7 @@ afterEach(async () => {
 
 const OPTIONS = { mdns: true, flags: ['--profile', 'lan'] }
 
-/** Two LANs of three hosts, and a router between them. */
+/** Creates two LANs of three hosts each, and a router between them. */
 function twoLans() {
   const router = world.host('router')
   router.run('sh', '-c', 'echo 1 >/proc/sys/net/ipv4/ip_forward')

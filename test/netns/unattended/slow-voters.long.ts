@@ -18,7 +18,7 @@ afterEach(async () => {
   world.close()
 })
 
-/** Lets a daemon run for 2 % of the time. */
+/** Simulates overload for `seconds` by keeping a daemon stopped for 98% of the time. */
 async function throttle(daemon: Daemon, seconds: number): Promise<void> {
   for (const end = performance.now() + seconds * 1000; performance.now() < end; ) {
     daemon.kill('SIGSTOP')
@@ -44,7 +44,7 @@ describe.skipIf(lacks(...NAMESPACES))('eight overloaded daemons', () => {
     })
     const logged = daemons.map(daemon => daemon.log().length)
 
-    // The first voter slows down last, so that it makes its offers to members that still look alive.
+    // Throttle the first voter last, so that it offers the vacant voter seat to slow members that still look alive.
     const seconds = lasting(300, 60)
     await first.json('force-leave', lost.name)
     await Promise.all([

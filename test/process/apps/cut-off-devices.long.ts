@@ -6,7 +6,8 @@ import { getJson } from '../../support/http.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
-// A local plan that fails on a device while it cannot reach its group's only voter (I12).
+// Tests rollouts with `coordination: local` that fail on a device while it cannot reach its group's only voter
+// (invariant I12).
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 

@@ -6,7 +6,7 @@ import { getJson } from '../../support/http.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
-// Several apps with local coordination, on one device that is online and one that stays away.
+// Tests several apps with `coordination: local`, on one device that is online and another that stays offline.
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -60,8 +60,8 @@ test('a paused rollout of one app does not block other apps', async () => {
   await reaches('nav', { phase: 'rolling', ok: 1 })
 })
 
-test('restart uses the release of a rollout that only waits for absent devices', async () => {
-  // The fleetctl of 0.2 restarts the target.
+test('restart uses the new release if its rollout is waiting only for offline devices', async () => {
+  // The API must report the new release as the target, because fleetctl 0.2 restarts the reported target.
   expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
   await deploy('radio', 'v2.1')
   await reaches('radio', { phase: 'rolling', ok: 1 })
@@ -74,7 +74,7 @@ test('rolls back only the broken app, even if another app was deployed after it'
   await kill(device)
   await deploy('nav', 'v3', { check: 'false', rollout: IMPATIENT })
   await deploy('radio', 'v3')
-  // Rollouts that only wait for devices do not make an order ambiguous.
+  // These commands need no --app, because rollouts that only wait for offline devices do not make them ambiguous.
   await order('pause')
   await order('resume')
   device = await device.restart()

@@ -8,7 +8,7 @@ import { appView } from '../placement/support.ts'
 import { POLL } from './support.ts'
 
 test.skipIf(lacks('etcd'))(
-  'etcd fails to start host by host, starts with at-once, and keeps its data through a rolling update',
+  'etcd needs the at-once strategy for its first deploy, and keeps its data through a rolling update',
   async () => {
     const box = await sandbox()
     onTestFinished(() => box.close())

@@ -6,11 +6,11 @@ import { type Daemon, sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, IMPATIENT, PATIENT, untilAlive } from '../deploy/fleet.ts'
 import { deployOf, POLL, running } from './support.ts'
 
-// Deploying to offline devices, with and without --export.
+// Tests deploys to offline devices, with and without --export.
 
 vi.setConfig({ testTimeout: 300_000 })
 
-/** A shore host, and hosts of these classes in group web. */
+/** Starts the operator's host (`shore`), and one host in group web for each node class in `classes`. */
 async function fleet(...classes: string[]) {
   const box = await sandbox()
   onTestFinished(() => box.close())
@@ -58,7 +58,7 @@ test("a bundle installs a device's first release, and a repeat export starts no 
   await runs(device, 'v1')
 })
 
-test('updates hosts that share a budget first, and does not export a release that fails there', async () => {
+test('deploy --export updates online hosts first, and writes no bundle if the release fails on them', async () => {
   const { box, shore, hosts, accepted, bundle } = await fleet('cloud', 'intermittent')
   await accepted(...deployOf(box, 'nav', 'v1'))
   await kill(hosts[1])

@@ -7,7 +7,7 @@ import { getJson } from '../../support/http.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
 
-// Several apps on five hosts. The drain test comes first, because every app's budget counts in it.
+// Tests several apps on five hosts. The drain test must run first, because every deployed app's budget limits drains.
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -32,7 +32,7 @@ const statusOf = async (app: string): Promise<AppView | undefined> =>
 const permits = async (): Promise<LedgerView['permits']> =>
   (await getJson<LedgerView>(hosts[0], '/v1/ledger/web')).permits
 
-test('a drain needs room in the budget of every app on the host', async () => {
+test('allows draining a host only if every app on it has disruption budget left', async () => {
   const database = await deploy('database', 'v1', { placement: THREE_HOSTS, rollout: { maxUnavailable: 1 } })
   expectExit(database, 0)
   expect(database.stdout.trim().split('\n').length, database.stdout).toBeLessThanOrEqual(12)
@@ -81,7 +81,7 @@ test('an app is deployed and rolled back while another is being deployed', async
 
 test('rolls back only the broken one of three concurrent deploys, without blocking the others', async () => {
   expectExit(await deploy('exporter', 'v1', { rollout: AT_ONCE }), 0)
-  // The broken program outlasts SIGTERM until the gate opens, so its rollout cannot end before the others.
+  // The broken program ignores SIGTERM until `exit.open()`, so its rollout cannot end before the other two.
   const exit = gate(box, 'exporter')
   const script = `trap '' TERM; until ${exit.isOpen}; do sleep 0.2; done`
   const broken = deploy('exporter', 'v2', { script, check: 'false', rollout: IMPATIENT })
@@ -99,7 +99,7 @@ test('rolls back only the broken one of three concurrent deploys, without blocki
   for (const app of good) expect(running(hosts, app)).toEqual(everywhere('v3'))
 })
 
-test('a retried first deploy gives an already running cluster member its full health deadline', async () => {
+test('retrying a failed first deploy gives a program that is still running a new health deadline', async () => {
   // Like etcd, a member is healthy only once a majority runs and has elected a leader.
   const members = join(box.dir, 'members')
   mkdirSync(members)
@@ -112,7 +112,7 @@ test('a retried first deploy gives an already running cluster member its full he
   expectExit(await deploy('cluster', 'v1', { ...cluster, rollout: IMPATIENT }), 1)
   await expect.poll(() => running(hosts, 'cluster'), POLL).toEqual([])
 
-  // Unlike deploy, this leaves the failed program running.
+  // Unlike `deploy`, `rollout start` leaves the failed program running.
   const start = ['rollout', 'start', '--layer', 'cluster', '--image', 'cluster:v1', '--force', '--detach']
   expectExit(
     await ctl(...start, '--max-unavailable', '1', '--max-failed', '1', '--min-healthy', '200ms', '--deadline', '1s'),

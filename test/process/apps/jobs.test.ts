@@ -32,7 +32,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-/** What all hosts have appended to a file in an app's data, sorted. */
+/** Returns the sorted lines of `file` in the app's data directory, collected from all hosts. */
 const linesOf = (app: string, file: string): string[] =>
   hosts
     .map(({ dir }) => join(dir, 'data', app, file))
@@ -105,7 +105,8 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
   expectExit(await release('report', 'v1', { jobs }), 0)
   await expect.poll(async () => (await jobsOf('report'))[0]?.missed.at(-1)?.count, POLL).toBeGreaterThanOrEqual(2)
   expect(linesOf('report', 'slow')).toEqual(['v1'])
-  // Once the run has ended, a claim that was delayed on its way to the voters can still get one of these times.
+  // Check for missed runs before the job ends. Afterwards, a delayed request to the voters could still start one of
+  // them.
   const listed = async (): Promise<string> => (await hosts[0].ctl('jobs', 'report')).stdout
   expect(await listed()).toMatch(/slow .* running\nslow .* missed \d+ times/)
   done.open()
@@ -141,7 +142,7 @@ test('preDeploy survives a daemon kill, and the deploy completes', async ({ expe
   const migration = gate(box, 'interrupted')
   const preDeploy = `${record('migrations')}; until ${migration.isOpen}; do sleep 0.1; done; echo migrated`
   const placement = { hosts: ['n2'] }
-  // A daemon that starts cleans up after an app that was undeployed.
+  // Undeploy the app first, to check that the startup cleanup of undeployed apps leaves preDeploy running.
   expectExit(await release('db', 'v0', { placement }), 0)
   expectExit(await hosts[0].ctl('undeploy', 'db'), 0)
   const deployed = release('db', 'v1', { preDeploy, placement })

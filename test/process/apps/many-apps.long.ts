@@ -17,7 +17,7 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-/** Runs a command that must succeed. It runs in this process, which saves hundreds of starts of Node. */
+/** Runs fleetctl and expects success. Runs it in-process, to avoid starting Node hundreds of times. */
 async function ctl(...args: string[]): Promise<void> {
   const output = new PassThrough()
   const terminal = { stdout: output, stderr: output, stdin: process.stdin, env: { HOME: box.dir } }
@@ -35,12 +35,12 @@ test('rollback finds the earlier release after 30 deploys of other apps', async 
   await ctl('image', 'gc')
   await ctl('rollback', 'shop')
   await expect.poll(() => running([host], 'shop')).toEqual(['v1'])
-  // This one is in neither slot, so only the app's history knows it.
+  // v0 is no longer in either slot, so rollback must find it in the app's history.
   await ctl('rollback', 'shop', '--to', 'v0')
   await expect.poll(() => running([host], 'shop')).toEqual(['v0'])
 }, 300_000)
 
-test('the data of an undeployed app can be purged after the ledger has dropped it', async () => {
+test("can purge an undeployed app's data even after the ledger has dropped the app", async () => {
   for (let at = 0; at < 10; at++) {
     await deploy(`trial-${at}`, 'v1')
     await ctl('undeploy', `trial-${at}`)

@@ -18,7 +18,7 @@ afterAll(() => box?.close())
 const release = (name: string, run: object, files: Record<string, string> = {}, rollout: object = PATIENT) =>
   deploy(host, writeFiles(join(box.dir, name), { name, ...files }), { name, run, rollout })
 
-/** Answers with the name of its app. If the port is taken, it stays up without listening. */
+/** Returns a server script that responds with its app's name. If the port is taken, it runs without listening. */
 const server = (port: number): Record<string, string> => ({
   'server.cjs': `require('http').createServer((_, response) => response.end(process.env.FLEET_LAYER))
     .listen(${port}, '127.0.0.1').on('error', () => setInterval(() => {}, 1000))`,
@@ -27,7 +27,7 @@ const SERVE = [process.execPath, 'server.cjs']
 const UNMIGRATED = { exec: '[ ! -e $FLEET_DATA/migrated ]', interval: '200ms', timeout: '20s' }
 
 describe.concurrent('deploy', () => {
-  test('fails fast on a mistyped command, and shows its output first', async ({ expect }) => {
+  test("fails fast on a mistyped command, and prints the command's output", async ({ expect }) => {
     expectExit(await release('typo', { command: 'sleep 600' }), 0)
     const failed = await release('typo', { command: 'slep 600' }, {}, { minHealthy: '10s', deadline: '1h' })
     expectExit(failed, 3)
@@ -82,7 +82,9 @@ describe.concurrent('deploy', () => {
     expect(failed.stderr).toMatch(/the deploy of \S+ failed, and the earlier release has not recovered/)
   })
 
-  test('warns of a limit that the host cannot enforce, and so does status', async ({ expect }) => {
+  test('warns of a resource limit that the host cannot enforce, and repeats the warning in status', async ({
+    expect,
+  }) => {
     const done = await release('limited', { command: 'sleep 600', resources: { memory: '64M' } })
     expectExit(done, 0)
     expect(done.stderr).toContain('n0: it cannot enforce run.resources')

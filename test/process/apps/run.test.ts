@@ -21,7 +21,7 @@ vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 const SECRET = 'hunter2hunter2'
 let box: Sandbox
 let fleet: DeployerFleet
-/** A member of another group, through which every command goes. */
+/** A member of another group, which relays fleetctl's requests to `host`. */
 let relay: Daemon
 let host: Daemon
 let deployerKey: string
@@ -82,7 +82,7 @@ test.concurrent('binary input and output pass unchanged, also when the reader is
   expect(await closed).toEqual([0, null])
 })
 
-test.concurrent('a command that does not read its input still ends the session', async ({ expect }) => {
+test.concurrent('the session ends when the command exits, even if input is still unread', async ({ expect }) => {
   const child = start('sh', '-c', 'head -c 5; exit 4')
   const closed = once(child, 'close')
   child.stdin.write(Buffer.alloc(8 * 1024 * 1024, 'a'))
@@ -107,7 +107,7 @@ test.concurrent('killing fleetctl stops a command that has unread input', async 
   await expect.poll(() => isRunning(pid), POLL).toBe(false)
 })
 
-test.concurrent('the audit log holds the end of a long command line', async ({ expect }) => {
+test.concurrent('the audit log records the last argument of a long command line', async ({ expect }) => {
   expectExit(await host.ctl('run', 'shop', '--', 'true', ' '.repeat(3_000), 'hidden'), 0)
   expect((await host.ctl('audit', 'list')).stdout).toContain('"hidden"]')
 })

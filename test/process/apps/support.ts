@@ -10,7 +10,7 @@ export const POLL = { timeout: 60_000, interval: 200 }
 export interface ReleaseOptions {
   /** The shell script that the program runs once it has recorded its start. */
   readonly script?: string
-  /** A shell script that is its health check. */
+  /** A shell script to run as the app's health check. */
   readonly check?: string
   readonly hooks?: object
   readonly rollout?: object
@@ -54,7 +54,7 @@ export const running = (hosts: readonly Daemon[], app: string): string[] =>
     .map(({ version }) => version)
     .sort()
 
-/** Lets a test decide when a program or check goes on. `isOpen` is a shell condition. */
+/** Creates a flag file that a program or check can wait for. The shell condition `isOpen` is true after `open()`. */
 export function gate(box: Sandbox, name: string): { readonly isOpen: string; open(): void } {
   const file = join(box.dir, `${name}.gate`)
   return { isOpen: `test -e ${file}`, open: () => writeFileSync(file, '') }

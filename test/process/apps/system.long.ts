@@ -18,7 +18,7 @@ beforeAll(async () => {
   const arrivals = join(box.dir, 'arrivals')
   const layers = {
     os: { driver: 'exec', switch: `echo down >> ${trace}; sleep 2; echo up >> ${trace}` },
-    // This switch ends only once a second host has begun its own.
+    // This layer's switch command blocks until a second host runs it too, which proves that two hosts update at once.
     tools: {
       driver: 'exec',
       wholeHost: false,

@@ -7,7 +7,7 @@ import { openPty } from '../../support/pty.ts'
 import { deploy, expectExit, PATIENT, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { POLL } from './support.ts'
 
-// What fleetctl prints for three hosts and five apps, while one app has a healthy canary.
+// Tests fleetctl's tables for three hosts and five apps, while one app has a healthy canary.
 
 const GROUP = 'production'
 const APPS = ['storefront', 'checkout-api', 'search-indexer', 'email-worker', 'image-resizer']
@@ -95,7 +95,7 @@ test.each([
   expect(tooWide(pty.text().replaceAll('\r', ''))).toEqual([])
 })
 
-test('a row with a long reason stays on one line in a pipe', async () => {
+test('does not wrap a long table row when the output is piped', async () => {
   const text = await ctl('audit', 'list')
   expect(tooWide(text)).not.toEqual([])
   expect(

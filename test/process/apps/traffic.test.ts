@@ -25,7 +25,7 @@ afterAll(() => box?.close())
 const sumOver = async (daemons: Daemon[], series: string) =>
   (await Promise.all(daemons.map(scrape))).reduce((sum, samples) => sum + total(samples, series), 0)
 
-test('a host of another group learns the result of a deploy from deltas alone', async () => {
+test("a host in another group learns a deploy's result from health report deltas, not rollout gossip", async () => {
   const layers = async () =>
     (await outsider.json('members')).members.flatMap(({ layers }) =>
       layers.map(({ version, state }) => `${version} ${state}`),
@@ -36,7 +36,7 @@ test('a host of another group learns the result of a deploy from deltas alone', 
   expect(await sumOver([outsider], 'fleet_network_received_bytes_total')).toBeGreaterThan(0)
 })
 
-test("the daemon that serves a watching fleetctl subscribes to the rollout's hosts", async () => {
+test("a daemon subscribes to the progress of a rollout's hosts while fleetctl watches the rollout", async () => {
   for (const { name } of hosts) expect(output).toContain(`${name}: `)
   expect(await sumOver([hosts[4]!], 'fleet_requests_total{service="progress-subscribe"}')).toBeGreaterThanOrEqual(4)
 })

@@ -35,7 +35,7 @@ test('a backup that is restored after a purge survives a restart of fleetd and a
   expect(backups.filter(existsSync)).toEqual([])
 })
 
-test('apps are moved and undeployed while their only host is down, which catches up when it returns', async () => {
+test('can move or undeploy an app whose only host is down, and the host catches up when it returns', async () => {
   for (const app of ['queue', 'cache']) expectExit(await deploy(app, 'v1', { placement: { hosts: ['n2'] } }), 0)
   const [{ pid }] = startsOf(hosts[2]!, 'queue') as [{ pid: number; version: string }]
   hosts[2]!.kill('SIGKILL')

@@ -7,7 +7,8 @@ import { getJson } from '../../support/http.ts'
 import { expectExit, untilAlive } from '../deploy/fleet.ts'
 import { deployOf, POLL, type ReleaseOptions, running } from './support.ts'
 
-// Local plans on a device that joins offline, so that their rosters do not name it. The tests build on each other.
+// Tests rollouts with `coordination: local` on a device that joins while offline, so no plan lists it by name. Each
+// test depends on the state left by the previous test.
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 

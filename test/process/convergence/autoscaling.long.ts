@@ -11,7 +11,7 @@ import { eventually } from '../../support/wait.ts'
 import { expectExit, writeFiles } from '../deploy/fleet.ts'
 
 const SIZE = 5
-/** The pace of the autoscaler. */
+/** The interval at which the simulated autoscaler replaces a host. */
 const REPLACE_EVERY_MS = 60_000
 const HOST = { group: 'web', flags: ['--reap-after', '30s'] }
 
@@ -37,7 +37,7 @@ test('handles a release, a broken release and a rollback while every host is rep
   await eventually('five members', async () => (await newest().json('members')).members.length === SIZE)
   expectExit(await newest().ctl('deploy', project('v1', '100ms'), '--version', 'v1'), 0)
 
-  /** A permit never expires, so a host that is killed while it holds one would have to be written off. */
+  /** Kills a host once it holds no permit. Permits never expire, so a killed holder would have to be written off. */
   async function kill(host: Daemon): Promise<void> {
     const holdsNone = async () => (await status()).permits.every(({ name }) => name !== host.name)
     const hasFailed = async () =>
@@ -47,7 +47,7 @@ test('handles a release, a broken release and a rollback while every host is rep
       async () => {
         host.kill('SIGSTOP')
         if (await holdsNone()) {
-          // A request that it has already sent may still be granted.
+          // Wait and check again, because a permit request sent before the host was frozen may still be granted.
           await eventually(`${host.name} to count as failed`, hasFailed, { seconds: 60, everyMs: 1_000 })
           if (await holdsNone()) return true
         }
@@ -72,7 +72,7 @@ test('handles a release, a broken release and a rollback while every host is rep
     }
   }
 
-  /** The command is given once, and must end in this phase without ever pausing. */
+  /** Runs a fleetctl command once, and expects its rollout to reach the phase `ends` without pausing. */
   async function order(ends: string, ...args: string[]): Promise<void> {
     expectExit(await newest().ctl(...args, '--detach'), 0)
     const { phase, reason } = await eventually(

@@ -15,7 +15,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => box.close())
 
-/** Runs the command that the status gives as the remedy for its first blocking host. */
+/** Runs the command that the rollout status suggests for the first host that blocks the rollout. */
 async function runRemedy(): Promise<void> {
   const { blocked } = await group.status()
   expectExit(await group.ctl(...blocked!.hosts[0]!.remedy.replace(/.*fleetctl /, '').split(' ')), 0)

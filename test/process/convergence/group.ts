@@ -6,28 +6,31 @@ import { getJson, membersAt } from '../../support/http.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit, writeFiles } from '../deploy/fleet.ts'
 
-/** Real daemons n0, n1, ... of group web, whose layer `app` runs shop:v1, v2 or v3. n0 takes the commands. */
+/** Real daemons n0, n1, ... of group web, whose layer `app` runs shop:v1, v2 or v3. fleetctl talks to n0. */
 export interface Group {
   readonly hosts: Daemon[]
   readonly ctl: Daemon['ctl']
   add(): Promise<Daemon>
-  /** The arguments of `rollout start`. Hosts go in the order of their names. */
+  /** Returns the arguments of a `rollout start` that updates hosts in name order. */
   startArgs(version: string, ...flags: string[]): string[]
   /** Runs `rollout start`, and expects exit code 0. */
   roll(version: string, ...flags: string[]): Promise<CtlResult>
   status(): Promise<RolloutStatusView>
   untilPhase(phase: RolloutStatusView['phase']): Promise<RolloutStatusView>
-  /** Waits until the hosts run these versions, in order, and none holds a permit. */
+  /** Waits until each host runs the version at its index in `versions`, and no host holds a permit. */
   untilRunning(...versions: string[]): Promise<void>
   untilMember(name: string, holds: (member: MemberView) => boolean): Promise<void>
-  /** Drains a host once it has heard that no member is failing, since it counts those against the budget. */
+  /** Drains a host after it sees all members as healthy, because failing members would count against the budget. */
   drain(name: string): Promise<void>
   /** Makes a host's check fail until it is repaired, or until its layer is next drained. */
   breakCheck(name: string): Promise<void>
   repair(name: string): void
 }
 
-/** Health reports trail a rollout whose `minHealthy` is as short as in these tests. */
+/**
+ * Waits until `host` sees all members healthy on the same image. With these tests' short `minHealthy`, a rollout can
+ * end before its health reports arrive.
+ */
 async function untilAllPass(host: Daemon): Promise<void> {
   await eventually(`${host.name} to see every member healthy on one image`, async () => {
     const { members } = await host.json<{ members: MemberView[] }>('members')

@@ -4,7 +4,7 @@ import { disruptions } from '../../support/disruptions.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { type Group, startGroup } from './group.ts'
 
-// Each test starts from where the last one ended.
+// Each test depends on the state left by the previous test.
 
 const LONG = { timeout: 90_000 }
 

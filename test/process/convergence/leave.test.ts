@@ -14,7 +14,7 @@ afterEach(() => box.close())
 test('hosts that leave during a drain or update block no rollout, and catch up on rejoining', async () => {
   const group = await startGroup(box, 3)
   const [first, second, third] = group.hosts
-  // Starting fleetctl can take as long as a permit is held.
+  // Query the API directly, because a permit could be released in the time that fleetctl takes to start.
   const status = () => getJson<RolloutStatusView>(first!, '/v1/rollouts/web')
   const holders = async () => (await status()).permits.map(({ name, kind }) => `${name} ${kind}`)
   const poll = { timeout: 30_000, interval: 100 }

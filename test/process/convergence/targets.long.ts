@@ -4,7 +4,8 @@ import { eventually } from '../../support/wait.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { type Group, startGroup } from './group.ts'
 
-// What doctor, status and divergence say of hosts that are off the target. Each test starts where the last one ended.
+// Tests how doctor, status and divergence report hosts that do not run the target image. Each test depends on the state
+// left by the previous test.
 
 const LONG = { timeout: 120_000 }
 
@@ -44,7 +45,7 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2')
 })
 
-test('reports a canary as pending during its rollout, and flags it with a fix after an abort', LONG, async () => {
+test('doctor shows a canary as pending mid-rollout, and warns with a fix after an abort', LONG, async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
   await group.untilPhase('soaking')
   await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')

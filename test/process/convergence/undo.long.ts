@@ -19,7 +19,7 @@ afterAll(() => box.close())
 test.each([
   ['rollout', 'undo'],
   ['rollback', 'app'],
-])('%s %s reverts all --select stages of an image while the last is active', LONG, async (...command) => {
+])('%s %s reverts both a finished and an active --select rollout of the same image', LONG, async (...command) => {
   await group.roll('v2', '--select', 'place=0')
   await group.roll('v2', '--select', 'place=1', '--analysis', '1h', '--detach')
   await group.untilPhase('soaking')
@@ -28,7 +28,7 @@ test.each([
   await group.untilRunning('v1', 'v1')
 })
 
-test('undo cancels an active restart, but reverts to the previous image after a finished one', LONG, async () => {
+test('undo cancels an active restart, but reverts the image if the restart has finished', LONG, async () => {
   await group.roll('v3')
   // The drained host uses up the budget, which keeps the restart active.
   await group.drain('n1')

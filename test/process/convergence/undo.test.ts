@@ -38,7 +38,7 @@ test('after two rollouts of v2, the API rejects a raw undo but fleetctl reverts 
   await group.untilRunning('v1', 'v1')
 })
 
-/** Sends what the web page and an older fleetctl send. */
+/** Sends an undo order directly to the API, as the web UI and older versions of fleetctl do. */
 async function sendUndoOrder(generation: number): Promise<unknown> {
   const client = createClient({
     endpoint: { address: `unix:${group.hosts[0]!.socket}` },

@@ -7,7 +7,7 @@ import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, writeFiles } from './fleet.ts'
 
-/** The task runs until the worker has been told to stop, and for a moment longer. */
+/** Returns a Celery module whose task keeps running until one second after the worker is told to stop. */
 const tasks = (port: number): string => `
 import os, pathlib, time
 from celery import Celery, signals

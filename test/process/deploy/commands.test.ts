@@ -97,7 +97,7 @@ test('an env-only change creates a release that transfers no content and can be 
 test('a failed deploy prints its cause once and confirms that the previous release is healthy', LONG, async () => {
   const app = await appNamed('reported')
   expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
-  // The deadline also limits the wait for the earlier release.
+  // Use a longer deadline, because it also limits the wait for the previous release to become healthy again.
   const rollout = { ...IMPATIENT, deadline: '10s' }
   const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
   expectExit(failed, 3)
@@ -125,7 +125,7 @@ test('scale and placement changes keep the remaining replica running and report 
   expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
 })
 
-test('deploy, status and doctor name a host that rollout.select leaves running', LONG, async () => {
+test('deploy, status and doctor warn that an app still runs on a host excluded by rollout.select', LONG, async () => {
   const app = await appNamed('narrowed')
   expectExit(await app.deploy('up'), 0)
   const warning = /narrowed still runs on n1.*"placement"/s
@@ -133,7 +133,7 @@ test('deploy, status and doctor name a host that rollout.select leaves running',
   for (const command of ['status', 'doctor']) expect((await hosts[0].ctl(command)).stdout).toMatch(warning)
 })
 
-test('restart replaces every process, or that of one host', LONG, async () => {
+test("restart replaces the app's process on every host, or on one host with --node", LONG, async () => {
   const app = await appNamed('restarted')
   expectExit(await app.deploy('up'), 0)
   const first = await app.answers('/pid')
@@ -172,7 +172,7 @@ test('undeploy stops an app and keeps its data until it is purged', LONG, async 
 
 test('stops an app whose first release crash-loops, without blocking other apps', LONG, async () => {
   const crashing = await appNamed('crashing')
-  // The undeploy at the end inherits this deadline.
+  // Use a longer deadline, because the undeploy at the end of this test inherits it.
   const rollout = { ...IMPATIENT, deadline: '6s' }
   const failed = await crashing.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
   expectExit(failed, 1)
@@ -234,8 +234,8 @@ test.skipIf(lacks('root')).each([
   [{ group: 'wbe' }, 'no host is in group wbe; set "group" or --group to one of: web'],
   [{ source: './dist' }, 'build it first'],
   [{ rollout: { select: { role: 'db' } } }, 'rollout.select matches no host'],
-])('%j is refused before anything is uploaded', async (file, message) => {
-  // A drift scan can begin at any time, and marks its image as busy.
+])('rejects a deploy file with %j before uploading anything', async (file, message) => {
+  // Wait until no image is marked busy, because a background drift scan can set that mark at any time.
   const state = () =>
     eventually('no image to be busy', async () => {
       const list = await hosts[0].json('image', 'list')

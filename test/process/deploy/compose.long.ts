@@ -45,7 +45,7 @@ redis-cli --no-auth-warning -u "$DATABASE_URL" incr visits 2>&1
 `,
 }
 
-/** An image with this machine's Redis, its libraries and busybox. `$0` is an empty directory. */
+/** A script that builds a container image from this machine's Redis and busybox. `$0` is an empty work directory. */
 const BUILD_REDIS = `cd "$0"
   programs='/usr/bin/redis-server /usr/bin/redis-cli'
   mkdir -p root/bin
@@ -54,7 +54,10 @@ const BUILD_REDIS = `cd "$0"
   ln -s busybox root/bin/sh
   tar -C root -c . | podman import --change 'ENV PATH=/usr/bin:/bin' - localhost/redis:7`
 
-/** Starts the resolver of "host add", with its own /etc and /run, since it rewrites resolv.conf. `$0` is as above. */
+/**
+ * A script that starts fleetd's DNS resolver with a private /etc and /run, because the resolver rewrites resolv.conf.
+ * `$0` is an empty work directory.
+ */
 const START_RESOLVER = `cd "$0"
   mkdir upper work
   mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work /etc
@@ -84,7 +87,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
     ;[host, client] = hostsOn(world, world.lan(), 2) as [Host, Host]
     await run('sh', '-ec', BUILD_REDIS, await emptyDirectory('redis'))
     host.run('perl', resolve(import.meta.dirname, '../../../packaging/debian/share/resolver-interface'), 'add')
-    // `ip netns exec` would hide the cgroups from podman.
+    // Use nsenter, because `ip netns exec` would hide the cgroups from podman.
     const network = `--net=/run/netns/${host.space}`
     daemon = await box.start({ ...on(host), within: ['nsenter', network], group: 'prod', init: true })
     const program = [process.execPath, join(dirname(FLEETD), 'fleetd-resolver.js'), daemon.socket]
@@ -96,7 +99,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
     // Stop the daemon first, or it would restart its containers.
     daemon?.kill('SIGKILL')
     await daemon?.exited()
-    // Podman undoes a container's network in the namespace that it runs in.
+    // Enter the host's network namespace, because podman tears down container networks in its current namespace.
     await run('nsenter', `--net=/run/netns/${host.space}`, 'podman', 'rm', '--all', '--force', '--time=0')
     await closePodman()
     await box.close()
@@ -124,13 +127,13 @@ describe.skipIf(lacks(...NEEDS))('a Compose project', { timeout: 300_000 }, () =
       (await readFile(database, 'utf8')).replace(/^placement:\n/m, `$&  hosts: [${host.name}]\n`),
     )
 
-    // The commands as they were printed, with the password on standard input.
+    // Run the commands exactly as --init printed them, with the password on standard input.
     const commands = init.stdout.split('Then run:\n')[1]!
     const shell = `fleetctl() { echo ${PASSWORD} | "$0" ${join(dirname(FLEETD), 'fleetctl.js')} "$@"; }\n${commands}`
     await run('env', ...Object.entries(env).map(entry => entry.join('=')), 'sh', '-ec', shell, process.execPath)
     expect([visit(), visit()]).toEqual(['1', '2'])
 
-    // A new container finds the data in the volume.
+    // The data in the volume must survive a restart, which replaces the container.
     expectExit(await daemon.ctl('restart', 'db', '--min-healthy', '200ms'), 0)
     expect(await eventually('the database to be found again', () => /^\d+$/.exec(visit())?.[0])).toBe('3')
   })

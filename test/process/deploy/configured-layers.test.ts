@@ -8,7 +8,7 @@ import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import { bodyAt, deploy, expectExit, httpCheck, writeFiles } from './fleet.ts'
 
-// Layers in a host's own configuration.
+// Tests layers that are defined in a host's own configuration rather than by a release.
 
 const SERVER = `require('node:http').createServer((_, response) => response.end(process.env.TEXT)).listen(process.env.PORT, '127.0.0.1')`
 const LONG = { timeout: 120_000 }
@@ -56,7 +56,7 @@ async function running(TEXT: string) {
 
 const divergence = async (host: Daemon) => (await host.ctl('divergence')).stdout
 
-test('a changed env shows as diverged, and the next rollout or restart applies it', LONG, async () => {
+test('reports a changed env setting as divergence until the next rollout or restart applies it', LONG, async () => {
   let host = await (await running('one')).restart({ layers: layers('two') })
   expect(await bodyAt(0, port)).toBe('one')
   await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
@@ -149,7 +149,7 @@ test.skipIf(lacks('root', 'nginx', 'setpriv'))(
   },
 )
 
-/** The checkout may be in a directory that only root can enter. */
+/** Bundles the daemon into `directory` for an unprivileged user, since the checkout may be readable only by root. */
 async function readableDaemon(directory: string): Promise<string> {
   const { bundleAgent } = await import('../../../build.mjs')
   await bundleAgent(join(directory, 'program'))

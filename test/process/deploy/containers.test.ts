@@ -12,7 +12,7 @@ const { busyboxImage, PODMAN_NEEDS, privatePodman, run, startRegistry, tarOf, wr
 const TIMEOUT_MS = 180_000
 const DOOMED = { minHealthy: '300ms', deadline: '8s' }
 
-/** A web server that runs as a user of its image, and notes each start in a volume. */
+/** A web server script that runs as a user defined in the image, and logs each start to a volume. */
 const SERVER = `#!/bin/sh
 trap 'exit 0' TERM
 echo "starting $(cat /www/index.html)" | busybox tee -a /state/starts
@@ -59,7 +59,9 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     await run('skopeo', 'copy', '--dest-tls-verify=false', `oci:${layout}`, `docker://${to}`)
   }
 
-  /** Deploys v1 and v2, sees a broken version rolled back, and scans for drift twice. Returns its port. */
+  /**
+   * Deploys v1 and v2, expects a broken version to be rolled back, and scans for drift twice. Returns the app's port.
+   */
   async function deployUpgradeAndFail(name: string, sourceOf: (version: string) => Promise<string>): Promise<number> {
     const port = await freePort()
     const release = async (version: string, rollout = PATIENT) => {
@@ -131,7 +133,7 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     expect(await answers(port)).toEqual(['v3', 'v3'])
   })
 
-  test('runs a pushed and signed image in a host-configured layer with a host path', async () => {
+  test('runs a pushed and signed image in a host-configured layer that mounts a file from the host', async () => {
     const port = await freePort()
     const page = join(box.dir, 'page.html')
     await writeFile(page, 'from the host', { mode: 0o644 })

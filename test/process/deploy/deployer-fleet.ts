@@ -8,11 +8,11 @@ import { eventually } from '../../support/wait.ts'
 export const TOKEN = 'f00dfeed'.repeat(8)
 
 export interface DeployerFleet {
-  /** The first serves the API over TLS. */
+  /** The fleet's daemons. The first daemon serves the API over TLS. */
   readonly daemons: readonly Daemon[]
   readonly address: string
   readonly fingerprint: string
-  /** May deploy shop to group web, with the secret SHOP_TOKEN. */
+  /** A deployer key that may deploy the app `shop` to group web and use the secret SHOP_TOKEN. */
   readonly key: KeyPair
 }
 

@@ -35,7 +35,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { type DeployerFleet, deployerFleet, writeApp } from './deployer-fleet.ts'
 
-// Requests go straight to the daemon, so none of fleetctl's own checks apply.
+// Tests the limits on a deployer key. Requests go directly to the daemon, bypassing fleetctl's own checks.
 
 const OUTPUT = 'output of billing'
 const ignore = (): void => undefined
@@ -45,7 +45,9 @@ let box: Sandbox
 let fleet: DeployerFleet
 let daemon: Daemon
 let fleetId: FleetId
-/** Over TLS with the deployer key, and over the socket, where only signatures limit a caller. */
+/**
+ * `remote` connects over TLS with the deployer key. `local` uses the Unix socket, where only signatures are checked.
+ */
 let remote: ApiClient
 let local: ApiClient
 let shop: Digest
@@ -94,7 +96,7 @@ async function planOf(change: Partial<Plan>): Promise<Plan> {
   }
 }
 
-/** Adds an unsigned copy of shop's release with these changes. */
+/** Uploads an unsigned, modified copy of the release `source`, and returns its digest. */
 async function upload(
   client: ApiClient,
   change: Partial<Manifest>,
@@ -240,7 +242,7 @@ describe("a deployer's signature", () => {
   })
 })
 
-test('a deployer can list and use its own secrets, but cannot alias other secrets to them', async () => {
+test('a deployer can list and use its own secrets, but cannot read another secret under an allowed name', async () => {
   for (const name of ['SHOP_TOKEN', 'ROOT_TOKEN']) {
     writeFileSync(join(box.dir, name), `value of ${name}`)
     await daemon.json('secret', 'set', name, '--group', 'web', '--from-file', join(box.dir, name))

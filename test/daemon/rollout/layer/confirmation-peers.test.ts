@@ -13,7 +13,7 @@ test.each([
   ['one is unreachable', [unreachable, yes, no, yes], { asked: 4, enough: true }],
   ['one is silent', [silent, yes, yes, no], { asked: 4, enough: true }],
   ['only one confirms', [no, yes, no, unreachable], { asked: 4, enough: false }],
-])('a host asks further peers for confirmation only if it needs them: %s', async (_, peers, expected) => {
+])('a host asks additional peers to confirm its health only when needed: %s', async (_, peers, expected) => {
   let asked = 0
   const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
     asked += 1
@@ -34,7 +34,7 @@ test.each([
   ['the first is unreachable', [unreachable, unreachable, unreachable, yes], { asked: 4, reached: true }],
   ['the first is silent', [silent, yes, silent, silent], { asked: 4, reached: true }],
   ['none of four answers', [silent, unreachable, silent, unreachable, yes], { asked: 4, reached: false }],
-])('a host checks its network with one neighbour before it asks more: %s', async (_, peers, expected) => {
+])('a connectivity check asks one neighbour, and more only if it gets no answer: %s', async (_, peers, expected) => {
   let asked = 0
   const request = (peer: number, _service: string, _body: Uint8Array, { signal }: { signal: AbortSignal }) => {
     asked += 1

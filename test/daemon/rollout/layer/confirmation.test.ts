@@ -5,7 +5,7 @@ import { NODES } from '../../../rollout/ledger/fixtures.ts'
 
 const [self, ...peers] = NODES
 
-/** Each neighbour reports this node as healthy or unhealthy, or is unreachable. */
+/** Returns whether this node's health is confirmed, given each neighbour's answer ('away' means unreachable). */
 const asks = (answers: readonly (boolean | 'away')[], alone: boolean, quorum = true) =>
   askForConfirmation(
     {
@@ -28,12 +28,12 @@ test("requires two peers to confirm a node's health, not counting unreachable pe
   expect(await asks([], false)).toBe(true)
 })
 
-test('a host without peers or quorum is confirmed only if it updates standalone', async () => {
+test('a host with no peers and no quorum passes health confirmation only in standalone mode', async () => {
   expect(await asks([], false, false)).toBe(false)
   expect(await asks([], true, false)).toBe(true)
 })
 
-test('a standalone device ignores unreachable peers but respects a denial', async () => {
+test('health confirmation in standalone mode ignores unreachable peers but fails on a denial', async () => {
   expect(await asks(['away', 'away'], true)).toBe(true)
   expect(await asks([true, 'away'], true)).toBe(true)
   expect(await asks([false, 'away'], true)).toBe(false)

@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
 import { createContactWatch } from '../../../../daemon/rollout/layer/contact.ts'
 
-test.each([true, false])('treats a long gap between inputs as a freeze only if contact is in doubt (%s)', isInDoubt => {
-  const watch = createContactWatch({}, {}, () => isInDoubt)
-  expect([60_000, 64_000, 94_000, 94_001].map(watch.wasFrozen)).toEqual([false, false, isInDoubt, false])
-})
+test.each([true, false])(
+  'treats a long gap between inputs as a process freeze only if peer contact is in doubt (%s)',
+  isInDoubt => {
+    const watch = createContactWatch({}, {}, () => isInDoubt)
+    expect([60_000, 64_000, 94_000, 94_001].map(watch.wasFrozen)).toEqual([false, false, isInDoubt, false])
+  },
+)

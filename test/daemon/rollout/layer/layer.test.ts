@@ -11,7 +11,7 @@ import { image, knownPlans, NODES, NOW, plan } from '../../../rollout/ledger/fix
 import { applied, attempt, type Format, ledgerWith } from '../../../rollout/ledger/formats.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Two layers of one host and their ledger. In a ledger of 0.1 or 0.2, they share one permit.
+// Tests two layers of one host against a ledger. In the ledger format of fleetd 0.1 and 0.2, they share one permit.
 
 const [node] = NODES as [(typeof NODES)[number]]
 const update = plan({ previous: image('v1') })
@@ -120,7 +120,7 @@ test('with a permit per app, a layer does not wait for another layer of its host
   await eventually('it to drain', () => /draining under permit 1/.test(app.explain()))
 })
 
-test('a single layer requests a permit and drains under it', async () => {
+test("a host's only layer requests a permit and drains once it is granted", async () => {
   const { layer, asked, begin } = host()
   const value = begin()
   const app = layer('app', null, image('v1'))
@@ -169,7 +169,7 @@ test('a layer still reports a missing image after a new plan for that image begi
   expect(app.progress().progress.problem).toContain('no live member')
 })
 
-test('a layer sleeps until a window that opens in months', async () => {
+test('a layer waits for a rollout window that is months away without overflowing its timer', async () => {
   const { layer, begin } = host()
   const opens = new Date(NOW + 60 * 24 * 3_600_000)
   const late = plan({

@@ -3,7 +3,7 @@ import { createMarkedSlot } from '../../../../daemon/rollout/layer/mark.ts'
 import type { Millis } from '../../../../protocol/index.ts'
 import type { SlotMark } from '../../../../rollout/index.ts'
 
-test('collects evidence from a marked slot once per set of marks', async () => {
+test('collects evidence from a tainted slot once, and again only when its marks change', async () => {
   let marks: SlotMark[] = []
   const kept: string[] = []
   const keep = createMarkedSlot({
@@ -15,7 +15,7 @@ test('collects evidence from a marked slot once per set of marks', async () => {
   await keep(signal)
   expect(kept).toEqual([])
   marks = [{ why: 'hotfix', reason: 'a patch', by: 'ops', at: 0, due: 0 } as unknown as SlotMark]
-  // An aborted collection does not count.
+  // The first collection is aborted, so the next call must collect the evidence again.
   await keep(AbortSignal.abort())
   await keep(signal)
   await keep(signal)

@@ -7,7 +7,7 @@ import { image } from '../../../rollout/ledger/fixtures.ts'
 
 const nothing = (): void => undefined
 
-/** Stages v2 up to the middle of a large download. */
+/** Starts staging v2 and leaves its download unfinished until the test calls `end`. */
 async function halfFetched(holds: Digest[], change: { authorize?: () => void; stage?: () => Promise<void> } = {}) {
   let end: (error?: Error) => void = nothing
   const stage = vi.fn<(image: unknown, unpack: unknown, signal: AbortSignal) => Promise<void>>(async () => undefined)
@@ -38,7 +38,7 @@ test('an empty layer unpacks an image while it downloads', async () => {
   expect(stage).toHaveBeenCalledOnce()
 })
 
-test('a layer that holds an image touches no slot until the new one is complete', async () => {
+test('a layer that already has an image unpacks a new one only after the download completes', async () => {
   const { stage, result, end } = await halfFetched([image('v1')])
   expect(stage).not.toHaveBeenCalled()
   end()

@@ -32,7 +32,7 @@ function hostWithEarlierPermit(purpose: object) {
   return { ledger, init: { ...init, permits: createHostPermits(init as never) } as never }
 }
 
-test('a reboot does not use a permit from before the host got another app', async () => {
+test('a reboot does not reuse a permit that was granted before an app was added to the host', async () => {
   const { ledger, init } = hostWithEarlierPermit({ reboot: 'zincati' })
   const reboots = await createReboots(init)
   await expect(reboots.lock('zincati', soon())).rejects.toThrow('another app; try again')
@@ -40,7 +40,7 @@ test('a reboot does not use a permit from before the host got another app', asyn
   expect(ledger.value.permits).toMatchObject([{ kind: 'reboot', apps: ['app', 'db'] }])
 })
 
-test('a drain does not use a permit from before the host got another app', async () => {
+test('a drain does not reuse a permit that was granted before an app was added to the host', async () => {
   const { ledger, init } = hostWithEarlierPermit({ drain: true })
   const drains = await createDrains(init)
   onTestFinished(() => drains.stop())

@@ -7,7 +7,7 @@ import { genesis, type LedgerValue, type Permit } from '../../../../rollout/inde
 const node = '12D3KooWhost' as NodeId
 const signal = new AbortController().signal
 
-/** A host with one layer, whose disk outlives its daemon, and the ledger of its group. */
+/** Fakes a host with one layer, and its group's ledger. The host's files survive daemon restarts. */
 function world() {
   const files = new Map<string, Uint8Array>()
   let permits: Permit[] = []
@@ -79,7 +79,7 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   expect(after.turns.take('app')).toBe('the host restarts')
   await after.reboots.unlock('another', signal)
   expect(after.turns.take('app')).toBe('the host restarts')
-  // The reboot was granted before the voters were lost, and has not happened yet.
+  // Locking again succeeds: the reboot was granted before the ledger was recovered, and has not happened yet.
   await after.reboots.lock('zincati', signal)
   await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)
   for (const health of ['unknown', 'failing'] as const) {
@@ -88,7 +88,7 @@ test('blocks layer updates until a rebooted host is healthy, even after ledger r
   }
   host.ail('passing')
   await after.reboots.unlock('zincati', signal)
-  // From here on the layer releases the permit, as on any host in service.
+  // Unlocking keeps the recovery permit. The layer releases it, as on any host in service.
   expect(host.holds()).toEqual(['recover'])
   expect(after.turns.take('app')).toBeUndefined()
 })

@@ -12,7 +12,7 @@ const FAILED = { status: 'failed' }
 const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
 const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'a', unavailable: [], now: NOW })
 
-/** A rollout to n0, n1 and n2 of four members, with a budget of one. `changes` are by member. */
+/** Starts a rollout to three of four members (n0 to n2) with a budget of one. `changes` overrides members by index. */
 function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], body: Partial<Plan> = {}) {
   const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
   const value = appState(
@@ -51,7 +51,7 @@ test('reports an unhealthy host outside the roster that uses up the budget', () 
   expect(rollout({ 3: FAILING }).message).toContain('the budget of 1 is used up: n3 fails its checks')
 })
 
-test('reports a failed permit holder, even with spare budget if no other host is pending', () => {
+test('reports a failed permit holder as a blocker if it uses up the budget or is the last host', () => {
   expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
   expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
     'it waits for hosts that do not serve: n0 is down and holds permit 1',

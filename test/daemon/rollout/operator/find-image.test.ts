@@ -3,7 +3,7 @@ import { pause } from '../../../../daemon/base/time-limit.ts'
 import { findImage } from '../../../../daemon/rollout/operator/lineage.ts'
 import { image } from '../../../rollout/ledger/fixtures.ts'
 
-test('finds an advertised image even if the first peer takes five seconds to time out', async () => {
+test('finds an advertised image even if fetching its manifest takes six seconds', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   let stored: object | undefined

@@ -7,7 +7,7 @@ import { group, placedOn } from '../../../rollout/ledger/group.ts'
 
 const MEMBER = { group: 'web', zone: 'z', status: 'alive', drained: null, features: [RUNS_RELEASES], layers: [] }
 
-test('an undeployed app returns to its former host, unless the plan drops the placement', async () => {
+test('redeploying an undeployed app reuses its former host, unless the plan removes the placement', async () => {
   const { placement, assignment } = placedOn(NODES[2]!)
   const ledger = group().roll('v1', placedOn(NODES[2]!)).roll('app:undeployed')
   const members = NODES.map(id => ({ ...MEMBER, id, name: id }) as never)
@@ -20,7 +20,7 @@ test('an undeployed app returns to its former host, unless the plan drops the pl
   expect(await draftPlacement(view, ledger.app(), null)).toEqual({ change: { placement: null }, hosts: new Set(NODES) })
 })
 
-test('a pinned replica waits for a host that is no longer listed, unless the plan names another', async () => {
+test('a pinned replica stays assigned to a former member until the plan names another host', async () => {
   const [gone, other] = [NODES[0]!, NODES[1]!]
   const placement = { replicas: 1, tags: [], hosts: ['db1'], failover: null }
   const ledger = group().roll('v1', { ...placedOn(gone), placement })

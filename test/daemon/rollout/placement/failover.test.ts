@@ -6,13 +6,13 @@ import { NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { group } from '../../../rollout/ledger/group.ts'
 import { quiet } from '../../network/support.ts'
 
-test('a replica keeps its host when the cache of tag patterns is emptied during a round', async () => {
+test('failover does not move a replica just because the tag pattern cache is cleared mid-round', async () => {
   const [first, second] = [NODES[0]!, NODES[1]!]
   const placed = (disk: string) => ({
     placement: { replicas: 1, tags: [['disk', disk]] as [string, string][], hosts: [], failover: null },
     assignment: [first],
   })
-  // The first host matches the second app, but not the first.
+  // Both apps are assigned to the first host, whose disk tag matches `db` but not `app`.
   const { value } = group()
     .roll('v1', placed('hdd'))
     .roll('db1', { layer: 'db', ...placed('ssd') })

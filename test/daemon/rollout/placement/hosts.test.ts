@@ -10,7 +10,7 @@ const [downgraded, other] = [NODES[0]!, NODES[1]!]
 test.each([
   ['with data stays on', null, undefined],
   ['without data leaves', 60_000, [other]],
-])('a replica %s a host whose fleetd was downgraded', (_, failover, moved) => {
+])('after fleetd is downgraded on a host, a replica %s that host', (_, failover, moved) => {
   const placement = { replicas: 1, tags: [], hosts: [], failover }
   const ledger = group().roll('v1', { ...placedOn(downgraded), placement })
   const members = [downgraded, other].map(id => ({

@@ -10,7 +10,7 @@ import { type Group, group, placedOn } from '../../../rollout/ledger/group.ts'
 
 const MIB = 2 ** 20
 const [A, B, C] = NODES.toSorted().slice(0, 3) as [NodeId, NodeId, NodeId]
-/** A release is named after its app and its limit in MiB. */
+/** The memory limit of each test release, by digest. A name such as `db-600` gives the app and its limit in MiB. */
 const LIMITS = new Map(
   ['app', 'db'].flatMap(app => [300, 600, 900].map(limit => [image(`${app}-${limit}`), limit * MIB] as const)),
 )
@@ -23,7 +23,7 @@ const replicas = (count: number, failover: number | null = 60_000): Placement =>
 const withDatabase = (where: Partial<Plan>, limit = 600): Group =>
   group().roll(`db-${limit}`, { layer: 'db', ...where })
 
-/** Hosts a, b and c have 1000 MiB each. */
+/** Builds a placement view of hosts a, b and c, each with 1000 MiB of memory. */
 function viewOf({ value }: Group, changes: Record<string, object> = {}): PlacementView {
   const members = Object.entries({ a: A, b: B, c: C }).map(([name, id]) => ({
     ...{ id, name, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [], since: 0, tags: {} },
@@ -80,7 +80,7 @@ test('skips the memory check for a host that is down or does not report its memo
   await expect(deploy(ledger, 600, null, { a: { status: 'failed' } })).resolves.toBeDefined()
 })
 
-test('a release that outgrows its host starts on another, unless it has data there', async () => {
+test('moves a replica whose new release needs more memory than its host has free, unless it has data', async () => {
   const ledger = withDatabase(placedOn(A)).roll('app-300', placedOn(A))
   expect((await deploy(ledger, 400, replicas(1))).change).toEqual({})
   expect((await deploy(ledger, 600, replicas(1))).change.assignment).toEqual([B])
@@ -141,7 +141,7 @@ test('caches memory limits and retries a failed manifest fetch in the background
   expect(manifest).toHaveBeenCalledTimes(2)
 })
 
-test("the limits of configured layers are not part of a host's memory for releases", () => {
+test('subtracts the memory limits of configured layers from the memory available to releases', () => {
   const layers = { cache: { driver: 'process', resources: { memory: 64 * MIB } }, system: { driver: 'exec' } }
   expect(memoryForReleases({}) - memoryForReleases(layers as never)).toBe(64 * MIB)
 })
