@@ -1,4 +1,4 @@
-// npm run test:slow -- [PART]... [vitest's flags]
+// Runs the slow tests: `npm run test:slow -- [PART]... [vitest flags]`.
 import { spawnSync } from 'node:child_process'
 import { PART_NAMES } from './parts.ts'
 

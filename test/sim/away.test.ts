@@ -18,7 +18,7 @@ import { EPOCH_START, planOf, V1, V2 } from './ledger/fleet.ts'
 
 const [ASKING, TELLING, REPLACING] = [20, 30, 3_000]
 
-/** When the last host had its permit, in seconds; the first `away` of the roster never ask for one. */
+/** Returns the seconds until the last host gets its permit. The first `away` roster hosts never request a permit. */
 function lastPermit(hosts: number, away: number, budget: number): number {
   const plan = planOf({
     ...{ hosts, k: budget, canary: 0, maxFailed: 1, generation: 1, image: V2, previous: V1, force: false },

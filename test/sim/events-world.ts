@@ -58,7 +58,7 @@ interface Node {
   up: boolean
   life: number
   wakeAt: number
-  /** Not yet persisted. */
+  /** Journal entries that are not yet on disk. */
   unwritten: JournaledEffect[]
   /** Events that the node declared unavailable and stopped waiting for. */
   readonly excused: Set<string>
@@ -69,7 +69,7 @@ interface Node {
 export interface Log {
   readonly node: NodeId
   readonly items: readonly JournaledEffect[]
-  /** Events whose successors may be delivered without them. */
+  /** Events that the node stopped waiting for, so later events may be delivered without them. */
   readonly excused: ReadonlySet<string>
 }
 
@@ -144,7 +144,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
       }
       case 'send': {
         const peer = nodes.find(({ id }) => id === effect.peer)!
-        // A link is a stream: nothing is lost or reordered on it unless it breaks.
+        // Links are reliable streams: frames are neither lost nor reordered unless the link breaks.
         if (fault !== 'deaf' && linked(node, peer))
           later(2, () => linked(node, peer) && give(peer, { type: 'frame', peer: node.id, frame: effect.frame }))
         return

@@ -23,7 +23,7 @@ test('delivers every event exactly once and in order despite network faults and 
       expect(run.broken).toEqual([])
       expect(lost(run)).toBe(0)
     }),
-    // With this seed the founder forgets its role, and all nodes wait 30 s for an established peer.
+    // Regression seed: the founding node loses its founder state, so all nodes wait 30 s for an established peer.
     { numRuns: 25, examples: [[173102728]] },
   )
 }, 120_000)

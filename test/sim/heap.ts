@@ -13,7 +13,7 @@ interface Entry {
   readonly run: () => void
 }
 
-/** A binary heap. */
+/** Creates an event queue backed by a binary heap. */
 export function createAgenda(): Agenda {
   const heap: Entry[] = []
   let order = 0

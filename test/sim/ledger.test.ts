@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { addTally, type Broken, newTally, type Options, PLANTED, runSchedule } from './ledger/index.ts'
 
-// A slice of what `npm run sim:ledger -- --schedules 100000` runs in full.
+// Runs a subset of the schedules of `npm run sim:ledger -- --schedules 100000`.
 
 const sum = newTally()
 const violations = (seeds: number, options: Options = {}, first = 1): string[] =>
@@ -38,7 +38,7 @@ test('the same seed gives the same result', () => {
   expect(runSchedule(77)).toEqual(runSchedule(77))
 })
 
-// Each planted fault, the violation that it must cause, and a seed that shows it.
+// Each row has an injected bug, the prefix of the violation that it must cause, and a seed that triggers it.
 const CAUGHT: readonly [Broken, string, number][] = [
   ['permits-expire', 'two values are committed', 3],
   ['permits-expire', 'I1: ', 1],
@@ -126,7 +126,7 @@ describe.each([
   })
 })
 
-test('the test cases cover every injected bug and the invariants I1 to I12, J1 and P1', () => {
+test('the test cases cover every injected bug and every ledger, job and placement invariant', () => {
   const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[IJP]\d+/) ?? [])

@@ -6,7 +6,7 @@ vi.setConfig({ testTimeout: 600_000 })
 
 const SEQUELS = [undefined, 'undo', 'fallback'] as const
 
-/** One schedule for each step of the first machine, with a reset or a kill in its place. */
+/** Yields schedules that replace each step of the first machine in turn with a reset or a daemon kill. */
 function* atEveryStep(planted?: Schedule['planted']): Generator<Schedule> {
   for (const behaviour of BEHAVIOURS.toReversed())
     for (const sequel of behaviour === 'good' ? SEQUELS : [undefined]) {
@@ -39,18 +39,18 @@ test.each([
   })
 })
 
-test('boot safety (B1) holds with a reset or daemon crash at any step', () => {
+test('a machine boots a manageable system after a reset or daemon crash at any step', () => {
   const schedules = [...atEveryStep()]
   expect(schedules.length).toBeGreaterThan(400)
   for (const schedule of schedules) {
     const { violations, bootsOfImage } = simulate(schedule)
     expect(violations, JSON.stringify(schedule)).toEqual([])
-    // A reset between the boot loader's try and its record costs one more boot.
+    // A bad image boots a second time if a reset hits after the trial boot starts but before it is recorded.
     if (schedule.behaviour !== 'good') expect(bootsOfImage, JSON.stringify(schedule)).toBeLessThanOrEqual(2)
   }
 })
 
-test('boot safety (B1) holds with many resets on several machines', () => {
+test('all machines boot a manageable system despite many random resets', () => {
   for (let seed = 1; seed <= Number(process.env.MACHINE_SCHEDULES ?? 100); seed++) {
     const random = seededRandom(seed)
     const faults = Array.from(

@@ -105,7 +105,7 @@ const split = (world: World): void => {
   world.until('split', () => gone(sides[0], sides[1]) && gone(sides[1], sides[0]), 300_000)
 }
 
-test('after a partition heals, stale gossip does not make nodes fail members of their own side', () => {
+test('after a partition heals, stale gossip marks no member as failed on its own side of the partition', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const wronged: string[] = []
     let healed = false
@@ -140,7 +140,7 @@ test('all members mark a killed node as failed, and as alive after it restarts',
 test.each([3, 5, 20])('all members detect a powered-off host within three seconds in a fleet of %i', nodes => {
   for (let seed = 1; seed <= 5; seed++) {
     const world = fleet(nodes, { seed })
-    // Its observers must first see the host respond.
+    // Run for a while first, so that the nodes that probe the victim have seen it respond.
     world.run(5_000)
     const [victim] = world.hosts.slice(1 + (seed % (nodes - 1))) as [Host]
     world.powerOff(victim)

@@ -3,15 +3,15 @@ import { type Millis, millis, seededRandom } from '../../protocol/index.ts'
 import { type CongestionControl, createCongestionControl } from '../../rollout/index.ts'
 
 /*
- * Simulates one bottleneck link with a FIFO queue in virtual time. Senders use their credit immediately. A shaper
- * allows a burst after an idle period, like tc-tbf(8).
+ * Simulates one bottleneck link with a FIFO queue in virtual time. Senders use their flow-control credit immediately. A
+ * traffic shaper allows a burst after an idle period, like tc-tbf(8).
  */
 interface Link {
-  /** Bytes per millisecond. */
+  /** The bandwidth in bytes per millisecond. */
   readonly rate: number
-  /** Milliseconds. */
+  /** The round-trip time in milliseconds. */
   readonly roundTrip: number
-  /** Bytes. */
+  /** The traffic shaper's burst size in bytes. */
   readonly burst: number
 }
 
@@ -212,6 +212,6 @@ test.each([
   expect(pace.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
 })
 
-test("does not classify a 250 KB/s link as fast because of a traffic shaper's burst", () => {
+test("a traffic shaper's burst does not cause a 250 KB/s link to be classified as fast", () => {
   expect(run(createCongestionControl(), { rate: 250, roundTrip: 2, burst: 32_768 }, 2 ** 22).free).toBe(false)
 })

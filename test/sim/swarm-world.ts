@@ -12,13 +12,13 @@ export interface SwarmWorldInit {
   readonly seed: number
   readonly receivers: number
   readonly chunks: readonly ChunkRef[]
-  /** Bytes per millisecond, each way. */
+  /** Each peer's bandwidth in bytes per millisecond, in each direction. */
   readonly rate: number
   /** Overrides `rate` for the seed. */
   readonly seedRate?: number
   /** Overrides `rate` for the last receiver. */
   readonly lastRate?: number
-  /** One way, milliseconds. */
+  /** The one-way latency in milliseconds. */
   readonly latency: number
   /** Milliseconds between announcements of new chunks, as in daemon/images/transfer/have-messages.ts. */
   readonly tellEvery: number
@@ -45,7 +45,7 @@ export interface SwarmResult {
   readonly twice: number
   /** The total number of messages that carried chunks. */
   readonly runs: number
-  /** Bytes that came into each zone from others. */
+  /** The bytes that each zone received from other zones. */
   readonly crossed: ReadonlyMap<number, number>
 }
 
@@ -248,7 +248,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
   }
 }
 
-/** Chunks with the chunker's length distribution: a minimum plus a truncated exponential tail. */
+/** Generates random chunks of 16 to 112 KiB, uniformly distributed. The last is cut so that they sum to `total`. */
 export function someChunks(seed: number, total: number): ChunkRef[] {
   const random = seededRandom(seed)
   const chunks: ChunkRef[] = []

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { runSwarm, someChunks } from './swarm-world.ts'
 
-/** 32 Mbit/s. Bytes per millisecond. */
+/** The link rate in bytes per millisecond (32 Mbit/s). */
 const RATE = 4_000
 
 test.each([
@@ -21,7 +21,8 @@ test.each([
       latency: 1,
       tellEvery: 100,
     })
-    // Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file dissemination, J. Scheduling 2008.
+    // The optimal distribution time, from Mundinger, Weber and Weiss, "Optimal scheduling of peer-to-peer file
+    // dissemination", J. Scheduling 2008.
     const limit = (size / RATE) * (1 + Math.floor(Math.log2(receivers)) / chunks.length)
     expect(finished[0]).toBeGreaterThanOrEqual(size / RATE)
     expect(finished[Math.floor((receivers - 1) / 2)]! / limit).toBeLessThanOrEqual(1.15)

@@ -34,7 +34,7 @@ test('runs events in time order, for both short and long delays', () => {
   )
 })
 
-test('events of one millisecond keep their order, and time is rounded up', () => {
+test('rounds times up to whole milliseconds, and runs simultaneous events in insertion order', () => {
   const wheel = createWheel(10)
   const came: string[] = []
   wheel.add(12, () => came.push('b'))

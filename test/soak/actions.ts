@@ -5,11 +5,14 @@ import type { Fleet } from './fleet.ts'
 export interface Action {
   readonly name: string
   readonly weight: number
-  /** Returns false if the action is not possible now, and rejects if a daemon refuses it. Speed is not checked. */
+  /**
+   * Performs the action, without checking its speed. Returns false if it is not possible now, and rejects if a daemon
+   * refuses it.
+   */
   run(fleet: Fleet, serial: number): Promise<boolean>
 }
 
-/** A running daemon must accept these commands even during a partition. */
+/** Throws if fleetctl failed. A running daemon must accept the soak test's commands even during a partition. */
 function succeeded({ code, stderr }: CtlResult): true {
   if (code !== 0) throw new Error(`fleetctl exited with ${code}: ${stderr}`)
   return true

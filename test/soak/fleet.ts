@@ -9,14 +9,14 @@ import { complaintsIn } from './log.ts'
 /** The fleet under test, and a record of the actions on it. */
 export interface Fleet {
   readonly random: Random
-  /** Exempts the first `count` daemons from kills and restarts, so that their growth can be measured. */
+  /** Exempts the first `count` daemons from kills and restarts, so that their resource growth can be measured. */
   spare(count: number): void
-  /** A random daemon that is not exempt. */
+  /** Returns a random daemon that may be killed or restarted. */
   mortal(): Daemon | undefined
   /** All daemons, in random order. */
   shuffled(): Daemon[]
   all(): readonly Daemon[]
-  /** When the process of a daemon was started, by performance.now(). */
+  /** The `performance.now()` time at which each daemon's process started, by daemon name. */
   readonly started: ReadonlyMap<string, number>
   restart(daemon: Daemon, how: 'SIGTERM' | 'SIGKILL'): Promise<void>
   /** Partitions the hosts into two random halves until `heal`. */
@@ -97,7 +97,7 @@ const viewOf = async (daemon: Daemon): Promise<string> => {
   return lines.sort().join('\n')
 }
 
-/** Waits until every daemon sees every daemon alive, with the same tags. Faults have to be over. */
+/** Waits until all daemons list each other as alive, with the same tags. Call only after the faults have stopped. */
 export async function untilOneView(fleet: Fleet, seconds: number): Promise<void> {
   const count = fleet.all().length
   let differs = ''
@@ -124,7 +124,7 @@ interface EventLine {
   readonly name: string
 }
 
-/** Waits until every daemon has every event that was confirmed, and checks that none has one twice. */
+/** Waits until every daemon has every acknowledged event, with no duplicates. */
 export async function untilAllEvents(fleet: Fleet, seconds: number): Promise<void> {
   let lacking = ''
   await eventually(
@@ -152,7 +152,7 @@ export async function untilAllEvents(fleet: Fleet, seconds: number): Promise<voi
 /** The target number of neighbours in a fleet of more than eleven members (docs/internals/membership.md). */
 const NEIGHBOURS = 10
 
-/** Waits until surplus overlay connections are closed, so that samples from different pauses are comparable. */
+/** Waits until surplus overlay connections are closed, so that successive resource samples are comparable. */
 export async function untilTrimmed(fleet: Fleet, seconds: number): Promise<void> {
   let most = ''
   await eventually(

@@ -9,12 +9,12 @@ const BETWEEN_LOOKS = 300
 
 /** Leak indicators, read right after a garbage collection. */
 export interface Gauges {
-  /** Bytes. */
+  /** The live heap size in bytes. */
   readonly heap: number
   readonly files: number
-  /** Sockets, timers and the like. */
+  /** The number of active Node.js resources, such as sockets and timers. */
   readonly resources: number
-  /** Of all emitters and event targets (listeners.mjs). */
+  /** The total number of listeners on all emitters and event targets, as counted by listeners.mjs. */
   readonly listeners: number
   /** Resident bytes. Reported but not checked, because memory that the allocator retains is not a leak. */
   readonly resident: number
@@ -37,7 +37,7 @@ export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
     return (now.get('fleet_collections_total') ?? 0) > before ? now : undefined
   })
   const all = [metrics]
-  // Work in flight is not a leak, and a busy machine always has some.
+  // Take the minimum of several readings, so that work in flight on a busy machine is not mistaken for a leak.
   while (all.length < LOOKS) {
     await pause(BETWEEN_LOOKS)
     all.push(await metricsOf(daemon))

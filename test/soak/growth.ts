@@ -2,10 +2,10 @@ import type { Gauges } from './gauges.ts'
 
 /** The factor by which the live heap may grow. */
 const HEAP = 1.1
-/** These counts vary with connections, each of which has eleven listeners. Allow for ten connections. */
+/** The allowed growth of each count: enough for ten extra connections, each of which has eleven listeners. */
 const SLACK = { files: 10, resources: 10, listeners: 110 }
 
-/** A process's gauges during a pause, and its age in milliseconds. */
+/** A process's gauges, read while the faults are paused, and its age in milliseconds. */
 export interface Sample {
   readonly age: number
   readonly gauges: Gauges

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 
-/** The count that listeners.mjs reports after a program has run. */
+/** Runs a script and returns the listener count that listeners.mjs reports afterwards. */
 function counted(program: string): number {
   const script = `${program}; setTimeout(() => { gc(); process.emit('SIGUSR2') })`
   const flags = ['--expose-gc', '--no-warnings', `--import=${new URL('listeners.mjs', import.meta.url)}`]

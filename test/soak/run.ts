@@ -13,13 +13,13 @@ import { gaugesOf } from './gauges.ts'
 import { faultsOf, growths, type Life, mib, minutes as minutesOf, type Sample } from './growth.ts'
 
 /**
- * One in this many daemons is never stopped. After a third of the run as many again are spared, to measure the growth
- * of restarted daemons.
+ * One in this many daemons is never stopped. After a third of the run, a second set of the same size is exempted too,
+ * to measure the resource growth of restarted daemons.
  */
 const SPARED = 4
 /** The maximum delay between actions, in milliseconds. */
 const BETWEEN = 1_000
-/** How long a partition lasts, milliseconds. */
+/** The minimum and maximum duration of a partition, in milliseconds. */
 const PARTED = { least: 5_000, most: 20_000 }
 /** The time allowed for convergence after the faults stop, in seconds. */
 const SETTLE = 180

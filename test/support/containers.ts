@@ -11,7 +11,7 @@ import { sha256 } from '../../protocol/index.ts'
 import { freePort } from './ports.ts'
 import { eventually } from './wait.ts'
 
-/** Container images made from scratch, a podman with a store of its own, and Debian's docker-registry. */
+/** Test helpers that build container images, run podman with a private store, and start Debian's docker-registry. */
 
 const BUSYBOX = '/usr/bin/busybox'
 const OCI = 'application/vnd.oci.image'
@@ -20,7 +20,7 @@ export const HOST_ARCHITECTURE = process.arch === 'x64' ? 'amd64' : process.arch
 export const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout.trim()
 
-/** A name that ends with a slash is a directory. */
+/** Maps paths to file contents or symlink targets. A path that ends with a slash is a directory. */
 export type Files = Record<string, string | Buffer | { readonly link: string }>
 
 export function tarOf(files: Files): Promise<Buffer> {
@@ -81,13 +81,16 @@ export class Layout {
   }
 }
 
-/** Docker gives a directory that a layer does not list to the host's root, whom a remapped container cannot pass. */
+/**
+ * Adds an entry for each parent directory. Docker makes unlisted directories owned by the host's root, so a container
+ * with remapped users could not traverse them.
+ */
 function withDirectories(files: Files): Files {
   const parents = Object.keys(files).flatMap(name => [...name.matchAll(/\//g)].map(at => name.slice(0, at.index + 1)))
   return { ...Object.fromEntries(parents.map(name => [name, ''])), ...files }
 }
 
-/** The files of a layout with busybox, the user `app` (1234:2345) and `files`. */
+/** Returns the OCI layout files of an image that contains busybox, the user `app` (1234:2345) and `files`. */
 export async function busyboxImage(files: Files, config: object): Promise<Record<string, string | Buffer>> {
   const applets = ['sh', 'httpd', 'cat', 'id', 'sleep', 'touch', 'env', 'test']
   const base = {
@@ -110,13 +113,14 @@ export async function writeFiles(directory: string, files: Record<string, string
 export const PODMAN_NEEDS = ['podman', 'runc', BUSYBOX]
 
 /**
- * Points every podman that this process or its children start at an empty store. Returns what removes it. A container
- * with a network changes this machine's interfaces, which aborts the requests of a browser in another test.
+ * Gives podman an empty private store for this process and its children, and returns a cleanup function. Pass
+ * `hasNetwork: false` where possible: container networking changes this machine's interfaces, which aborts browser
+ * requests in concurrent tests.
  */
 export async function privatePodman({ hasNetwork = true } = {}): Promise<() => Promise<void>> {
   const dir = await mkdtemp(join(tmpdir(), 'podman-'))
   await writeFiles(dir, {
-    // Sandboxed CI machines allow neither crun's use of cgroups nor podman's default limits.
+    // Use runc and low ulimits: sandboxed CI machines allow neither crun's use of cgroups nor podman's default limits.
     'containers.conf': `[containers]
 default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
 ${hasNetwork ? '' : 'netns = "none"'}
@@ -133,7 +137,7 @@ tmp_dir = "${dir}/tmp"
   process.env.CONTAINERS_STORAGE_CONF = join(dir, 'storage.conf')
   return async () => {
     await run('podman', 'rm', '--all', '--force', '--time=0')
-    // Each container's monitor runs a last podman command in this store.
+    // Wait before deleting the store, because each container's monitor runs a final podman command in it.
     await eventually('podman to finish', () => spawnSync('pgrep', ['-f', `${dir}/`]).status !== 0)
     delete process.env.CONTAINERS_CONF
     delete process.env.CONTAINERS_STORAGE_CONF
@@ -141,7 +145,7 @@ tmp_dir = "${dir}/tmp"
   }
 }
 
-/** Debian's docker-registry on loopback, with plain HTTP. */
+/** Starts Debian's docker-registry on loopback, with plain HTTP. */
 export async function startRegistry(directory: string): Promise<{ address: string; pid: number; stop(): void }> {
   const address = `127.0.0.1:${await freePort()}`
   const storage = { filesystem: { rootdirectory: join(directory, 'registry') } }

@@ -9,7 +9,7 @@ import { unpinAll } from './pins.ts'
 import { freePort } from './ports.ts'
 import { eventually } from './wait.ts'
 
-/** Real fleetd and fleetctl processes from dist/ on loopback, in a temporary directory of their own. */
+/** Runs real fleetd and fleetctl processes from dist/ on loopback, in a private temporary directory. */
 
 const ROOT = resolve(import.meta.dirname, '../..')
 export const FLEETD = join(ROOT, 'dist/fleetd.js')
@@ -23,7 +23,7 @@ export interface CtlResult {
 
 /** A run of fleetctl. */
 export interface CtlRun extends Promise<CtlResult> {
-  /** Waits until it has printed the text on either stream. */
+  /** Waits until fleetctl has printed the text on stdout or stderr. */
   prints(text: string): Promise<unknown>
 }
 
@@ -37,15 +37,15 @@ export interface DaemonOptions {
   readonly layers?: Record<string, unknown>
   readonly services?: Record<string, unknown>
   readonly flags?: readonly string[]
-  /** Starts `fleetd agent` with these flags of Serf's. */
+  /** Starts the daemon as `fleetd agent` with these Serf-compatible flags. */
   readonly serfFlags?: readonly string[]
   readonly port?: number
-  /** Instead of 127.0.0.1 and a free port. */
+  /** The addresses to listen on. The default is 127.0.0.1 with a free port. */
   readonly listen?: readonly string[]
   /** A command prefix, such as `ip netns exec NAME`. It must exec the program, so that the pid stays the same. */
   readonly within?: readonly string[]
   readonly mdns?: boolean
-  /** Another build of the daemon. */
+  /** The path of a fleetd build to run instead of dist/fleetd.js. */
   readonly program?: string
   /** How long the daemon may take to be ready. */
   readonly readySeconds?: number
@@ -57,7 +57,7 @@ export interface Daemon {
   readonly port: number
   readonly socket: string
   readonly process: ChildProcess
-  /** What it has logged so far. */
+  /** Returns the daemon's log output so far. */
   log(): string
   ctl(...args: string[]): CtlRun
   /** Runs fleetctl with `--format json` and returns the parsed output. Throws on a non-zero exit code. */
@@ -81,7 +81,7 @@ export interface Sandbox {
 
 export async function sandbox(): Promise<Sandbox> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetd-test-'))
-  // Programs that run as another user have to pass through it.
+  // Let programs that run as another user traverse the sandbox directory.
   await chmod(dir, 0o711)
   const running = new Set<Daemon>()
   const operatorKey = join(dir, 'operator.key')
@@ -112,7 +112,7 @@ export async function sandbox(): Promise<Sandbox> {
     ]
     const logFile = join(dir, `${options.name}.log`)
     const [program = FLEETD, ...behind] = [...(options.within ?? []), options.program ?? FLEETD, ...args]
-    // A hook that has timed out goes on running, and nothing would stop its daemons.
+    // A timed-out test hook keeps running after cleanup, and any daemon that it started then would leak.
     if (isClosed) throw new Error(`cannot start ${options.name}: the sandbox is closed`)
     const child = spawn(program, behind, {
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -185,7 +185,7 @@ export async function sandbox(): Promise<Sandbox> {
       await Promise.all([...running].map(daemon => daemon.exited()))
       killOrphans(dir)
       await unpinAll(dir)
-      // Only root may remove what is in a sealed slot.
+      // Unseal the slots first, because only root can delete files from a sealed slot.
       await unseal(dir)
       await rm(dir, { recursive: true, force: true })
     },
@@ -210,14 +210,14 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
   return Object.assign(result, { prints })
 }
 
-/** Programs outlive a killed daemon on purpose; those that run inside `dir` end with the sandbox. */
+/** Kills the processes that run inside `dir`. Apps deliberately outlive a killed daemon, so they would leak. */
 function killOrphans(dir: string): void {
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
     try {
       if (
         readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(dir) ||
         readlinkSync(`/proc/${pid}/cwd`).startsWith(dir) ||
-        // A working directory loses its path when its file system is unmounted.
+        // Also match the environment, because a working directory loses its path when its file system is unmounted.
         readFileSync(`/proc/${pid}/environ`, 'utf8').includes(`FLEET_DATA=${dir}/`)
       )
         process.kill(pid, 'SIGKILL')
@@ -227,5 +227,5 @@ function killOrphans(dir: string): void {
   }
 }
 
-/** Extra CA certificates triple Node's startup time, and no test needs them. */
+/** Returns the environment for child processes, without the unneeded extra CAs that triple Node's startup time. */
 const inherited = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: undefined })

@@ -28,19 +28,19 @@ export const DEBIAN_NEEDS: readonly Need[] = [
 ]
 
 export interface Debian {
-  /** Its files, seen from outside. */
+  /** The path of the guest's root directory on this machine. */
   readonly root: string
-  /** The pid of its systemd, seen from outside. */
+  /** Returns the PID of the guest's systemd, as seen from this machine. */
   pid(): string
-  /** Runs a command inside and returns its output. On failure, throws with stdout and stderr. */
+  /** Runs a command in the guest and returns its output. On failure, throws with stdout and stderr. */
   run(command: string, ...args: readonly string[]): string
-  /** The same, but returns the exit code instead of throwing. */
+  /** Like `run`, but returns the exit code instead of throwing. */
   attempt(command: string, ...args: readonly string[]): { readonly code: number; readonly output: string }
-  /** Runs a shell command inside without blocking. Rejects if it fails. */
+  /** Runs a shell command in the guest asynchronously. Rejects if the command fails. */
   shell(command: string): Promise<string>
   /** Shuts down cleanly through systemd, and boots the same files again. */
   reboot(): Promise<void>
-  /** Kills all its processes and removes its files. */
+  /** Kills all the guest's processes and removes its files. */
   close(): Promise<void>
 }
 
@@ -106,7 +106,7 @@ export async function bootDebian(): Promise<Debian> {
         ).stdin?.end(),
       ),
     async reboot() {
-      // Only ever the systemd that was booted here: its PID namespace must not be this process's.
+      // Guard against rebooting the real machine: the target systemd must be in a different PID namespace.
       if (readlinkSync(`/proc/${first()}/ns/pid`) === readlinkSync('/proc/self/ns/pid'))
         throw new Error('refusing to reboot: the Debian has no PID namespace of its own')
       debian.run('systemctl', '--no-block', 'start', 'reboot.target')
@@ -128,7 +128,7 @@ export async function bootDebian(): Promise<Debian> {
   return debian
 }
 
-/** The path of the Debian as a tar file, which is made once on a machine. */
+/** Returns the path of a tar file of the Debian root file system, which is built on first use and cached. */
 export function installed(): string {
   const cache = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test')
   const base = join(cache, `${SUITE}.tar`)
@@ -162,7 +162,7 @@ function controlGroups(): string | undefined {
   return ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find(path => existsSync(join(path, 'cgroup.procs')))
 }
 
-/** Removes a control group and all below. False while processes are in it. */
+/** Removes a cgroup and its descendants. Returns false if any of them still has processes. */
 function removeGroup(group: string): boolean {
   for (const entry of readdirSync(group, { withFileTypes: true }))
     if (entry.isDirectory() && !removeGroup(join(group, entry.name))) return false

@@ -4,9 +4,9 @@ import type { Daemon } from './daemons.ts'
 export interface Disruption {
   readonly name: string
   readonly token: number
-  /** Wall-clock milliseconds. */
+  /** The start time, in Unix milliseconds. */
   readonly begin: number
-  /** Infinity until the disruption ends. */
+  /** The end time, or Infinity while the disruption continues. */
   readonly end: number
 }
 
@@ -38,7 +38,7 @@ function read(name: string, log: string): Disruption[] {
     const at = Date.parse(time)
     const before = found.get(token)
     if (event === 'disrupt-begin') found.set(token, before ?? { name, token, begin: at, end: Number.POSITIVE_INFINITY })
-    // A restarted daemon logs it again. Keep the first entry.
+    // A restarted daemon logs the end of the disruption again, so keep only the first entry.
     else if (before?.end === Number.POSITIVE_INFINITY) found.set(token, { ...before, end: at })
   }
   return [...found.values()]

@@ -1,5 +1,5 @@
-// A real Docker engine for one test file. It has its own network and mount namespaces, store, socket and settings, so
-// its bridge, firewall rules and files never reach this machine's.
+// Runs a real Docker engine for one test file. The engine has its own network and mount namespaces, store, socket and
+// settings, so its bridge, firewall rules and files do not affect this machine.
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmod, mkdtemp, rm, rmdir } from 'node:fs/promises'
@@ -15,20 +15,23 @@ export const DOCKER_NEEDS: readonly Need[] = [
   ability('network and mount namespaces', 'unshare --net --mount true'),
 ]
 
-/** The host's id for a container's root under `remapsUsers`. */
+/** The host UID to which a container's root user is mapped when `remapsUsers` is set. */
 export const REMAPPED_ROOT = 500_000
 
 export interface Docker {
   /** Points a client at this engine, from any namespace. */
   readonly env: { readonly DOCKER_HOST: string; readonly DOCKER_CONFIG: string }
-  /** Put before a command to run it on the engine's host: with `env`, its published ports and its mounts. */
+  /** A command prefix that sets `env` and enters the engine's namespaces, to reach its published ports and mounts. */
   readonly within: readonly string[]
-  /** Runs the client, and returns what it printed. */
+  /** Runs the `docker` CLI against this engine, and returns its stdout. */
   run(...args: string[]): Promise<string>
   close(): Promise<void>
 }
 
-/** The engine writes to /etc, /opt and /run whatever its settings say, so it gets copies. `$0` is its directory. */
+/**
+ * The script that starts dockerd in the directory `$0`. It mounts private /etc, /opt and /run directories, because
+ * dockerd writes there regardless of its settings.
+ */
 const START = `
   ip link set lo up
   for path in etc opt; do
@@ -38,7 +41,7 @@ const START = `
   mount -t tmpfs -o mode=755 tmpfs /run
   exec dockerd --config-file "$0/daemon.json"`
 
-/** `remapsUsers` starts it with `--userns-remap`. */
+/** Starts a private Docker engine. `remapsUsers` enables `--userns-remap`. */
 export async function startDocker({ remapsUsers = false } = {}): Promise<Docker> {
   const dir = await mkdtemp(join(tmpdir(), 'docker-'))
   await chmod(dir, 0o711)
@@ -53,7 +56,7 @@ export async function startDocker({ remapsUsers = false } = {}): Promise<Docker>
       'storage-driver': 'vfs',
       'exec-opts': ['native.cgroupdriver=cgroupfs'],
       'cgroup-parent': basename(dir),
-      // Published ports work through docker-proxy.
+      // iptables is not needed, because docker-proxy forwards published ports.
       iptables: false,
       ...(remapsUsers ? { 'userns-remap': 'daemon' } : {}),
     }),
@@ -90,7 +93,7 @@ async function stop(engine: ChildProcess): Promise<void> {
   await once(engine, 'exit')
 }
 
-/** The engine leaves the parent of its containers' groups, in each hierarchy of cgroup v1 or in that of v2. */
+/** Removes the parent cgroup that the engine leaves behind, from every cgroup v1 or v2 hierarchy. */
 async function removeControlGroups(name: string): Promise<void> {
   const { stdout } = await promisify(execFile)('find', ['/sys/fs/cgroup', '-type', 'd', '-name', name]).catch(
     (error: { stdout: string }) => error,

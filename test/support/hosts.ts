@@ -5,23 +5,23 @@ import { join, resolve } from 'node:path'
 import { createWorld } from './netns.ts'
 import { eventually } from './wait.ts'
 
-// Hosts on which the commands of a document run unchanged. Each is a set of namespaces on one LAN, with its own name,
-// processes, home, /etc, /run, /var/lib and /var/tmp, and with fleetd and fleetctl on the PATH.
+// Simulated hosts for running commands from the documentation unchanged. Each is a set of namespaces on one LAN, with
+// its own hostname, processes, home, /etc, /run, /var/lib and /var/tmp, and with fleetd and fleetctl on the PATH.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
 export interface Computer {
   readonly name: string
   readonly home: string
-  /** Runs a line of shell and gives all that it printed, and its exit code. */
+  /** Runs a shell command on this host, and returns its combined output and exit code. */
   type(line: string): Promise<{ readonly code: number; readonly output: string }>
-  /** A command for this machine's shell that runs the line there, with the caller's TERM. */
+  /** Returns a shell command that runs `line` on this simulated host from outside, with the caller's TERM. */
   commandLine(line: string): string
   /** Starts a daemon in the background, and resolves once it is ready. */
   daemon(line: string): Promise<void>
-  /** Plugs in or unplugs its network cable. */
+  /** Plugs in or unplugs the host's network cable. */
   cable(state: 'up' | 'down'): void
-  /** Kills all its processes, and keeps its files. */
+  /** Kills all the host's processes, and keeps its files. */
   powerOff(): Promise<void>
 }
 
@@ -50,7 +50,7 @@ const bootScript = (dir: string, name: string, hostsFile: string): string => `
   # The waiting shell reaps orphans, as an init does.
   while :; do sleep infinity || :; done 2>&-`
 
-/** Creates hosts with these names, from `network`.10 on. They share one USB drive, /media/usb. */
+/** Creates the named hosts, with IP addresses starting at `network`.10. They share one USB drive, /media/usb. */
 export async function office(names: readonly string[], network = '192.0.2'): Promise<Office> {
   const dir = mkdtempSync(join(tmpdir(), 'fleetd-office-'))
   const bin = join(dir, 'bin')
@@ -65,7 +65,7 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
   for (const [index, name] of names.entries()) {
     const host = world.host(name)
     host.plug(lan, 'eth0', [`${network}.${10 + index}/24`])
-    // Multicast and the like leave by the LAN.
+    // Add a default route, so that multicast and other off-subnet traffic goes out over the LAN.
     host.run('ip', 'route', 'add', 'default', 'dev', 'eth0')
     const [home, state] = [join(dir, name, 'home'), join(dir, name, 'var-lib')]
     for (const path of [home, state]) mkdirSync(path, { recursive: true })
@@ -117,7 +117,7 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
       },
       cable: state => host.cable('eth0', state),
       async powerOff() {
-        // Everything but the first process of the namespace, which takes no signal from within.
+        // Kill every process except the namespace's PID 1, which ignores signals from inside the namespace.
         await type('kill -KILL -1 || true')
       },
     })

@@ -24,14 +24,14 @@ export function fetchFrom(socketPath: string, path: string, method: 'GET' | 'POS
   })
 }
 
-/** Throws unless the daemon answers with status 200. */
+/** Fetches JSON from the daemon's API. Throws unless the status is 200. */
 export async function getJson<T = object>({ socket }: { socket: string }, path: string): Promise<T> {
   const { status, body } = await fetchFrom(socket, path)
   if (status !== 200) throw new Error(`GET ${path} answered ${status}: ${body}`)
   return JSON.parse(body) as T
 }
 
-/** For polling: starting fleetctl costs far more than the answer. */
+/** Lists a daemon's members through its API, which is much cheaper for polling than starting fleetctl. */
 export async function membersAt(daemon: { socket: string }): Promise<MemberView[]> {
   return (await getJson<{ members: MemberView[] }>(daemon, '/v1/members')).members
 }

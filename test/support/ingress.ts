@@ -8,7 +8,7 @@ import { eventually } from './wait.ts'
 
 const EXAMPLE = join(import.meta.dirname, '../../examples/ingress')
 
-/** Copies examples/ingress with these settings, and with this machine's Caddy in place of the one that it fetches. */
+/** Copies examples/ingress with these settings, and makes it use the installed Caddy instead of downloading Caddy. */
 export function copyIngress(directory: string, env: { HTTP_PORT: number } & Record<string, string | number>): string {
   for (const file of ['Caddyfile', 'deploy.yaml']) cpSync(join(EXAMPLE, file), join(directory, file))
   writeFileSync(join(directory, 'caddy'), '#!/bin/sh\nexec /usr/bin/caddy "$@"\n', { mode: 0o755 })
@@ -20,7 +20,7 @@ export function copyIngress(directory: string, env: { HTTP_PORT: number } & Reco
   return directory
 }
 
-/** Debian's pebble, an ACME server for tests. It looks domains up at `dns`, and sends challenges to `httpPort`. */
+/** Starts pebble, a test ACME server, which resolves domains through `dns` and sends challenges to `httpPort`. */
 export async function startPebble(directory: string, dns: string, httpPort: number) {
   const [certificate, privateKey, config] = ['pem', 'key', 'json'].map(end => join(directory, `pebble.${end}`)) as [
     string,
@@ -55,9 +55,9 @@ export async function startPebble(directory: string, dns: string, httpPort: numb
     return root !== ''
   })
   return {
-    /** The ingress's settings for it. */
+    /** The environment variables that point the ingress at this ACME server. */
     env: { ACME_CA: `https://${listenAddress}/dir`, SSL_CERT_FILE: certificate },
-    /** The root of the certificates that it issues. */
+    /** The root CA certificate of the certificates that pebble issues. */
     root,
     stop: () => void child.kill(),
   }

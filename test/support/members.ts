@@ -33,7 +33,7 @@ export const memberView = (name: string, known: Partial<MemberSnapshot> = {}): M
   ...known,
 })
 
-/** The real directory over a list that the test may change. */
+/** Creates a real member directory backed by `members`, which the test may modify later. */
 export function directoryOf(members: readonly object[]): MemberDirectory {
   const list = () => members.map(member => ({ ...memberView(''), ...member }))
   const directory = createMemberDirectory(seededRandom(1))

@@ -8,7 +8,7 @@ const WINDOW = 4
 
 type Deliver = (from: NodeId, to: NodeId, action: () => void) => void
 
-/** The two ends of one channel: the first is that of `a`. */
+/** Creates an in-memory channel, and returns the ends for `a` and `b`, in that order. */
 export function memoryChannel(a: NodeId, b: NodeId, deliver: Deliver): readonly [Channel, Channel] {
   const first = createEnd(a, b, deliver)
   const second = createEnd(b, a, deliver)

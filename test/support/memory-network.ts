@@ -31,13 +31,13 @@ export interface MemoryHub {
   partition(a: NodeId, b: NodeId): void
   /** Heals all partitions. */
   heal(): void
-  /** The node's process dies: its links are reset, and dialling it is refused. */
+  /** Simulates a crash of the node: its connections are reset, and dials to it are refused. */
   kill(node: NodeId): void
-  /** Carries out the oldest delivery. False when there is none. */
+  /** Delivers the oldest queued message. Returns false if the queue is empty. */
   step(): boolean
 }
 
-/** `automatic`: a delivery happens in a microtask of its own. `manual`: only `step` carries one out. */
+/** Creates a hub that delivers each message in its own microtask (`automatic`), or only on `step()` (`manual`). */
 export function createMemoryHub(delivery: 'automatic' | 'manual' = 'automatic'): MemoryHub {
   let nextPort = 10_000
   const nodes = new Map<NodeId, Node>()
@@ -87,7 +87,7 @@ interface Hub {
   isCut(a: NodeId, b: NodeId): boolean
 }
 
-/** One node as the others see it: each function is called by a delivery. */
+/** The peer-facing side of a node. Its methods are called when the hub delivers a message. */
 interface Node {
   readonly address: Address
   readonly admission: Admission
@@ -96,7 +96,7 @@ interface Node {
   readonly linked: Set<NodeId>
   readonly requestHandlers: Map<string, RequestHandler>
   readonly channelHandlers: Map<string, (channel: Channel) => void>
-  /** Called when the node stops, with the reason that its peers see. */
+  /** Callbacks that end the node's pending requests and open channels when it stops. */
   readonly dying: Set<() => void>
   events(): NetworkEvents | undefined
   linkUp(peer: NodeId): void
@@ -151,7 +151,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       if (peer !== except) hub.deliver(self, peer, () => hub.nodes.get(peer)?.gossip(topic, message, self))
   }
 
-  /** Resolves once everything done so far has been delivered to `peer`. Rejects DialError `aborted` with the signal. */
+  /** Resolves once all earlier messages have reached `peer`. Rejects with DialError `aborted` if the signal aborts. */
   function turn(peer: NodeId, signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       const abort = () => reject(new DialError('aborted', 'the dial was cancelled'))

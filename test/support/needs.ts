@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process'
 
-/** A program by name or path, `root`, or something that the machine has to allow. */
+/** A test prerequisite: a program's name or path, `root` for root privileges, or a custom capability check. */
 export type Need = string | { readonly name: string; isMet(): boolean }
 
-/** A need that is met if the shell script succeeds. */
+/** Creates a prerequisite that is met if the shell script succeeds. */
 export const ability = (name: string, script: string): Need => ({
   name,
   isMet: () => spawnSync('sh', ['-c', script]).status === 0,
@@ -20,13 +20,13 @@ function isMet(need: Need): boolean {
   return spawnSync('sh', ['-c', 'command -v "$0"', need]).status === 0
 }
 
-/** The needs that this machine does not meet, as text, or undefined if it meets all. */
+/** Returns the missing prerequisites as a comma-separated list, or undefined if none is missing. */
 export function unmet(...needs: readonly Need[]): string | undefined {
   const names = needs.filter(need => !isMet(need)).map(need => (typeof need === 'string' ? need : need.name))
   return names.length === 0 ? undefined : names.join(', ')
 }
 
-/** For `skipIf`: whether a need is not met, which it prints. In CI it throws instead, so that no test is left out. */
+/** Returns true and warns if a prerequisite is missing, for use in `skipIf`. Throws in CI, so no test is skipped. */
 export function lacks(...needs: readonly Need[]): boolean {
   const missing = unmet(...needs)
   if (missing === undefined) return false

@@ -16,7 +16,7 @@ export const NAMESPACES: readonly Need[] = [
 ]
 
 export interface Lan {
-  /** The namespace of its bridge. */
+  /** The network namespace that holds the LAN's bridge. */
   readonly space: string
 }
 
@@ -31,7 +31,7 @@ export interface Host {
   pids(): number[]
   /** Connects a new interface to a LAN, with addresses such as `10.0.0.1/24`. */
   plug(lan: Lan, iface: string, addresses: readonly string[]): void
-  /** Adds a bridge that leads nowhere, as Docker does. It has a carrier unless `idle`, as with no container running. */
+  /** Adds an isolated bridge like docker0. With `idle` it has no carrier, as when no container is running. */
   bridge(iface: string, address: string, state?: 'idle'): void
   /** Removes an interface. */
   unplug(iface: string): void
@@ -85,7 +85,7 @@ export function createWorld(): World {
       const lan = { space: space(`lan${spaces.length}`) }
       ip('-n', lan.space, 'link', 'add', 'br0', 'type', 'bridge', 'forward_delay', '0', 'mcast_snooping', '0')
       ip('-n', lan.space, 'link', 'set', 'br0', 'up')
-      // With br_netfilter loaded, every bridged packet would pass the firewall and use CPU that the hosts need.
+      // Turn off br_netfilter, which would send every bridged packet through the firewall and waste CPU.
       ip(
         'netns',
         'exec',
@@ -172,7 +172,7 @@ const pidsIn = (name: string): number[] =>
     .filter(Boolean)
     .map(Number)
 
-/** Deletes a namespace after ending its processes, by their ids. */
+/** Kills a network namespace's processes by PID, then deletes the namespace. */
 function remove(name: string): void {
   for (const pid of pidsIn(name)) {
     try {

@@ -1,5 +1,5 @@
-// Ports for programs that listen later, or again after a restart. The kernel may give an ephemeral port to another test
-// in the meantime, so these come from below that range, in blocks that each belong to one process.
+// Reserves ports for programs that bind later, or rebind after a restart. The kernel could give an ephemeral port to
+// another test meanwhile, so each test process reserves its own blocks below the ephemeral range.
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 
@@ -7,7 +7,7 @@ const FIRST_PORT = 24_000
 const BLOCK_SIZE = 50
 const BLOCKS = 160
 
-/** Undefined if the port is taken. */
+/** Listens on a loopback port. Returns undefined if the port is in use. */
 async function listen(port: number): Promise<Server | undefined> {
   const server = createServer().listen(port, '127.0.0.1')
   try {
@@ -21,7 +21,7 @@ async function listen(port: number): Promise<Server | undefined> {
 
 async function* reservedPorts(): AsyncGenerator<number, void> {
   for (let tried = 0; tried < BLOCKS; tried++) {
-    // A block that a process has just given up may still have connections in TIME_WAIT, so each starts elsewhere.
+    // Choose the first block by PID, because a recently freed block may still have connections in TIME_WAIT.
     const first = FIRST_PORT + ((process.pid + tried) % BLOCKS) * BLOCK_SIZE
     const lock = await listen(first)
     if (lock === undefined) continue

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-// A disk with two root partitions and a boot partition, as files, and the boot loaders that read it.
+// Uses plain files to simulate a disk with two root partitions and a boot partition, and its boot loaders.
 
 export const SLOT_BYTES = 64 * 1024
 export type Slot = 'a' | 'b'
@@ -15,7 +15,7 @@ export interface System {
 
 export const rootOf = (system: System, bytes = SLOT_BYTES): Buffer => Buffer.from(JSON.stringify(system).padEnd(bytes))
 
-/** The headers of a kernel that is an EFI program, with one section. */
+/** Builds a fake kernel with the headers of an EFI executable that has one section. */
 export function kernelOf(name: string, architecture: string = process.arch): Buffer {
   const kernel = Buffer.alloc(8192, name)
   kernel.fill(0, 0, 256).write('MZ')
@@ -61,14 +61,17 @@ export class PretendDisk {
     return JSON.parse(readFileSync(this.path(slot), 'utf8'))
   }
 
-  /** A boot loader like GRUB's: it boots the slot in the file `next` once, and otherwise that in `default`. */
+  /** Simulates a GRUB-style boot: uses the slot named in the file `next` once, or else the slot in `default`. */
   bootByVariables(): { slot: Slot; options: string } {
     const slot = readFileSync(this.path(existsSync(this.path('next')) ? 'next' : 'default'), 'utf8').trim() as Slot
     rmSync(this.path('next'), { force: true })
     return { slot, options: `root=${this.path(slot)}` }
   }
 
-  /** systemd-boot's choice: `default` if there is one, else by tries left, sort-key and version. It counts the try. */
+  /**
+   * Simulates systemd-boot: picks the entry `chosen` if it exists, or else the best by tries left, sort-key and
+   * version. Decrements that entry's boot counter.
+   */
   bootByEntries(chosen?: string): { slot: Slot; options: string } {
     const entries = readdirSync(this.entries)
       .filter(file => file.endsWith('.conf'))

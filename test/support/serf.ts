@@ -18,9 +18,9 @@ export function serf(address: string, command: string, ...args: string[]): Promi
 }
 
 export interface SerfMonitor {
-  /** What it has printed so far. */
+  /** Returns the output of `serf monitor` so far. */
   text(): string
-  /** Interrupts it like Ctrl-C, and returns the exit code. */
+  /** Interrupts `serf monitor` like Ctrl-C, and returns its exit code. */
   interrupt(): Promise<number | null>
   exited(): Promise<number | null>
 }

@@ -15,7 +15,7 @@ export function storedChunks(dataDir: string): { good: number; names: Set<string
     const pack = readFileSync(join(dataDir, 'packs', name))
     for (let at = nextRecord(pack, 0); at !== -1; at = nextRecord(pack, at)) {
       const head = readHead(pack, at)
-      // A record that is being written has not got all of its bytes yet.
+      // Skip incomplete records, which the daemon may still be writing.
       if (head !== undefined && at + HEAD + head.length <= pack.byteLength) {
         look(head.digest, pack.subarray(at + HEAD, at + HEAD + head.length))
         at += HEAD + head.length

@@ -2,7 +2,7 @@ import { type ChunkRef, chunks, type Digest, sha256 } from '../../protocol/index
 import type { ImageSource } from '../../rollout/images/slot/source.ts'
 import { type Donor, unpackImage } from '../../rollout/index.ts'
 
-/** Unpacks a tar as a host unpacks an image with that content. */
+/** Unpacks a tar stream with the same code that a host uses to unpack an image. */
 export async function unpackTree(
   content: AsyncIterable<Uint8Array>,
   directory: string,

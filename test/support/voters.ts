@@ -2,7 +2,7 @@ import type { LedgerView } from '../../protocol/index.ts'
 import type { Daemon, DaemonOptions, Sandbox } from './daemons.ts'
 import { eventually } from './wait.ts'
 
-/** Waits until a quorum read on `from` shows these voters, or this many. Returns their names, sorted. */
+/** Waits until a quorum read on `from` shows the wanted voters or voter count. Returns the voters' sorted names. */
 export function votersBecome(from: Daemon, wanted: number | readonly Daemon[], group = 'web'): Promise<string[]> {
   const names = typeof wanted === 'number' ? undefined : wanted.map(({ name }) => name).sort()
   let seen: string[] = []

@@ -15,7 +15,7 @@ const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[])
     { isGone: each => gone.includes(each), canStandIn: () => true },
   )
 
-test('a rollout and its undo finish without the members that are gone, and fence none of them', () => {
+test('a rollout and its undo skip departed members without writing them off', () => {
   const ledger = group().roll('v1').start('v2').step(a).step(b).act(skip(c))
   expect(view(ledger.value)).toMatchObject({ phase: 'done', fenced: [] })
   expect(view(ledger.order('undo').step(a).act(skip(b)).value).phase).toBe('rolled-back')
@@ -27,7 +27,7 @@ test('refuses to skip a permit holder, or to skip for a stale generation', () =>
   expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
 })
 
-test('the next host stands in for a canary that is gone, and its failure rolls back', () => {
+test('the next host substitutes for a departed canary, and the rollout rolls back if that host fails', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1, maxFailed: 3 })
   expect(ledger.attempt(skip(a))).toMatchObject({ refused: 'unchanged' })
   expect([b, c, outsider].map(node => seatFor(ledger, node, [a]))).toEqual([a, undefined, undefined])
@@ -41,7 +41,7 @@ test('when the whole roster is gone, a new member tries the image before the rol
   expect(view(ledger.step(outsider, 'ok', a).act(skip(b, c)).value).phase).toBe('done')
 })
 
-test("a failing member's permit request counts held permits but not unavailable members", () => {
+test('the budget check for an unhealthy member counts held permits but ignores unavailable members', () => {
   const ledger = group().roll('v1').start('v2', { canary: 1 })
   const unavailable = [{ node: b, zone: 'z' }]
   expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
@@ -49,7 +49,7 @@ test("a failing member's permit request counts held permits but not unavailable 
   expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
 })
 
-test('any member may converge within the budget, but not during a pause or a rollout of its layer', () => {
+test('grants a host outside the roster a permit to converge only after the rollout, within the budget', () => {
   const ledger = group().roll('v1').start('v2')
   expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
   expect(ledger.order('pause').attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'phase' })

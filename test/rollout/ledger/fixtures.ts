@@ -22,7 +22,7 @@ export const later = (ms: number) => millis(NOW + ms)
 export const FLEET = fleet(keyPairFromSeed(new Uint8Array(32).fill(9)))
 
 const signed = new Map<Digest, Statement<Plan>>()
-/** Finds every plan that `plan` has made. */
+/** Looks up a plan by ID among all the plans that `plan()` has created. */
 export const knownPlans = (id: Digest): Statement<Plan> | undefined => signed.get(id)
 
 export function plan(rest: Partial<Plan> = {}): Statement<Plan> {

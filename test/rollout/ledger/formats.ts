@@ -18,7 +18,8 @@ import type { LegacyValue } from '../../../rollout/ledger/legacy/value.ts'
 import type { Progress } from '../../../rollout/ledger/state.ts'
 import { knownPlans, NODES } from './fixtures.ts'
 
-// Lets one test run on both formats of the ledger. vitest.config.ts lists the files that also run on the old one.
+// Helpers that let a test run on both ledger formats. vitest.config.ts lists the test files that also run on the legacy
+// format.
 
 export type Format = 'per-app' | 'legacy'
 export const FORMAT: Format = process.env.TEST_LEDGER_FORMAT === 'legacy' ? 'legacy' : 'per-app'
@@ -26,11 +27,11 @@ export const FORMAT: Format = process.env.TEST_LEDGER_FORMAT === 'legacy' ? 'leg
 export const inFormat = (value: LegacyValue, format: Format = FORMAT): LedgerValue =>
   format === 'legacy' ? value : convert(value, summariesOf(value, knownPlans).summaries)
 
-/** A ledger that has these targets, and has had no rollout. */
+/** Creates a ledger value with the given target images and no rollout history. */
 export const ledgerWith = (targets: Record<string, Digest> = {}, format: Format = FORMAT): LedgerValue =>
   inFormat({ ...genesis('web', NODES.slice(0, 3)), targets }, format)
 
-/** Runs the reducer. A grant that names no app is for that of the newest rollout. */
+/** Applies an action with the ledger reducer. A grant without an app defaults to the app of the newest rollout. */
 export function attempt(
   value: LedgerValue,
   action: LedgerAction,
@@ -42,7 +43,7 @@ export function attempt(
   return apply(value, { ...(isForHost ? { apps: [app] } : { app }), ...action }, plans)
 }
 
-/** Applies actions that must all be allowed. */
+/** Applies the actions in order, and throws if the reducer refuses any of them. */
 export const applied = (value: LedgerValue, ...actions: LedgerAction[]): LedgerValue =>
   actions.reduce((before, action) => {
     const result = attempt(before, action)
@@ -55,18 +56,18 @@ export function refused(value: LedgerValue, action: LedgerAction): Refusal['refu
   return isRefusal(result) ? result.refused : 'allowed'
 }
 
-/** The newest rollout with its reason in words, and the targets of all apps. */
+/** Returns the newest rollout's state, with its reason formatted as text, and the target images of all apps. */
 export function view(value: LedgerValue) {
   const rollout = newestRollout(value, knownPlans)
   const reason = describePhase(rollout, knownPlans(value.plan!)?.body)
   return { ...rollout, epoch: value.epoch, nextToken: value.nextToken, targets: targetsOf(value), reason }
 }
 
-/** Changes the newest rollout without the reducer. */
+/** Overwrites fields of the newest rollout directly, bypassing the reducer. */
 export const withRollout = (value: LedgerValue, change: Partial<Progress>): LedgerValue =>
   isPerApp(value)
     ? { ...value, apps: value.apps.map(app => (app.plan === value.plan ? { ...app, ...change } : app)) }
     : { ...value, ...change }
 
-/** A host that only an empty selector matches. */
+/** The labels of a host without tags, which matches only an empty selector. */
 export const labels: HostLabels = { name: 'n0', matches: selector => selector.length === 0 }

@@ -17,14 +17,14 @@ export const grant = (node: NodeId, rest: Partial<ActionOf<'grant'>> = {}): Acti
   ...rest,
 })
 
-/** The fields of a plan that puts one replica on each of these hosts. */
+/** Returns the plan fields that place one replica on each of the given hosts. */
 export const placedOn = (...hosts: NodeId[]): Partial<Plan> => ({
   roster: hosts,
   assignment: hosts,
   placement: { replicas: hosts.length, tags: [], hosts: [], failover: 60_000 },
 })
 
-/** One group's ledger, driven through the real reducer. The roster is the first three nodes unless a plan names another. */
+/** Creates a test driver that runs a group's ledger through the real reducer. Rosters default to three nodes. */
 export function group(format: Format = FORMAT) {
   const self = {
     value: ledgerWith({}, format),
@@ -37,7 +37,7 @@ export function group(format: Format = FORMAT) {
       self.value = result
       return self
     },
-    /** The next plan, which selects every host. `select: undefined` makes it a plan of fleetd 0.1. */
+    /** Drafts the next plan, which selects every host. Pass `select: undefined` for a fleetd 0.1 plan. */
     draft: (version: string, rest: Partial<Plan> = {}) =>
       plan({
         ...{ generation: self.value.generation + 1, image: image(version), version, maxUnavailable: 1 },
@@ -53,7 +53,7 @@ export function group(format: Format = FORMAT) {
       return self.act({ type: 'release', node, token, outcome, reason: 'the check failed' })
     },
     order: (type: 'pause' | 'resume' | 'abort' | 'undo') => self.act({ type, reason: `${type} was ordered` }),
-    /** Takes every roster member through its step, forward or back. */
+    /** Completes the rollout or rollback by granting and releasing a permit for each eligible roster member. */
     finish() {
       for (const node of self.plan().body.roster)
         if (!isRefusal(self.attempt({ type: 'grant', node, zone: 'z', unavailable: [] }))) self.step(node)

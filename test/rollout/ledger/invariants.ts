@@ -21,7 +21,7 @@ export function invariants(value: LedgerValue): string[] {
   for (const { phase, resumeTo, generation } of appsOf(value)) {
     if ((phase === 'paused') !== (resumeTo !== null))
       broken.push('resumeTo must be set exactly when the rollout is paused')
-    // A node that was drained may still revert late, but none may move forward.
+    // After a rollback, a drained node may still need a permit to revert, but no node may hold a permit to update.
     if (
       phase === 'rolled-back' &&
       value.permits.some(permit => permit.generation === generation && permit.kind === 'replace')

@@ -28,7 +28,7 @@ test('a read falls back to prepare after one timeout if live voters disagree and
   expect(wake(wake(asked))[0]).toMatchObject({ type: 'ask', request: { type: 'prepare' } })
 })
 
-/** Proposes to real voters whose ledger has the old format, while the canary of v2 holds its permit. */
+/** Proposes an action to real voters with a legacy-format ledger, while the canary for v2 holds its permit. */
 async function duringCanary(action, reversible = true) {
   const first = group('legacy').roll('v1').start('v2', { canary: 1, reversible }).act(grant(a)).value
   const ballot = { round: 0, node: a }
@@ -52,12 +52,12 @@ async function duringCanary(action, reversible = true) {
 test.each([
   ['written off', { type: 'write-off' }],
   ['cut off', { type: 'release', outcome: 'rolledback', inconclusive: true }],
-])('in the old format, a canary that is %s ends the rollout and denies nothing', async (_, action) => {
+])('in a legacy ledger, a canary that is %s ends the rollout without denying the image', async (_, action) => {
   const ended = { denied: [], reason: expect.stringMatching(/^the canary failed: .*lost/) }
   expect(await duringCanary(action)).toMatchObject({ ...ended, phase: 'rolled-back' })
   expect(await duringCanary(action, false)).toMatchObject({ ...ended, phase: 'aborted' })
 })
 
-test('in the old format, a canary that fails its checks denies the image', async () => {
+test('a legacy ledger denies the image if the canary fails its health checks', async () => {
   expect(await duringCanary({ type: 'release', outcome: 'rolledback' })).toMatchObject({ denied: [image('v2')] })
 })

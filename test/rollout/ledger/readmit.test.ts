@@ -31,7 +31,7 @@ test('rejects a replayed write-off or readmission', () => {
   expect(ledger.act(order('readmit', a, 4)).value.fenced).toEqual([b])
 })
 
-test('a readmission of a host that was not written off cannot undo a later write-off', () => {
+test('replaying a redundant readmission cannot undo a later write-off', () => {
   const ledger = readmitted()
   const repeated = ledger.attempt(order('readmit', a, 3))
   if (!isRefusal(repeated)) ledger.value = repeated
@@ -40,7 +40,7 @@ test('a readmission of a host that was not written off cannot undo a later write
   expect(ledger.attempt(order('readmit', a, 3))).toMatchObject({ refused: 'stale' })
 })
 
-test('a write-off cannot be replayed once its readmission is no longer listed', () => {
+test("rejects a replayed write-off even after the host's readmission record has been evicted", () => {
   const ledger = readmitted()
   for (let n = 0; n < MAX_READMITTED; n++)
     ledger.act(order('write-off', `node${n}`, 10 + n)).act(order('readmit', `node${n}`, 11 + n))
@@ -48,7 +48,7 @@ test('a write-off cannot be replayed once its readmission is no longer listed', 
   expect(ledger.attempt(order('write-off', a, 1))).toMatchObject({ refused: 'stale' })
 })
 
-test('a recovery keeps the readmissions', () => {
+test('rejects a replayed write-off of a readmitted host after a ledger recovery', () => {
   const ledger = readmitted(group('per-app'))
   ledger.value = recovered(
     draftRecovery(ledger.value, { voters: [b], lost: [], members: [], planned: 0, now: NOW, chance: 0 }),
@@ -61,7 +61,7 @@ test('a readmission must be signed', () => {
   expect(ledger.attempt({ type: 'readmit', node: a, reason: '' })).toMatchObject({ refused: 'phase' })
 })
 
-test('readmits a host that is kept only as a fingerprint, and no other', () => {
+test('readmits only the named host when its write-off has been compacted to a fingerprint', () => {
   const ledger = group()
   const others = Array.from({ length: MAX_LISTED.fenced + 1 }, (_, n) => `node${n}`)
   ledger.value = { ...ledger.value, ...fence(ledger.value, [b, a, ...others]) }

@@ -13,7 +13,7 @@ const reclaim = ({ value }: Group, node) => ({
 })
 const holding = (ledger = group()) => ledger.roll('v1').start('v2').act(grant(a))
 
-test('frees the permit without fencing the host or failing the image, however often it is repeated', () => {
+test('repeated reclaims free the permit without writing off the host or denying the image', () => {
   const ledger = holding()
   ledger.act(reclaim(ledger, a)).step(a).act(reclaim(ledger, a)).act(reclaim(ledger, a)).finish()
   expect(ledger.app()).toMatchObject({ phase: 'done', denied: [], fenced: [] })
@@ -49,7 +49,7 @@ test.each([1, 2])('an image that kills hosts takes down at most twice the budget
   }
 })
 
-test('a first release that loses too many hosts is stopped on the others', () => {
+test("stops an app's first release on the surviving hosts if too many hosts are lost", () => {
   const ledger = group().start('v1', { onFailure: 'stop' }).step(a)
   for (const node of [b, c]) ledger.act(grant(node)).act(reclaim(ledger, node))
   const { machine, observe } = stepper()
@@ -81,7 +81,7 @@ describe.each([
 
 describe('absence tracking', () => {
   const value = { group: 'web', voters: [a, b, c], permits: [{ node: d, token: 7 }] }
-  /** Each list has the statuses of a, b and c, one second apart. */
+  /** Returns the hosts that were absent throughout. Each argument gives the statuses of a, b and c for one second. */
   const goneSinceStart = (...lists: string[]) => {
     const listed = list => list.split(' ').map((status, at) => ({ id: NODES[at], group: 'web', status }))
     const absences = lists.reduce(
@@ -96,11 +96,11 @@ describe('absence tracking', () => {
     expect(goneSinceStart('alive alive failed', 'alive alive failed')).toEqual([{ node: c, tokens: [] }, unlisted])
   })
 
-  test('resets the timer of a host that returns', () => {
+  test("resets a host's absence timer when the host returns", () => {
     expect(goneSinceStart('alive alive failed', 'alive alive alive', 'alive alive failed')).toEqual([unlisted])
   })
 
-  test('resets all timers when the voter itself is partitioned', () => {
+  test('resets all absence timers when the voter itself is partitioned', () => {
     expect(goneSinceStart('alive alive failed', 'alive failed failed', 'alive alive failed')).toEqual([])
   })
 })

@@ -31,7 +31,7 @@ const draft: Recovery = draftRecovery(base, {
 })
 const first = recovered(draft)
 
-test('advances the epoch, generation and tokens, and gives each surviving member a permit', () => {
+test('a recovery advances the epoch, generation and tokens, and gives each surviving member a permit', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
   expect(view(first)).toMatchObject({
     epoch: 9 * ERA,
@@ -113,7 +113,7 @@ test('a voter named in a recovery starts voting as soon as it receives the recov
   expect(reply).toMatchObject({ type: 'promised', value: first })
   expect(state).toMatchObject({ first, value: first, promised: { round: 1 } })
   expect(vote(old, read(1), context(2, first)).reply).toEqual({ type: 'moved', first })
-  // A repeated install keeps later writes.
+  // Installing the same epoch again must not overwrite the voter's newer state.
   expect(vote(state, { type: 'install', group: 'web', first }, context(3, first))).toEqual({
     state,
     reply: { type: 'installed' },
@@ -126,7 +126,7 @@ test("refuses to install a recovered epoch without the operator's signed recover
   expect(vote(null, install, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, first)).reply).toEqual({ type: 'installed' })
-  // A higher recovery supersedes the epochs that follow the lower one.
+  // A recovery with a higher epoch supersedes the first recovery and the epochs derived from it.
   const higher = recovered({ ...draft, epoch: draft.epoch + 100 })
   expect(vote(null, after, context(5, higher)).reply).toEqual({ type: 'moved', first: higher })
 })

@@ -20,7 +20,7 @@ const ran: LedgerValue = ledgerWith({ app: image('v1') })
 const WAVES: Partial<Plan> = { strategy: 'waves', waves: [1, 3, 5], soak: 10_000, previous: image('v1'), maxFailed: 2 }
 const MINUTE = 60_000
 
-/** A ledger that runs one plan and keeps its value between actions. */
+/** Creates a test ledger for one plan, and checks the invariants after each accepted action. */
 function ledger(under: Statement<Plan>) {
   let value = under.body.previous === null ? ledgerWith() : ran
   const act = (action: LedgerAction): LedgerValue | Refusal => {

@@ -18,7 +18,7 @@ const moveOf = (ledger: Group) =>
     ...{ failing: false, removable: true, mark: null, consent: null },
   })
 
-describe('a rollout that stalled behind a host without a permit', () => {
+describe('a rollout that stalled while waiting for a host to request its permit', () => {
   test('resumes when the host requests its permit, and completes', () => {
     const ledger = stalled()
     expect(moveOf(ledger)).toMatchObject({ type: 'replace', wanted: { open: true } })
@@ -53,11 +53,11 @@ describe('a rollout that stalled behind a host without a permit', () => {
     expect(ledger.step(a).app().phase).toBe('rolled-back')
   })
 
-  test('lets a failing host outside the roster repair itself, since it uses up the budget', () => {
+  test('grants a repair permit to an unhealthy host outside the roster, since that host uses up the budget', () => {
     expect(stalled().act(grant(d, { converge: 'app', failing: true })).value.permits).toMatchObject([{ node: d }])
   })
 
-  test('stays paused when a host is only drained', () => {
+  test('stays paused when a host takes a drain permit', () => {
     expect(
       stalled()
         .act(grant(d, { drain: true }))
@@ -68,7 +68,7 @@ describe('a rollout that stalled behind a host without a permit', () => {
   test.each([
     ['an operator has paused it too', () => stalled().order('pause')],
     ['its ledger has the old format', () => stalled(group('legacy').roll('v1').start('v2').step(a))],
-  ])('grants nothing if %s', (_, make) => {
+  ])('grants no permit if %s', (_, make) => {
     const ledger = make()
     expect(moveOf(ledger)).toMatchObject({ wanted: { open: false } })
     expect(ledger.attempt(grant(b))).toMatchObject({ refused: 'phase' })

@@ -42,23 +42,24 @@ test.each([
   expect(mayExtend(knowing([founder]), [], real, witnesses)).toBe(isAccepted)
 })
 
-test('does not count a revoked witness', () => {
+test("ignores a revoked member's confirmation of a handover", () => {
   expect(mayExtend(knowing([founder, third]), [], real, new Map([[third, real.id]]))).toBe(false)
 })
 
 interface Host {
   readonly id: NodeId
   readonly chain: Statement<Handover>[]
-  /** The revocations that have reached it. */
+  /** The nodes that this host knows to be revoked. */
   readonly revoked: Set<NodeId>
   readonly begun: Set<string>
-  /** It has been a member long enough to deny a handover that it lacks. */
+  /** Whether the host has been a member long enough to testify against a handover that it has not seen. */
   isUpToDate: boolean
 }
 
 /**
- * One schedule, within the limits of docs/internals/threat-model.md: one member lies, a key is misused only once every host has heard
- * of its revocation, and one honest member is up to date. Returns the first violation.
+ * Runs one random schedule and returns the first violation. It keeps the assumptions of docs/internals/threat-model.md:
+ * one member lies, a key is misused only after every host has learned of its revocation, and one honest member is up to
+ * date.
  */
 function run(seed: number, accepts: typeof mayExtend): string | undefined {
   const random = seededRandom(seed)
@@ -138,7 +139,7 @@ function run(seed: number, accepts: typeof mayExtend): string | undefined {
 
 const violations = (accepts: typeof mayExtend): string[] => SEEDS.flatMap(seed => run(seed, accepts) ?? [])
 
-test('each ledger begins on at most one node, and every host accepts a chain that two members hold', () => {
+test('at most one node creates each ledger, and all hosts accept a handover chain held by two members', () => {
   expect(violations(mayExtend)).toEqual([])
 })
 

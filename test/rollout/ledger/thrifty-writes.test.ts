@@ -15,7 +15,7 @@ import { grant } from './group.ts'
 const VOTERS = NODES.slice(0, 5)
 const grantTo = (at: number): LedgerAction => grant(NODES[at]!, { app: 'app' })
 
-/** Five real voters that answer in their order, and one that proposes. Four hosts hold permits. */
+/** Creates a ledger with one proposer and five real voters that reply in index order. Several hosts hold permits. */
 function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   const start = { type: 'start', plan: plan({ roster: NODES.slice(0, 6), maxUnavailable: 6 }), now: NOW } as const
   const first = applied({ ...ledgerWith({}, 'per-app'), voters: VOTERS }, start, ...[0, 1, 2, 3].map(grantTo))
@@ -25,7 +25,7 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   let permitsSeen = 0
   let last: Pick<ProposerInit, 'prepared' | 'round'> = { round }
 
-  /** Returns the voters that were asked to accept, or to read, and how long that took. */
+  /** Runs a write, or a read for null. Returns the voters that got an accept or read request, and the time taken. */
   function propose(action: LedgerAction | null) {
     const proposer = createProposer({
       ...last,
@@ -63,7 +63,7 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
     const { token } = states.get(VOTERS[0]!)!.value.permits.find(({ node }) => node === NODES[at])!
     return propose({ type: 'release', node: NODES[at]!, token, outcome: 'ok', reason: '', now: NOW })
   }
-  /** A write that this proposer does not know of. */
+  /** Commits a write without updating this proposer's state, as if another proposer had made it. */
   const writeElsewhere = (action: LedgerAction) => {
     const own = last
     last = { round: own.round }
@@ -82,7 +82,7 @@ function busyLedger({ round = 0, self = VOTERS[0]! } = {}) {
   }
 }
 
-test('a busy ledger is written to the majority that answered first', () => {
+test('while many permits are held, writes only to the majority of voters that answered first', () => {
   expect(busyLedger().write(grantTo(5))).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 
@@ -111,11 +111,11 @@ test('every eighth ballot goes to every voter', () => {
   expect(writes.map(({ asked }) => asked.length)).toEqual([3, 5, 3])
 })
 
-test("the proposer's own voter is asked even if it did not answer among the first", () => {
+test("a write always includes the proposer's local voter, even if that voter answered last", () => {
   expect(busyLedger({ self: VOTERS[4]! }).write(grantTo(5)).asked).toEqual([4, 0, 1])
 })
 
-test('a busy ledger is read from the majority that accepted the last write', () => {
+test('while many permits are held, reads only from the majority that accepted the last write', () => {
   expect(busyLedger().read()).toEqual({ asked: [0, 1, 2], tookMs: 0 })
 })
 

@@ -26,7 +26,7 @@ const grow = (
   gone: readonly number[] = [],
 ) => nextVoters({ ...electorate(voters, candidates, gone), group })
 const DELAY_MS = 120_000
-/** `absent` gives, by node index, how long a voter has been unreachable. */
+/** Builds the input for voter selection. `absent` maps a node index to the milliseconds it has been unreachable. */
 const electorate = (
   voters: readonly NodeId[],
   candidates: readonly VoterCandidate[],
@@ -73,7 +73,7 @@ test("spreads voters across zones and prefers the group's own members", () => {
   ])
 })
 
-test('does not grow the set while its only voter is unreachable, or with unstable members', () => {
+test('adds no voters while the only voter is unreachable or too few members are stable', () => {
   expect(grow('web', one, [{ ...steady(0), steady: false, here: false }, steady(1), steady(2)])).toBeUndefined()
   expect(grow('web', one, [steady(0), { ...steady(1), steady: false, here: false }, steady(2)])).toBeUndefined()
 })
@@ -85,7 +85,7 @@ test('replaces a departed voter, even if it is still reachable', () => {
   expect(grow('web', nodes(0, 1, 2, 3, 4), all(0, 1, 2, 5, 6), [3, 4])).toEqual(nodes(0, 1, 2, 5, 6))
 })
 
-test('nothing changes without a majority of the current voters', () => {
+test('does not change the voters unless a majority of them is reachable', () => {
   expect(grow('web', nodes(0, 1, 2), all(0, 3, 4, 5), [1, 2])).toBeUndefined()
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
@@ -133,14 +133,14 @@ test('the set shrinks when a voter is gone and no member can replace it', () => 
   expect(grow('web', THREE, all(0, 1), [2])).toEqual(one)
 })
 
-test('a shrinking set drops an intermittent host, then one of another group, then one of the fullest zone', () => {
+test("shrinking drops intermittent voters first, then other groups' voters, then those in the fullest zone", () => {
   expect(grow('web', THREE, [{ ...steady(0), intermittent: true }, steady(1, 'z', 'db')], [2])).toEqual(nodes(1))
   expect(grow('web', THREE, [steady(0, 'z', 'db'), steady(1)], [2])).toEqual(nodes(1))
   const zoned = [steady(0, 'a'), steady(1, 'a'), steady(2, 'b'), steady(3, 'c')]
   expect(grow('web', FIVE, zoned, [4])).toEqual(nodes(0, 2, 3))
 })
 
-test('an unreachable voter does not block the replacement of one that is gone', () => {
+test('replaces a departed voter even while another voter is unreachable', () => {
   expect(grow('web', FIVE, all(0, 1, 2, 5, 6), [4])).toEqual(nodes(0, 1, 2, 5, 6))
   expect(grow('web', FIVE, all(0, 1, 2, 5), [4])).toEqual(nodes(0, 1, 2, 5, 3))
   expect(grow('web', FIVE, all(0, 1, 2), [4])).toEqual(THREE)
@@ -153,7 +153,7 @@ test('a failed voter is replaced after the delay, and sooner if one more failure
   expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
 })
 
-test('removes a failed voter later if it has no replacement, and never an intermittent voter', () => {
+test('waits longer to remove a failed voter that has no replacement, and keeps an intermittent voter', () => {
   const after = (ms: number, ...more: VoterCandidate[]) =>
     nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
   expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])
@@ -198,7 +198,7 @@ test('a voter change never lowers fault tolerance or triggers a second change', 
 })
 
 test.each([5, 50, 100])(
-  'keeps a majority of five hosts when one dies every minute and is replaced after %i s',
+  'five hosts keep a voter quorum when a host dies every minute and is replaced after %i s',
   bootSeconds => {
     const id = (index: number) => `host-${index}` as NodeId
     const killedAt = (node: NodeId): number => (Number(node.slice(5)) + 1) * 60
@@ -223,7 +223,7 @@ test('drops voters borrowed from other groups once the group has three stable me
   expect(grow('web', nodes(3, 4, 5), [...two, ...all(5, 6)])).toBeUndefined()
 })
 
-test('a group of three borrows one voter for a failed member, until that returns', () => {
+test('a group of three borrows a voter from another group until its failed member returns', () => {
   const away = [...all(0, 1), { ...steady(2), here: false, steady: false }, ...borrowed(3, 4, 5)]
   expect(nextVoters(electorate(THREE, away, [], { 2: DELAY_MS }))).toEqual(nodes(0, 1, 3))
   expect(grow('web', nodes(0, 1, 3), away)).toBeUndefined()

@@ -19,7 +19,7 @@ const context = {
   now: () => NOW,
 }
 
-/** A disk whose writes the test completes or fails. */
+/** Creates a fake voter store whose writes stay pending until the test completes or fails them. */
 function disk(): VoterStore & { kept: Map<string, Uint8Array>; writes: { land(): void; fail(error: Error): void }[] } {
   const kept = new Map<string, Uint8Array>()
   const writes: { land(): void; fail(error: Error): void }[] = []

@@ -3,7 +3,7 @@ import { image, NODES } from '../ledger/fixtures.ts'
 import { group } from '../ledger/group.ts'
 import { stepper } from './stepper.ts'
 
-/** A host that fails its checks with the image of a plan that has just started. The deadline is ten seconds. */
+/** Creates an unhealthy host that already runs the image of a newly started plan. The health deadline is 10 s. */
 function waiting() {
   const host = { ...stepper(), ledger: group().start('v1') }
   host.step({ type: 'health', health: 'failing', reason: 'no quorum' })
@@ -12,7 +12,7 @@ function waiting() {
   return host
 }
 
-test('a host that already runs the image reports that once it is healthy', () => {
+test('a host that already runs the image reports itself as updated once it is healthy', () => {
   expect(waiting().step({ type: 'health', health: 'passing', reason: '' }, 5_000)).toEqual(['already'])
 })
 

@@ -8,7 +8,7 @@ import { group } from '../ledger/group.ts'
 const node = NODES[6]!
 const MINUTE = 60_000
 
-/** A host on v1 that no roster names, in a group whose target is v2. It is unhealthy with v2. */
+/** Creates a host outside every roster that runs `version` while the group's target is v2. v2 fails on this host. */
 function straggler(version: string | null = 'v1') {
   const current = version === null ? null : image(version)
   const ledger = group().roll('v1').roll('v2')
@@ -53,7 +53,7 @@ function straggler(version: string | null = 'v1') {
         return []
     }
   }
-  /** Performs effects for this long, or until the next one is of type `before`. */
+  /** Runs the machine's effects for `ms` of virtual time, or until the next effect has the type `before`. */
   function run(ms: number, before?: ReplacementEffect['type']): void {
     const end = now + ms
     while (done.length < 1_000 && (pending.length > 0 || wakeAt <= end)) {
@@ -125,7 +125,7 @@ describe('a permit that is granted after its request timed out', () => {
     host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
     host.input({ type: 'forgotten', permit: host.ledger.value.permits[0]! })
   }
-  /** Gives the next effect of this type another answer, or none. */
+  /** Returns a step that intercepts the next effect of this type and replies with `input`, or never replies. */
   const answer = (type: ReplacementEffect['type'], input?: ReplacementInput) => (host: Host) => {
     host.run(MINUTE, type)
     host.pending.shift()

@@ -20,7 +20,7 @@ const FAILING = { type: 'health', health: 'failing', reason: 'no database' } as 
 const CUT_OFF = { type: 'cut-off' } as const
 const IN_CONTACT = { type: 'contact-checked', isCutOff: false } as const
 
-/** The first host of a rollout from v1 to v2, which ends at the first failure. */
+/** Creates the first host of a rollout from v1 to v2. A single failed host ends the rollout. */
 function firstHost(terms: Partial<Plan> = {}, layer = {}) {
   const ledger = group()
     .roll('v1')
@@ -61,7 +61,7 @@ function firstHost(terms: Partial<Plan> = {}, layer = {}) {
     step({ type: 'released' })
     return effect
   }
-  /** An attempt that misses its deadline. Contact returns `offlineMs` after the host has gone back. */
+  /** Runs an update that fails and rolls back. The host releases its permit `offlineMs` after the rollback. */
   const attempt = (inputs: (ReplacementInput | number)[], offlineMs = 0) => {
     flip()
     expect(step(...inputs, { type: 'intent-persisted' })).toContainEqual({
@@ -86,7 +86,7 @@ test.each([
   expect(ledger.app()).toMatchObject({ phase: 'rolling', denied: [], permits: [] })
 })
 
-test('denies an image that fails while connected, despite an outage in the previous attempt', () => {
+test('denies an image that fails while the host is online, even if the previous attempt had an outage', () => {
   const { ledger, attempt } = firstHost()
   attempt([FAILING, CUT_OFF, DEADLINE_MS])
   expect(attempt([FAILING, DEADLINE_MS, IN_CONTACT]).reason).toBe('not healthy within 40 s: no database')
@@ -103,7 +103,7 @@ test('reports that checks did not pass for long enough if an image turns healthy
 test.each([
   ['ends its rollout on the third attempt if going back restores contact', 1_000, 'rolledback', 'rolled-back'],
   ['is tried again if the outages outlast it', 120_000, 'skipped', 'rolling'],
-])('an image that is never confirmed is not denied, and %s', (_, offlineMs, last, phase) => {
+])('an image whose health no peer confirms is not denied, and %s', (_, offlineMs, last, phase) => {
   const { attempt, ledger } = firstHost()
   expect([1, 2, 3].map(() => attempt([PASSING, DEADLINE_MS], offlineMs).outcome)).toEqual(['skipped', 'skipped', last])
   expect(ledger.app()).toMatchObject({ phase, denied: [] })
@@ -128,7 +128,7 @@ test('a host that cannot roll back keeps its permit until a deadline passes with
   expect(release().outcome).toBe('rolledback')
 })
 
-test('under a local plan, short outages in a row never fail the image', () => {
+test('repeated short network outages never count as an image failure under a local plan', () => {
   const body = { coordination: 'local', strategy: 'at-once', roster: [node], maxUnavailable: 1 } as const
   const signed = plan({ ...body, image: image('v2'), previous: image('v1'), minHealthy: 5_000, deadline: DEADLINE_MS })
   const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
@@ -161,7 +161,7 @@ test('under a local plan, short outages in a row never fail the image', () => {
 
 describe('crash loop detection', () => {
   const CHECK = { type: 'check-contact' }
-  /** Exits, each `everyMs` after the one before. */
+  /** Returns the inputs for `count` program exits, `everyMs` apart. */
   const exits = (count: number, everyMs: number, more: Partial<Exit> = {}): (ReplacementInput | number)[] =>
     Array.from({ length: count }).flatMap(() => [
       everyMs,

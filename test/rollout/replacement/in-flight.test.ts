@@ -6,7 +6,7 @@ import { labels } from '../ledger/formats.ts'
 import { grant, group } from '../ledger/group.ts'
 import { stepper } from './stepper.ts'
 
-/** A machine on a host that no roster names. Each input comes ten seconds after the last. */
+/** Creates the replacement machine of a host outside every roster. Each input advances the clock by 10 s. */
 function outsider(current: string | null) {
   const machine = createReplacement({
     ...{ node: NODES[6]!, layer: 'app', intent: null, random: seededRandom(1) },
@@ -38,7 +38,7 @@ test('sends no second permit request while one is in flight, even if the target 
   expect(step({ type: 'wake' })).toContain('ask-permit')
 })
 
-test('an empty layer that is starting its first image takes a permit for the next target', () => {
+test('a layer installs its first image without a permit, but needs one for a target that arrives meanwhile', () => {
   const { step, observe, prepare } = outsider(null)
   const ledger = group().roll('v1')
   observe(ledger)

@@ -36,7 +36,7 @@ const INTENT: Extract<Intent, { act: 'replace' }> = {
 
 const WELL: ReplacementInput = { type: 'health', health: 'passing', reason: '' }
 
-/** A daemon that was killed under its permit, while its host runs this version. */
+/** Creates the machine of a daemon that restarted while holding a permit, on a host that runs `version`. */
 const restarted = (version = 'v1', intent = INTENT) =>
   createReplacement({
     node: NODES[0]!,
@@ -46,7 +46,10 @@ const restarted = (version = 'v1', intent = INTENT) =>
     random: seededRandom(1),
   })
 
-/** Restarts a node that had drained under a permit. Returns the effects of its quorum read and the `then` inputs. */
+/**
+ * Restarts and drains a permit holder, answers its quorum read with `value`, and applies the `then` inputs. Returns the
+ * effects of the last input.
+ */
 function rereads(value: LedgerValue, ...then: ReplacementInput[]): ReplacementEffect[] {
   const machine = restarted()
   const steps: ReplacementInput[] = [

@@ -40,11 +40,11 @@ test('a failed release does not stop an earlier release that an abort left runni
   expect(stepper().observe(aborted.start('v2', { onFailure: 'stop' }).step(b, 'rolledback'))).toEqual([])
 })
 
-test('an app goes on running until the plan that moves it is done', () => {
+test('keeps an app running until the plan that moves it to another host is done', () => {
   expect(stepper().observe(group().roll('v1', placedOn(a)).start('v1', placedOn(b)))).toEqual([])
 })
 
-test('a host without a quorum keeps the app, asks again, and ignores the earlier read', () => {
+test('without a quorum, keeps the app, retries the ledger read and ignores a late reply to the first read', () => {
   const { step, observe } = stepper()
   observe(moved())
   expect(step(read(null))).toEqual([])
@@ -69,7 +69,7 @@ test('an outdated quorum read neither stops the app nor cancels its removal', ()
   expect(step({ type: 'reread', asked: later(60_000), value: movedAgain.value }, 60_000)).toEqual(['remove'])
 })
 
-test('a slow read after a restart does not hide that the app has moved since', () => {
+test('removes an app that moved to another host during a slow ledger read after a restart', () => {
   const { step, observe } = stepper(true, { act: 'release', token: 1, outcome: 'ok', reason: '' })
   const before = group().roll('v1', placedOn(a))
   expect(observe(before)).toEqual(['reread'])
@@ -100,7 +100,7 @@ test("never removes a layer that is defined in the host's configuration", () => 
   expect(stepper(false).observe(moved())).toEqual([])
 })
 
-test('a host of a protected group waits for consent', () => {
+test('a host in a protected group waits for operator consent before removing an app', () => {
   const { step, observe } = stepper()
   const consent = { until: NOW, plan: null, ask: 'fleetctl node consent' }
   step({ type: 'consent', consent })

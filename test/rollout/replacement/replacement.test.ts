@@ -51,7 +51,7 @@ test('a daemon that is killed during an update resumes under the same permit', (
   expect(world.violations).toEqual([])
 })
 
-test('a stall that a failing drain hook has caused lasts until the rollout is resumed', () => {
+test('a rollout stalled by a failing drain hook stays paused until an operator resumes it', () => {
   const world = createWorld(3, 6, {
     ...{ healthy: () => true, faults: QUIET, initial: v1 },
     drains: host => (host === 1 ? 'failed' : 'ok'),
@@ -135,7 +135,7 @@ test('tainted nodes reinstall their image within the budget when no rollout is a
   expect(world.violations).toEqual([])
 })
 
-test('a taint that is not due waits for the next plan, which reinstalls the same image', () => {
+test('a deferred taint waits for the next plan, which reinstalls the same image', () => {
   const world = settled(12)
   world.mark(world.hosts[2]!, { reason: 'hotfix: by hand', due: false, ordered: true })
   expect(world.run(() => world.hosts[2]!.mark === null, 120)).toBe(false)

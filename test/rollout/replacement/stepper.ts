@@ -4,7 +4,10 @@ import { image, knownPlans, later, NODES } from '../ledger/fixtures.ts'
 import { labels } from '../ledger/formats.ts'
 import type { Group } from '../ledger/group.ts'
 
-/** The machine of the first node, which runs v1. Each step returns the types of its effects, apart from status and timers. */
+/**
+ * Creates the replacement machine of the first node, which runs v1. `step` returns the types of the resulting effects,
+ * except status updates and timers.
+ */
 export function stepper(removable = true, intent: Intent | null = null) {
   const machine = createReplacement({
     node: NODES[0]!,

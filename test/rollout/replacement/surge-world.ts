@@ -30,14 +30,14 @@ export interface Instance {
   readonly node: NodeId
   readonly image: Digest
   readonly replaces: Instance | null
-  /** When its program starts responding. */
+  /** The time at which the instance's program starts responding. */
   readonly booted: number
   machine: Replacement
   intent: Intent | null
   /** The launch record, persisted before the call to the cloud. */
   launch: { instance: Instance | null } | null
   drained: boolean
-  /** Its daemon runs. */
+  /** Whether the instance's daemon is running. */
   up: boolean
   life: number
   /** The instance has not been terminated. */
@@ -146,7 +146,10 @@ export function createCloud(
     },
   }
 
-  /** Inherits the predecessor's position after it leaves, as in daemon/rollout/layer/roster-position.ts. */
+  /**
+   * Returns the roster position that an instance inherits once its predecessor has left, as in
+   * daemon/rollout/layer/roster-position.ts.
+   */
   const seatOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true
     for (let one: Instance | null = instance; one !== null; one = one.replaces) {
@@ -162,7 +165,7 @@ export function createCloud(
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
   }
-  /** Reports the successor's health if there is one, as in daemon/rollout/layer/layer.ts. */
+  /** Returns the health of the instance's successor, if any, or else its own, as in daemon/rollout/layer/layer.ts. */
   const health = (instance: Instance): ReplacementInput => {
     const about = instance.launch?.instance ?? instance
     const well = about.exists && (isWell(about) || (hasty && about !== instance))

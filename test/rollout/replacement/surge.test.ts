@@ -16,7 +16,7 @@ const planned = (cloud: Cloud, to: typeof v1, K: number, more: Partial<Plan> = {
     previous: cloud.rollout.targets.host ?? null,
   })
 const images = (cloud: Cloud): string[] => cloud.instances.filter(({ exists }) => exists).map(one => one.image)
-/** No replacement is in progress and no instance awaits termination. */
+/** Returns a check that the rollout is in `phase`, with no replacement in progress and no surplus instance. */
 const settled = (cloud: Cloud, phase: string) => (): boolean =>
   cloud.rollout.phase === phase &&
   cloud.value.permits.length === 0 &&

@@ -48,14 +48,14 @@ const NO_QUORUM = { type: 'reread', asked: NOW, value: null } as const
 const releaseIn = effects => effects.find(({ type }) => type === 'release')
 const stored = effects => effects.findLast(({ type }) => type === 'persist-intent').intent
 
-test('a switch that a reboot interrupted is completed without a quorum, and undone at the deadline', () => {
+test('resumes a system switch after a reboot without a quorum, and rolls back if it is not confirmed in time', () => {
   const { step } = hostWith('v1', { report: { token: 7, state: 'switching' } }, intentOf())
   expect(step(0, NO_QUORUM)).toContainEqual({ type: 'flip', image: image('v2'), actBy: null })
   step({ type: 'flipped', image: image('v2') }, PASSING, DEADLINE_MS)
   expect(step(PERSISTED)).toContainEqual({ type: 'flip', image: image('v1'), actBy: null })
 })
 
-test('a switch that stays busy after its reboot is undone at the deadline', () => {
+test('rolls back at the deadline if the system switch keeps reporting busy after the reboot', () => {
   const { step } = hostWith('v1', { report: { token: 7, state: 'switching' } }, intentOf())
   const busy = { type: 'flip-failed', image: image('v2'), why: 'busy', reason: 'no network' } as const
   expect(stored(step(0, NO_QUORUM, busy, DEADLINE_MS, busy))).toMatchObject({ failure: 'no network', unproven: true })
@@ -99,7 +99,7 @@ test.each([
   expect([...observe(ledger), ...step(1)].some(({ type }) => type === 'stage')).toBe(true)
 })
 
-test('a new host takes a permit and needs consent for its first system', () => {
+test('a new host needs a permit and operator consent to install its first system image', () => {
   const ledger = group('per-app').roll('v1', { roster: NODES.slice(1, 3) })
   const { step, observe, machine } = hostWith(null)
   step({ type: 'consent', consent: { until: 0, plan: null, ask: 'consent' } })
@@ -180,13 +180,13 @@ test('undrains a previously updated host if the next trial boot cannot be set up
   expect(step(PERSISTED)).toContainEqual({ type: 'undrain' })
 })
 
-test('a system that is on trial without a permit is not reported as updated', () => {
+test('does not report a host as updated during a trial boot without a permit', () => {
   const { observe, step } = hostWith('v2', { hasTrial: true, isOnTrial: true })
   step(PASSING)
   expect(observe(group('per-app').roll('v1').start('v2')).map(({ type }) => type)).not.toContain('already')
 })
 
-test('a host that cannot undo its switch gives up its permit', () => {
+test('a host that cannot roll back its system releases its permit', () => {
   const { step } = hostWith('v1', {}, intentOf({ failure: 'it fell back' }))
   step(0, NO_QUORUM, PERSISTED, { type: 'undrain-failed', reason: 'it has rebooted 3 times', isFinal: true })
   expect(releaseIn(step(PERSISTED)).reason).toBe('it fell back; the host cannot go back: it has rebooted 3 times')

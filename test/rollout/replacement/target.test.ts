@@ -8,7 +8,7 @@ import { group } from '../ledger/group.ts'
 const OUTSIDER = NODES[6]!
 const RACK_B = { select: [['rack', 'b']] as [string, string][] }
 
-/** What a host in rack a does that runs `version`. By default no roster names it. */
+/** Returns the next action of a host that runs `version` and is not in rack b. By default it is in no roster. */
 function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
   const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
   return nextMove({
@@ -46,7 +46,7 @@ describe('a host outside the roster', () => {
     expect(moveOf(ledger, 'v0')).toMatchObject(goesTo('v1', { kind: 'replace' }))
   })
 
-  test('waits for a running rollout, unless it fails its checks', () => {
+  test('waits for an active rollout to finish, unless the host is unhealthy', () => {
     const ledger = group().roll('v1').start('v2', { canary: 1 })
     expect(moveOf(ledger, 'v1')).toMatchObject(stays(/follows when it has finished/))
     expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
@@ -69,7 +69,7 @@ describe('a host outside the roster', () => {
     )
   })
 
-  test('upgrades through the remaining required images, even from an undone image', () => {
+  test('upgrades through the remaining required images, even from an image that was rolled back', () => {
     const lineage = ['v1', 'v2', 'v4'].map(version => ({ image: image(version), version, barrier: version !== 'v2' }))
     const ledger = group().roll('v1').roll('v2').roll('v3').order('undo').finish().roll('v4').roll('v5', { lineage })
     expect(moveOf(ledger, 'v3')).toMatchObject(goesTo('v4', { passing: true }))
@@ -164,7 +164,7 @@ test.each([
   ['rolled back', 'v1', ledger => ledger.step(NODES[0]!, 'rolledback')],
   ['done', 'v2', ledger => ledger.finish()],
 ] as [string, string, (ledger: ReturnType<typeof group>) => ReturnType<typeof group>][])(
-  'while the last rollout is %s, an empty new host installs %s, however old the plan is',
+  'while the last rollout is %s, a new host installs %s even if the plan has expired',
   (_, version, change) => {
     const ledger = change(group().roll('v1').start('v2'))
     expect(moveOf(ledger, null, { now: millis(NOW + 1e11) })).toEqual({ type: 'install', image: image(version) })

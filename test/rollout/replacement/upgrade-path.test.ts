@@ -40,7 +40,7 @@ describe('nodes several versions behind', () => {
     expect(world.run(() => world.rollout.phase === 'done', 600)).toBe(true)
     expect(world.hosts.map(({ ran }) => ran)).toEqual(Array(6).fill([v2, v4, v5]))
     expect(world.violations).toEqual([])
-    // A permit for each step of each node.
+    // Each of the six nodes took one permit for each of the three images.
     expect(world.value.nextToken).toBe(1 + 6 * 3)
   })
 

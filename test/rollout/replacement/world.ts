@@ -46,13 +46,13 @@ export interface Host {
   /** Counts of started drains and completed flips. */
   drains: number
   flips: number
-  /** The images that it has run, in order. */
+  /** The images that the host has run, in order. */
   ran: Digest[]
-  /** What its other layers run. */
+  /** The image of each of the host's other layers, by layer name. */
   beside: Record<string, Digest | null>
-  /** In service: not drained, not between images. */
+  /** Whether the host is in service: neither drained nor switching images. */
   up: boolean
-  /** Out of service under a permit, as counted by I1. */
+  /** Whether the host is out of service under a permit, which counts against the disruption budget. */
   disrupted: boolean
   alive: boolean
   /** Counts daemon restarts, so that pending work from an earlier process is dropped. */
@@ -60,9 +60,9 @@ export interface Host {
 }
 
 export interface Faults {
-  /** Chance that the register cannot be reached. */
+  /** The probability that a ledger request finds no quorum. */
   readonly noQuorum: number
-  /** Chance, at each effect, that the daemon is killed right before it takes place. */
+  /** The probability that the daemon is killed just before each effect. */
   readonly crash: number
   /** Chance that a flip fails. */
   readonly flipFails: number
@@ -77,9 +77,9 @@ export interface World {
   now: Millis
   submit(plan: Statement<Plan>): void
   mark(host: Host, mark: Mark): void
-  /** Marks the host as protected and sets its consent. Lost when the daemon is killed. */
+  /** Marks the host as protected and sets the operator's consent. Both are reset when the daemon is killed. */
   consent(host: Host, consent: Consent): void
-  /** Another layer of the host runs this from now on. */
+  /** Sets the image that another layer of the host runs. */
   beside(host: Host, layer: string, image: Digest): void
   act(action: LedgerAction): ReturnType<typeof apply>
   /** Runs until `done` holds or `seconds` of virtual time pass. Returns whether it held. */
@@ -98,7 +98,7 @@ export function createWorld(
     readonly conditions?: (image: Digest) => Conditions
     /** The drain hook's result; `ok` by default. */
     readonly drains?: (host: number) => 'ok' | 'failed'
-    /** A single host that uses a local ledger. */
+    /** Simulates a single host with a local ledger instead of a group ledger. */
     readonly alone?: true
   },
 ): World {
@@ -355,7 +355,7 @@ export function createWorld(
     host.life += 1
     after(random.int(5_000), () => boot(host))
   }
-  // The daemon polls the ledger in case it misses a notice.
+  // Poll the ledger as the daemon does, in case a change notification is missed.
   const beat = (host: Host): void => {
     observe(host)
     after(2_000 + random.int(2_000), () => beat(host))

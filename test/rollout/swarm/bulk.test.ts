@@ -7,7 +7,7 @@ const CHUNK_BYTES = 64 * 1024
 const chunks = someChunks(1, 2 ** 27).map(({ digest }) => ({ digest, length: CHUNK_BYTES }))
 const peer = 'seed' as NodeId
 
-/** Downloads from one seed for ten seconds, and returns the size in chunks of each request of the last five. */
+/** Downloads from one seed for ten seconds. Returns the chunk count of each request in the last five seconds. */
 function requestsAt(mbit: number): number[] {
   const init = { self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1), isFast: () => true }
   const swarm = createSwarm(init)
@@ -29,7 +29,7 @@ function requestsAt(mbit: number): number[] {
 
 const mean = (values: number[]): number => values.reduce((sum, value) => sum + value) / values.length
 
-test('a downloader at 32 Mbit/s asks for segments, and one at 8 Mbit/s for a few chunks', () => {
+test('requests average more than five chunks at 32 Mbit/s, and fewer than four at 8 Mbit/s', () => {
   expect(mean(requestsAt(32))).toBeGreaterThan(5)
   expect(mean(requestsAt(8))).toBeLessThan(4)
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { type ChunkRef, sha256 } from '../../../protocol/index.ts'
 import { createDeltaBases } from '../../../rollout/index.ts'
 
-/** One chunk per letter, each with a different length. */
+/** Builds an image with one chunk per letter. Different letters give chunks of different lengths. */
 const image = (letters: string, length = 60_000): ChunkRef[] =>
   [...letters].map(letter => ({ digest: sha256(Buffer.from(letter)), length: length + letter.charCodeAt(0) }))
 const namesOf = (refs: readonly ChunkRef[]): string =>
@@ -17,7 +17,7 @@ test("uses the old chunks that overlap a changed chunk's position as its delta b
   expect(namesOf(two(2))).toBe('cd')
 })
 
-test('aligns the end of a long change with the next unchanged chunk', () => {
+test('finds delta bases at both ends of a long run of changed chunks', () => {
   const like = createDeltaBases(image('abVWXYZhi'), [image('abcdefghi')])
   expect(namesOf(like(2))).toContain('c')
   expect(namesOf(like(6))).toContain('g')
@@ -28,7 +28,7 @@ test('finds delta bases for the first and last chunks of an image', () => {
   expect([namesOf(like(0)), namesOf(like(3))]).toEqual(['a', 'd'])
 })
 
-test('finds no base for an unchanged chunk, an inserted chunk or an unrelated image', () => {
+test('finds no delta base for an unchanged chunk, an inserted chunk or an unrelated image', () => {
   expect(createDeltaBases(image('abc'), [image('abc')])(1)).toEqual([])
   expect(createDeltaBases(image('abXc'), [image('abc')])(2)).toEqual([])
   const other = createDeltaBases(image('XYZ'), [image('abc')])

@@ -20,7 +20,7 @@ function requested(...news: SwarmInput[]): number[] {
   return asked
 }
 
-test('asks for the chunks in order while it is the only downloader', () => {
+test('a sole downloader requests chunks in order', () => {
   expect(requested()).toEqual([...chunks.keys()])
 })
 

@@ -3,7 +3,7 @@ import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-// One downloader whose link is the bottleneck. Concurrent senders share its bandwidth.
+// Simulates one downloader whose link is the bottleneck. Concurrent senders share that link's bandwidth.
 
 const TICK = 50
 /** The granularity of send credit and progress reports, in bytes. */
@@ -93,7 +93,7 @@ test('saturates a 10 KB/s link from five peers with no dropped peers and under 1
     expect(dropped).toEqual([])
     expect(took / ideal).toBeLessThan(1.1)
     expect(sent).toBeLessThan(1.1)
-    // One chunk each of three of the five.
+    // At most three chunks are in flight: one from each of three peers.
     expect(mostWaiting).toBeLessThanOrEqual(3 * 64 * 1024)
   }
 })
@@ -128,7 +128,7 @@ test('requests chunks from two more peers while the first chunk is slow to arriv
   expect(peers.map(peer => swarm.asked(peer).chunks)).toEqual([1, 1, 1, 0, 0])
 })
 
-test('requests a trickling chunk from an untried peer after 90 seconds', () => {
+test('requests a very slow chunk from another peer after 90 seconds', () => {
   const chunks = [{ digest: sha256(Buffer.from('long')), length: 256 * 1024 }]
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
   const [crawling, late] = ['a', 'b'] as [NodeId, NodeId]

@@ -4,7 +4,7 @@ import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { createSuperSeeder, createSwarm } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-test("grants each chunk's first copy to one downloader, and always grants ordinary requests", () => {
+test('super-seeding gives each chunk to only one downloader, but always serves ordinary requests', () => {
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
   fc.assert(
     fc.property(fc.array(asking), askings => {
@@ -18,14 +18,14 @@ test("grants each chunk's first copy to one downloader, and always grants ordina
         expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
         expect([...granted, ...given]).toEqual(expect.arrayContaining(real))
         for (const index of given) expect(first.get(index) ?? by).not.toBe(by)
-        // An older daemon would close the channel on a `given` message.
+        // Ordinary requests must get no `given` reply, because an older daemon would close the channel on it.
         if (!firstCopy) expect(given).toEqual([])
       }
     }),
   )
 })
 
-test('falls back to ordinary requests in one round trip if an unreachable peer has all first copies', () => {
+test('stops super-seeding requests after one round trip if the seed gave all chunks to an unreachable peer', () => {
   const chunks = someChunks(1, 2 ** 24)
   const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)

@@ -13,7 +13,7 @@ const LIMIT = 10 * 60_000
 interface World {
   readonly downloaders: number
   readonly chunks: number
-  /** The percentage of corrupt chunks from the liar, a second peer with the whole image. */
+  /** The percentage of chunks that are corrupted by the liar, a malicious peer that has the whole image. */
   readonly lies: number
   /** The start and end of the seed's outage, in milliseconds. */
   readonly away: readonly [number, number]

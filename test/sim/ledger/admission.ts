@@ -4,9 +4,9 @@ import { AUTHORITY } from './fleet.ts'
 import type { Host, World } from './types.ts'
 import { seesAlive } from './world.ts'
 
-// Runs the real rules of rollout/ledger/authorize.ts on a voter's state, as daemon/ledger/askers.ts does.
+// Authorizes requests to a simulated voter with the real rollout/ledger/authorize.ts, as daemon/ledger/askers.ts does.
 
-/** Orders are the same objects in every schedule, so each signature is verified once. */
+/** Caches the signature check of each operator order, since all schedules share the same order objects. */
 const opened = new WeakMap<Uint8Array, Statement<Order> | string>()
 function openOnce(bytes: Uint8Array): Statement<Order> | string {
   if (!opened.has(bytes)) {
@@ -26,7 +26,7 @@ export function whyForbidden(world: World, from: Host, voter: Host, action: Ledg
   return forbidden('web', action, {
     node: from.node,
     isInGroup: true,
-    // The rogue joined with a newer release, or the policy has `signedOrders`.
+    // Require signatures: assume that the compromised member joined after 0.1, or the policy sets `signedOrders`.
     mayOmitSignature: false,
     openOrder: openOnce,
     isAbsent: node => broken === 'seats-unchecked' || !isListedAlive(world, voter, node),
@@ -48,7 +48,7 @@ export function admission(world: World, from: Host, voter: Host, request: VoterR
   })
 }
 
-/** The action that a voter proposes for the rogue. It has the voter's time. */
+/** Returns the action that a voter proposes on behalf of the compromised member, stamped with the voter's clock. */
 export function fromRogue(world: World, voter: Host, asked: LedgerAction): LedgerAction {
   const unrecorded = world.broken === 'orders-reusable' ? { signedAt: undefined } : {}
   const action = { ...asked, ...('now' in asked ? { now: voter.clock() } : {}), ...unrecorded } as LedgerAction

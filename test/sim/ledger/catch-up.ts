@@ -13,9 +13,10 @@ import type { Host, World } from './types.ts'
 import { answer } from './voters.ts'
 import { seesAlive, useVotersOf } from './world.ts'
 
-// Runs the real catch-up as daemon/ledger/own-voter.ts does, in the schedules in which voters lose their files.
+// Lets a restarted voter catch up with the other voters before it votes, as daemon/ledger/own-voter.ts does. Used only
+// in schedules in which voters lose their files.
 
-/** Shorter than in the daemon, because these schedules last for 7 s. */
+/** The catch-up timeouts are shorter than the daemon's, because these schedules last only 7 s. */
 const PEEK_TIMEOUT_MS = 250
 const PATIENCE_MS = 400
 const RETRY_MS = 100
@@ -36,7 +37,7 @@ export function answerOnceCaughtUp(
   catchUpOnce(world, voter, memory, false, () => answerOnceCaughtUp(world, voter, request, reply))
 }
 
-/** Takes a committed value: lost state is restored from the others, and that of an earlier epoch is replaced. */
+/** Updates a voter from a committed value: restores lost state from other voters, or moves to a newer epoch. */
 export function reconcile(world: World, host: Host, committed: LedgerValue): void {
   const { lostUpTo } = host.recall
   if (committed.successors !== null || (lostUpTo === 0 && host.memory === null)) return
@@ -61,7 +62,7 @@ function store(world: World, host: Host, state: VoterState): void {
   })
 }
 
-/** Calls `then` unless the voter has to abstain. */
+/** Catches a voter up with the other voters once per epoch, then calls `then` unless the voter must abstain. */
 function catchUpOnce(world: World, host: Host, state: VoterState, hasForgotten: boolean, then: () => void): void {
   const { recall } = host
   const { epoch } = state.first
@@ -136,8 +137,9 @@ function witness(world: World, host: Host): LedgerValue {
 }
 
 /**
- * A restored voter cannot notice its loss unless a voter that answers has its last vote, or a neighbour has a newer value
- * than all of them. docs/internals/threat-model.md states that limit, so the simulator does not let its patience run out then.
+ * Whether a voter restored from a snapshot can detect its lost state: either a responding voter has its last vote, or a
+ * neighbour has a newer value than all responders. Other cases are outside docs/internals/threat-model.md, so the
+ * simulator does not let the catch-up time out in them.
  */
 function isWithinLimits({ recall }: Host, state: VoterState, answers: Answers, witnessed: LedgerValue): boolean {
   const { forgotten } = recall

@@ -9,7 +9,7 @@ import type { Host, World } from './types.ts'
 import { handOnVote, install, withdraw } from './voter-changes.ts'
 import { addHost } from './world.ts'
 
-// Hosts join, leave, are terminated, are switched off and fail their checks, while operators start plan after plan.
+// Simulates churn: hosts join, leave, terminate, power off and fail health checks while operators keep deploying.
 
 const LEAVE_TIMEOUT_MS = 30_000
 const LEAVE_RETRY_MS = 200
@@ -78,7 +78,7 @@ function switchOff(world: World, host: Host): void {
   restartLater(world, host, 1_000 + world.random.int(11_000))
 }
 
-/** Never takes a majority from the voters, or from a set that is being proposed: that would need a recovery. */
+/** Terminates a host, unless a current or proposed voter set would lose its majority and so need a recovery. */
 function terminate(world: World, host: Host): void {
   const survives = (voters: readonly Host['node'][]): boolean =>
     members(world).filter(({ node }) => node !== host.node && voters.includes(node)).length >= majorityOf(voters.length)
@@ -104,7 +104,7 @@ function failChecks(world: World, host: Host): void {
   world.agenda.add(world.now + 500 + world.random.int(8_000), () => setFaulty(false))
 }
 
-/** The layers give up their permit, the host hands on its vote, and a quorum read shows that it has neither. */
+/** Simulates a graceful leave: the host releases its permits, hands off its vote, and confirms both by quorum read. */
 function leave(world: World, host: Host): void {
   const { broken, tally } = world
   if (members(world).length < 2 || host.drain.view().intent !== null || host.drain.view().asking) return

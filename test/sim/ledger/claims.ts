@@ -4,7 +4,7 @@ import { forge } from './forgeries.ts'
 import type { Host, World } from './types.ts'
 import { believedBy, seesAlive, useVotersOf } from './world.ts'
 
-// How hosts learn who the voters are when one member lies, as in daemon/ledger/{group-ledger,news}.ts.
+// Simulates voter discovery while one member lies about the voters, as in daemon/ledger/{group-ledger,news}.ts.
 
 /** Makes a host treat a value as committed. */
 export function adopt(world: World, host: Host, value: LedgerValue): void {
@@ -13,7 +13,7 @@ export function adopt(world: World, host: Host, value: LedgerValue): void {
   reconcile(world, host, value)
 }
 
-/** Asks some neighbours and the rogue who the voters are. A false notice can make a host do so at any time. */
+/** Asks some neighbours and the compromised member for the voter set. A forged notice can trigger this at any time. */
 export function discover(world: World, host: Host): void {
   const { random, broken } = world
   const { voters, epoch } = believedBy(host)
@@ -23,7 +23,7 @@ export function discover(world: World, host: Host): void {
     .filter(other => other !== host && isAlive(other.node) && random.int(3) > 0)
     .map(({ node, heard, first }): Claim => ({ from: node, value: heard ?? first }))
     .filter(({ value }) => host.heard === undefined || isNewer(value, host.heard))
-  // docs/internals/threat-model.md states that a new host can be misled while it cannot reach the voters.
+  // Do not mislead a new host that may be unable to reach the voters: docs/internals/threat-model.md excludes that.
   const isBeyondLimits = isNew && !world.all.every(({ node }) => isAlive(node))
   const lie = forge(world)
   if (!isBeyondLimits || lie.epoch === world.watch.newest().epoch) {

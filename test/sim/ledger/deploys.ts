@@ -8,11 +8,12 @@ import { at, budgetFor, say, spread } from './operator.ts'
 import type { Host, World } from './types.ts'
 import { isUpgraded } from './world.ts'
 
-// With churn, operators deploy, place and scale the apps, as daemon/rollout/{operator,placement}/draft.ts draft that.
+// Simulates operators who deploy, place and scale apps in schedules with churn. Plans are drafted as in
+// daemon/rollout/{operator,placement}/draft.ts.
 
 const MAX_GENERATIONS = { first: 5, perOtherApp: 2 }
 
-/** Drafts a plan for the live hosts that it selects, and submits it once. */
+/** Drafts a plan for a random app, with the selected live hosts as its roster, and submits it without retrying. */
 export function startPlan(world: World): void {
   const { random, schedule, watch } = world
   const value = watch.newest()

@@ -6,10 +6,13 @@ import { limitOf } from './memory.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 
-// A voter moves replicas as daemon/rollout/placement/failover.ts does, with the real assignment.
+// Simulates replica failover by a voter, as in daemon/rollout/placement/failover.ts, using the real assignment code.
 
 const INTERVAL_MS = 500
-/** Shorter than in the daemon, so that voters with different member lists compete. */
+/**
+ * The delay between voters' turns to move replicas. It is shorter than the daemon's, so that voters with different
+ * member lists race.
+ */
 const TURN_MS = 500
 
 export const placementView = (

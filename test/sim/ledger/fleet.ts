@@ -26,7 +26,7 @@ const key = (fill: number): KeyPair => keyPairFromSeed(new Uint8Array(32).fill(f
 export const NODES: readonly NodeId[] = Array.from({ length: 9 }, (_, index) =>
   nodeIdOf(key(40 + index).publicKey),
 ).sort()
-/** The nodes of a fleet of this size. */
+/** Returns `count` deterministic node IDs, sorted. */
 export function nodesOf(count: number): readonly NodeId[] {
   if (count <= NODES.length) return NODES.slice(0, count)
   const seed = (at: number): Uint8Array => Buffer.from(sha256(Buffer.from(`host ${at}`)), 'hex')
@@ -42,11 +42,11 @@ const IMAGES = new Map(
     [1, 2, 3, 4].map(version => sha256(Buffer.from(`${layer === 'app' ? '' : layer}v${version}`))),
   ]),
 )
-/** Versions 1 to 4 of a layer. Those of `app` begin with `V1` and `V2`. */
+/** Returns the image digests of versions 1 to 4 of a layer. For `app`, the first two are `V1` and `V2`. */
 export const imagesOf = (layer: string): readonly Digest[] => IMAGES.get(layer)!
 const VERSIONS = new Map([...IMAGES.values()].flatMap(images => images.map((image, index) => [image, index + 1])))
 export const versionOf = (image: Digest): number => VERSIONS.get(image) ?? 0
-/** The policy's limit on a plan's K. */
+/** The highest `maxUnavailable` that the policy allows in a plan. */
 export const POLICY_BUDGET = 2
 
 const policy = sign(
@@ -76,14 +76,14 @@ export interface Shape extends Pick<Plan, 'placement' | 'assignment' | 'onFailur
   readonly image: Digest
   readonly previous: Digest | null
   readonly force: boolean
-  /** Milliseconds from the beginning; a day by default. */
+  /** When the plan expires, in milliseconds from the start of the simulation. The default is one day. */
   readonly notAfter?: number
   readonly group?: string
-  /** 100 ms by default. */
+  /** How long an updated host must stay healthy. The default is 100 ms. */
   readonly minHealthy?: number
   readonly reason?: string
   readonly layer?: string
-  /** The first `hosts` nodes by default. */
+  /** The hosts to update. The default is the first `hosts` nodes. */
   readonly roster?: NodeId[]
   readonly select?: [string, string][]
 }
@@ -119,7 +119,7 @@ export function planOf(shape: Shape, by: 'operators' | 'one-operator' | 'strange
 }
 
 const orders = new Map<string, Statement<Order>>()
-/** A signed order. `serial` tells apart the orders of a schedule, as the time of signing does. */
+/** Signs an operator order. `serial` offsets the signing time, to make each order in a schedule unique. */
 export function orderOf(body: Order, serial: number, by: 'operator' | 'stranger' = 'operator'): Statement<Order> {
   const name = `${body.group} ${body.verb} ${body.generation} ${body.node} ${serial} ${by}`
   let order = orders.get(name)

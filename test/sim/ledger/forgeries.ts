@@ -4,11 +4,12 @@ import { hasApps, type Rollout, rolloutsOf } from './checks/read.ts'
 import { orderOf, V2 } from './fleet.ts'
 import type { World } from './types.ts'
 
-// The rogue's forged messages. It knows the newest value and every signed order, but only its own key.
+// Builds the messages that the compromised member (the rogue) forges. The rogue knows the newest ledger value and every
+// signed order, but holds only its own key.
 
 const VERBS = ['pause', 'resume', 'promote', 'abort', 'undo'] as const
 
-/** A false value of the current epoch, or of a later one in which the rogue may be the voter. */
+/** Forges a ledger value for the current epoch, or for a later epoch that may list the attacker as a voter. */
 export function forge({ random, watch, steering, rogue }: World): LedgerValue {
   const value = watch.newest()
   const lies: object[] = [
@@ -40,7 +41,7 @@ export function rogueAction(world: World): LedgerAction {
 const anyRollout = ({ random, watch }: World): Pick<Rollout, 'layer' | 'generation' | 'plan' | 'wave'> =>
   random.pick(rolloutsOf(watch.newest())) ?? { layer: 'app', generation: 0, plan: null, wave: 0 }
 
-/** Submits the newest plan, with a conversion that would drop what the earlier plans said. */
+/** Builds a request to start the newest plan, with forged conversion data that omits all earlier plans. */
 function converting(world: World): LedgerAction {
   world.tally['rogue-convert'] += 1
   return { type: 'start', plan: [...world.plans.values()].at(-1)!, convert: [], now: millis(0) }
@@ -112,7 +113,7 @@ function command(world: World, verb: Order['verb'], proof: object): LedgerAction
   return { type: verb, node: (world.random.pick(permits) ?? world.all[0]!).node, ...rest }
 }
 
-/** Without a signature, with a stranger's, or with an operator's for another group. */
+/** Builds an order that is unsigned, signed by a non-operator, or signed for another group. */
 function unsigned(world: World): LedgerAction {
   const { random } = world
   world.tally['order-unsigned'] += 1
@@ -123,7 +124,7 @@ function unsigned(world: World): LedgerAction {
   return command(world, body.verb, { order: order.bytes, signedAt: order.clock })
 }
 
-/** A signed order under another verb, for the newest generation or any node, or with another time or none. */
+/** Builds an order that reuses a real signature with a different verb, generation, node or signing time. */
 function altered(world: World): LedgerAction {
   const { random } = world
   const order = random.pick(world.orders)

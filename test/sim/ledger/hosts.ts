@@ -28,14 +28,14 @@ import type { Host, World } from './types.ts'
 import { findVoters, keepVoters } from './voter-changes.ts'
 import { clockOf, isOfEra } from './world.ts'
 
-// A host's daemon: it starts, polls the ledger, and passes each value on as daemon/rollout/observer.ts does.
+// Simulates a host's daemon: startup, ledger polling, and dispatch of ledger values as in daemon/rollout/observer.ts.
 
-/** Passes a ledger value to the host's machines, for which it is only a hint. */
+/** Passes a ledger value to the host's state machines, which treat it as a possibly stale hint. */
 export function hear(world: World, host: Host, value: LedgerValue): void {
   if (world.broken === 'deaf' || !isOfEra(host, value)) return
   const hasChurn = world.schedule.churn !== undefined
   if (world.rogue !== undefined) adopt(world, host, value)
-  // The daemon's cache never goes back. Schedules without churn show that safety does not depend on it.
+  // Drop older values, as the daemon's cache does. Schedules without churn keep them, to show that this is safe too.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
   const plans = (id: Digest) => asHeard(world, world.plan(id))
@@ -106,7 +106,7 @@ export function boot(world: World, host: Host): void {
 
 function askNeighbour(world: World, host: Host): void {
   const { heard } = host
-  // The daemon repeats the last value during a rollout.
+  // During a rollout, deliver the cached value again on each poll, as the daemon does.
   const repeats = world.schedule.churn !== undefined && heard !== undefined && isActive(heard)
   if (repeats || heard?.permits.some(({ node }) => node === host.node)) look(world, host, heard!)
   const neighbour = world.random.pick(world.all)!
@@ -148,7 +148,8 @@ function beat(world: World, host: Host): void {
   world.at(host, every / 2 + world.random.int(1.5 * every), () => {
     if (world.schedule.churn !== undefined) findVoters(world, host)
     if (world.rogue !== undefined) discover(world, host)
-    // Only voters and hosts that know nothing read by quorum. The others ask a neighbour (daemon/ledger/group-ledger.ts).
+    // Only voters and hosts with no cached value use a quorum read. Other hosts ask a neighbour, as in
+    // daemon/ledger/group-ledger.ts.
     const asks = world.schedule.delegates && host.heard !== undefined && !host.first.voters.includes(host.node)
     if (asks) askNeighbour(world, host)
     else

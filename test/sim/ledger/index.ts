@@ -1,5 +1,6 @@
-// Simulates a group with the real voters, proposers, reducer and replacement machines on a virtual clock, under faults
-// of the network, processes, disks and clocks, with churn, operators and an intruder. One seed is one schedule.
+// Simulates a group with the real voters, proposers, reducer and replacement machines on a virtual clock. It adds
+// network, process, disk and clock faults, churn, operator commands and an attacker. Each seed determines one run,
+// called a schedule.
 
 import { seededRandom } from '../../../protocol/index.ts'
 import { isBehind, rolloutsIn } from '../../../rollout/index.ts'
@@ -26,7 +27,7 @@ export { addTally, describeTally, newTally, type Tally } from './tally.ts'
 
 export interface Outcome {
   readonly violations: readonly string[]
-  /** Virtual milliseconds. */
+  /** The duration of the run in virtual milliseconds. */
   readonly took: number
   readonly events: number
   readonly grants: number
@@ -37,28 +38,31 @@ export interface Outcome {
 
 export interface Options {
   readonly voters?: number
-  /** Whether the members change. By default they do for three seeds in four. */
+  /** Whether hosts join and leave during the run. By default, this is on for three seeds in four. */
   readonly churn?: boolean
   /** A short schedule with a compromised member and voters that lose their files, instead of churn. */
   readonly rogue?: boolean
   /** Adds scheduled jobs and pre-deploy commands, in a ledger that has the per-app format from its first plan. */
   readonly jobs?: boolean
   readonly broken?: Broken
-  /** See `Schedule`. Each of these two makes a race common that is otherwise too rare for a quick test. */
+  /** `harshReleases` and `always` each force a race that is otherwise too rare for a quick test. See `Schedule`. */
   readonly harshReleases?: boolean
   readonly always?: RarePause | undefined
-  /** Runs until a violation begins with this text, instead of until the first. */
+  /** Keeps running until a violation with this prefix occurs, instead of stopping at the first violation. */
   readonly seek?: string
 }
 
 const FAULTS_FOR = 12_000
-/** A schedule with a rogue ends amid the faults: it checks safety, and the rogue may stall a rollout anyway. */
+/**
+ * The duration of a run with a compromised member. It ends before the faults stop and checks only safety, because that
+ * member can stall a rollout anyway.
+ */
 const ROGUE_FOR = 7_000
-/** How long after the last fault everything must have ended. */
+/** The time limit for the group to settle after the last fault, in milliseconds. */
 const PATIENCE = 240_000
-/** With churn, checking for the end costs more than an event. */
+/** How often a run with churn checks whether it has finished. Checking after every event would be too slow. */
 const END_CHECK_MS = 200
-/** This many events at one instant are a busy loop. A few dozen are usual. */
+/** The number of events at one virtual instant that counts as a busy loop. A few dozen are normal. */
 const BUSY = 10_000
 
 export function runSchedule(
@@ -165,21 +169,21 @@ function submitPlans(world: World): void {
   submit(world, 'second', Number.POSITIVE_INFINITY)
   if (world.schedule.apps.length > 1)
     agenda.add(world.now + random.int(2_000), () => submit(world, 'second', EPOCH_START + FAULTS_FOR))
-  // More plans, at nearly the same moment or much later. Each may start only when its app's last is over.
+  // Submit more plans at random times. Each can start only after its app's previous rollout has ended.
   for (let more = random.int(3); more > 0; more--)
     agenda.add(world.now + random.int(16_000), () =>
       submit(world, random.int(2) === 0 ? 'second' : 'other', EPOCH_START + 3 * FAULTS_FOR),
     )
 }
 
-/** With churn: no host is still leaving or returning, and no app waits for an operator. */
+/** Whether churn has settled: no host is still leaving or returning, and no app is waiting for an operator. */
 function isAtRest({ neglected, all, now }: World): boolean {
   const isSettled = (host: Host): boolean =>
     host.gone || (host.alive && Math.max(host.pausedUntil, host.offlineUntil) <= now && host.member.state === 'member')
   return neglected === undefined && all.every(isSettled)
 }
 
-/** No rollout is active, every remaining host is up, and none has to catch up. */
+/** Whether the run is finished: no rollout is active, and every remaining host is running and up to date. */
 function hasEnded(world: World): boolean {
   const { faulty, watch, all, now, schedule, plan } = world
   const value = watch.newest()

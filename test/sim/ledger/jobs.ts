@@ -18,17 +18,17 @@ import { propose } from './proposals.ts'
 import type { Host, Layer, Task, World } from './types.ts'
 import { seesAlive } from './world.ts'
 
-// Runs a layer's real job scheduler as daemon/rollout/jobs does. A command outlives its daemon, and dies with its host.
+// Runs a layer's real job scheduler as daemon/rollout/jobs does. Commands survive a daemon crash, but not host loss.
 
 const TIMEOUT_MS = 4_000
 const JOBS = { tick: { schedule: '* * * * * *', timezone: 'UTC', timeout: TIMEOUT_MS } }
-/** Shorter than in the daemon, so that hosts compete for each time. */
+/** The delay between hosts' attempts to claim a job run. It is shorter than the daemon's, so that hosts race. */
 const TURN_MS = 30
 const CHECK_MS = 1_000
 
 export function bootJobs(world: World, host: Host, layer: Layer): void {
   if (!world.schedule.jobs) return
-  // A disk that was restored from a snapshot has no record of the runs.
+  // Sometimes drop the records of job runs, as if the disk had been restored from a snapshot.
   if (world.faulty && layer.tasks.length > 0 && world.random.int(4) === 0) {
     world.tally['job-record-lost'] += 1
     for (const task of layer.tasks.splice(0)) task.endsAt = Math.min(task.endsAt, world.now)
@@ -42,7 +42,7 @@ export function bootJobs(world: World, host: Host, layer: Layer): void {
   }
 }
 
-/** Tells the scheduler what the host knows and runs now. */
+/** Passes the host's current ledger view and layer state to the job scheduler. */
 export function observeJobs(world: World, host: Host, layer: Layer): void {
   if (!world.schedule.jobs || host.heard === undefined) return
   const app = appState(host.heard, layer.name, world.plan)
@@ -81,7 +81,7 @@ function perform(world: World, host: Host, layer: Layer, effect: JobEffect): voi
     return world.at(host, 1, () =>
       input(world, host, layer, { type: 'answered', action, app: appState(own, layer.name) }),
     )
-  // The worst moment to be killed: the claim may be committed, and nothing is on disk.
+  // Sometimes crash at the worst moment: the claim may be committed, but the host has no record of it on disk.
   if (world.faulty && action.type === 'claim' && world.random.int(30) === 0)
     world.at(host, world.random.int(60), host.kill)
   propose(world, host, action, outcome => {
@@ -106,7 +106,7 @@ const awaitEnd = (world: World, host: Host, layer: Layer, { run, result, endsAt 
     input(world, host, layer, { type: 'ended', id: run.id, result }),
   )
 
-/** A voter ends the runs of hosts that are gone, as daemon/rollout/jobs/lost-runs.ts does. */
+/** Makes a voter periodically end the job runs of lost hosts, as daemon/rollout/jobs/lost-runs.ts does. */
 export function endLostRuns(world: World, host: Host, before: RunWatch = new Map(), watchedMs = 0): void {
   const value = host.heard ?? host.first
   const isVoter = value.voters.includes(host.node)
@@ -115,7 +115,7 @@ export function endLostRuns(world: World, host: Host, before: RunWatch = new Map
   const patience = world.broken === 'lost-at-once' ? Number.POSITIVE_INFINITY : watchedMs
   const [action] = lostRuns(value, seen, patience, millis(host.clock()))
   const again = (): void => world.at(host, CHECK_MS, () => endLostRuns(world, host, seen, watchedMs + CHECK_MS))
-  // A rollout is not late while it waits for its pre-deploy command.
+  // Time spent waiting for a pre-deploy command does not count towards the rollout's time limit.
   const isWaiting = world.schedule.apps.some(({ name }) =>
     appOf(world.watch.newest(), name)?.jobs?.some(job => job.name === PRE_DEPLOY && job.runs.at(-1)?.end === null),
   )

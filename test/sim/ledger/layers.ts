@@ -22,13 +22,13 @@ import { happens, isOffline, pauseFor } from './world.ts'
 
 type Report = Extract<ReplacementEffect, { type: 'already' | 'unwell' }>
 
-/** An `exec` layer whose switch needs no reboot. ../machine simulates those that do. */
+/** The state of an `exec` system layer that switches without a reboot. ../machine simulates systems that reboot. */
 const EXEC_SYSTEM = { isRestorable: false, hasTrial: false, isOnTrial: false, report: null }
 
 const isHealthy = (world: World, host: Host, { current, faulty, repaired }: Layer): boolean =>
   current === null || (!faulty && (repaired || world.schedule.isHealthy(current, world.all.indexOf(host))))
 
-/** Runs the layer's checks. An empty slot has none. */
+/** Reports the layer's health to its replacement machine, unless the layer has no image. */
 export function reportHealth(world: World, host: Host, layer: Layer): void {
   if (layer.current === null) return
   const works = isHealthy(world, host, layer)
@@ -36,7 +36,7 @@ export function reportHealth(world: World, host: Host, layer: Layer): void {
   const passes = works && !(world.schedule.outages?.failChecks && isOffline(world, host))
   layer.failingSince = passes ? Number.POSITIVE_INFINITY : Math.min(layer.failingSince, world.now)
   input(world, host, layer, { type: 'health', health: passes ? 'passing' : 'failing', reason: '' })
-  // On every other host, a program that is not healthy is in a crash loop.
+  // On odd-numbered hosts, also simulate a crash loop when the program is unhealthy.
   if (passes || world.all.indexOf(host) % 2 === 0) return
   for (let exits = 0; exits < 3; exits++)
     input(world, host, layer, { type: 'exited', exit: { reason: '', ranFor: 0, cause: 'bad-command' } })
@@ -51,8 +51,8 @@ function checkDuringOutage(world: World, host: Host): void {
 }
 
 /**
- * An operator repairs a layer that is unhealthy after a revert, and so keeps its permit, or,
- * with churn, one that fails its checks outside a replacement.
+ * Simulates an operator repairing an unhealthy layer. This applies to a layer that keeps its permit because it is
+ * unhealthy after a revert and, with churn, to an idle layer.
  */
 export function repair(world: World, host: Host, layer: Layer): void {
   const { intent } = layer
@@ -110,7 +110,10 @@ function tallyFlip({ tally }: World, { current, intent }: Layer): void {
   else tally[intent.kind === 'revert' ? 'converged-back' : 'converged'] += 1
 }
 
-/** Without churn every refusal counts as a missing quorum, which makes hosts retry sooner and compete more. */
+/**
+ * Builds the input for a failed permit request. Without churn, every refusal is reported as a missing quorum, so that
+ * hosts retry sooner and race more often.
+ */
 const notGranted = ({ schedule }: World, refusal: Refusal | undefined): ReplacementInput =>
   refusal === undefined || schedule.churn === undefined
     ? { type: 'not-granted', refusal: 'no-quorum', reason: '' }
@@ -161,7 +164,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       layer.wasEmpty = layer.current === null
       if (layer.isSystem) tally['system-replaced'] += 1
       world.onTurn?.(host, 'down')
-      // The worst moment to be stopped: it holds a permit, and is about to act on it.
+      // Sometimes pause the process at the worst moment: it holds a permit and is about to use it.
       if (faulty && happens(world, 'pause-after-grant', 30))
         pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
       return later(random.int(50), () => {
@@ -177,7 +180,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
         return { type: 'undrained' }
       })
     case 'reread':
-      // The worst moment to be paused: the voters' answer is stale by the time that it is read.
+      // Sometimes pause the process during the quorum read, so that the reply is stale when it is handled.
       if (faulty && happens(world, 'pause-in-reread', 20))
         world.at(host, random.int(60), () => pauseFor(world, host, 6_000 + random.int(14_000), 'pause-in-reread'))
       return reread(world, host, layer, effect.asked)
@@ -216,10 +219,10 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       const { token, outcome, inconclusive } = effect
       if (outcome === 'rolledback') layer.hasFailedOnce = true
       if (inconclusive) tally.inconclusive += 1
-      // A layer that skips its step has been undrained already.
+      // End the disruption, except after an ordinary skipped update, where the undrain must already have ended it.
       if (outcome !== 'skipped' || inconclusive || layer.wasEmpty) layer.disrupted = false
       world.onTurn?.(host, 'up')
-      // The worst moment to be killed: the proposal has left, and may be completed by anybody at any time.
+      // Sometimes crash at the worst moment: the release has been sent, and any proposer may commit it later.
       if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)
         world.at(host, random.int(80), () => {
           tally['crash-at-release'] += 1
@@ -290,7 +293,7 @@ function reread(world: World, host: Host, layer: Layer, asked: Millis): void {
   const { heard } = host
   const own = ownPermit(world, host, layer)
   const token = layer.machine.view().token
-  // A planted fault: it trusts its memory instead of the register.
+  // Injected bug: the host trusts its remembered permit instead of reading the ledger again.
   const remembered = own ?? (world.broken === 'grant-without-re-read' ? permitOf(host, layer, token) : undefined)
   const believed =
     remembered === undefined || heard === undefined || token === null
@@ -312,7 +315,10 @@ function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number
   return { token, node, zone: 'z', kind: intent.kind, generation: heard?.generation ?? 0, since: clock() }
 }
 
-/** Sends one report at a time. The machine repeats its report with every ledger value until it is recorded. */
+/**
+ * Proposes a layer's report; with churn, only one at a time. Dropping a report is safe, because the machine repeats it
+ * on every ledger value until it is recorded.
+ */
 function report(world: World, host: Host, layer: Layer, effect: Report): void {
   if (layer.reporting && world.schedule.churn !== undefined) return
   layer.reporting = true

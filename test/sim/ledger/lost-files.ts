@@ -1,9 +1,9 @@
 import { kill } from './hosts.ts'
 import type { Host, World } from './types.ts'
 
-// Voters lose their ledger file, or are restored from a snapshot, within the limits that docs/internals/threat-model.md states.
+// Deletes voters' ledger files or restores them from snapshots, within the limits of docs/internals/threat-model.md.
 
-/** A voter that lost state stays down until the proposals that it took part in are over. */
+/** The minimum downtime of a voter that lost its state, long enough for its in-flight proposals to end. */
 const MIN_DOWN_MS = 2_000
 
 export function loseFiles(world: World): void {
@@ -36,7 +36,7 @@ function restore(world: World, host: Host, snapshot: Host['disk']): void {
   stop(world, host)
 }
 
-/** The worst moment to come back: the voter that knows most is cut off. */
+/** Kills the voter, and sometimes isolates the most up-to-date other voter, the worst case for catching up. */
 function stop(world: World, host: Host): void {
   kill(world, host, MIN_DOWN_MS)
   const [best] = world.all

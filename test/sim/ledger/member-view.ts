@@ -11,14 +11,14 @@ import { DETECTION_MS } from './schedule.ts'
 import type { Host, Layer, MemberView, World } from './types.ts'
 import { isUpgraded } from './world.ts'
 
-// Stands in for the membership protocol. The daemon's own code draws its conclusions from the list that this makes.
+// Fakes the membership protocol by building member lists, which the daemon's real code then interprets.
 
-/** Shorter than in the daemon, because churn lasts for 12 s. */
+/** The delay before an unreachable voter is replaced. It is shorter than the daemon's, since churn lasts only 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
 const OLD_FEATURES = ['releases', 'converge']
 const FEATURES = [...OLD_FEATURES, 'app-ledger', RUNS_RELEASES]
 
-/** A host does not report an app that it neither runs nor is about to. */
+/** Returns the layers in a host's health report, which omits apps that are neither running nor being installed. */
 export const reportedLayers = ({ layers }: Host): Layer[] =>
   layers.filter(({ isRelease, current, machine }) => !isRelease || current !== null || machine.view().stage !== 'idle')
 
@@ -93,7 +93,10 @@ export function createMemberView(world: World, host: Host): MemberView {
   }
 }
 
-/** The members that `host` reports as not serving when it asks for a permit. `exclusive` has locked the whole host. */
+/**
+ * Returns the members that `host` lists as unavailable in a permit request. `exclusive` is the layer that holds the
+ * host-wide lock, if any.
+ */
 export function unavailableTo(world: World, host: Host, exclusive?: Layer): readonly UnavailableMember[] {
   if (world.schedule.churn === undefined)
     return world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))

@@ -2,9 +2,9 @@ import type { Digest } from '../../../protocol/index.ts'
 import { imagesOf, versionOf } from './fleet.ts'
 import type { Host, World } from './types.ts'
 
-// Sizes in schedules that limit memory. Operators deploy without regard to them, so hosts do get overcommitted.
+// Memory sizes of hosts and releases. Simulated operators ignore them when deploying, so hosts get overcommitted.
 
-/** The smallest holds one small release, and the largest two large ones. */
+/** Host memory in arbitrary units. The smallest host fits one small release; the largest fits two large releases. */
 const HOST_SIZES = [3, 5, 6, 2, 4]
 
 export const memoryOf = ({ schedule, all }: World, host: Host): number | undefined =>

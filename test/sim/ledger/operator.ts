@@ -17,12 +17,12 @@ import { propose } from './proposals.ts'
 import type { AppSpec } from './schedule.ts'
 import type { World } from './types.ts'
 
-// Operators submit plans, give orders and write off hosts that stay away. After the faults they end a stuck rollout.
+// Simulates operators, who submit plans, give orders, write off absent hosts, and end stuck rollouts after the faults.
 
-/** How long a host is away before it is written off: longer than a read of its permit stays valid. */
+/** How long a host must be absent before it is written off. By then its last permit check has expired. */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
-/** Proposes something at any host that is up. Only a voter changes the voters. */
+/** Proposes an action through a random host, if that host is up. Voter changes always go through a voter. */
 export function at(
   world: World,
   action: LedgerAction,
@@ -49,7 +49,7 @@ function signed(world: World, body: Pick<Order, 'verb' | 'generation' | 'node'>)
   return { reason: '', now: millis(world.now), order: order.bytes, signedAt: order.clock }
 }
 
-/** Gives an order for the newest rollout of this app, or of any. */
+/** Sends an operator order for the newest rollout of `app`, or of a random app if none is given. */
 export function say(world: World, type: keyof typeof ORDERS, app?: string): void {
   const value = world.watch.newest()
   const rollout = app === undefined ? world.random.pick(rolloutsOf(value)) : rolloutOf(value, app)
@@ -67,7 +67,7 @@ export function spread(world: World, plan: Statement<Plan>): void {
 export const budgetFor = ({ watch, schedule }: World, { k }: AppSpec): number =>
   hasApps(watch.newest()) ? k : schedule.k
 
-/** Drafts the next plan of some app, and submits it until any plan has started or `until` has passed. */
+/** Drafts the next plan for a random app, and resubmits it until a new plan has started or `until` has passed. */
 export function submit(world: World, version: 'second' | 'other', until: number): void {
   const { schedule, random, watch } = world
   const { generation } = watch.newest()
@@ -99,7 +99,7 @@ export function submit(world: World, version: 'second' | 'other', until: number)
   again()
 }
 
-/** Orders at random moments while there are faults. */
+/** Schedules operator orders at random times during the fault period. */
 export function orders(world: World): void {
   const { random } = world
   const some = (oneIn: number, within: number, act: () => void): void => {
@@ -115,7 +115,7 @@ export function orders(world: World): void {
     some(3, 6_000, () => reconfigure(world))
     some(5, 11_000, () => reconfigure(world))
   }
-  // A pause and a resume give the rogue an order that would work again.
+  // Pause and resume, so that the compromised member has a signed order whose replay would have an effect.
   if (world.rogue !== undefined)
     some(2, 2_000, () => {
       say(world, 'pause')
@@ -124,7 +124,7 @@ export function orders(world: World): void {
   if (world.schedule.drains) drains(world, random.pick([500, 2_000])!)
 }
 
-/** Takes hosts out of service, and puts them back sooner or later. */
+/** Repeatedly drains or undrains a random host until the faults stop. */
 function drains(world: World, spreadMs: number): void {
   if (!world.faulty) return
   const { random, all } = world
@@ -137,7 +137,7 @@ function drains(world: World, spreadMs: number): void {
   world.agenda.add(world.now + 200 + random.int(spreadMs), () => drains(world, spreadMs))
 }
 
-/** Picks other voters, but never so few that one lost host would lose the ledger. */
+/** Proposes a random voter set, with at least three voters if the schedule can lose a host. */
 function reconfigure(world: World): void {
   const { random, schedule } = world
   const staying = NODES.slice(0, schedule.hosts).filter(node => world.hosts.get(node)?.gone === false)
@@ -146,14 +146,14 @@ function reconfigure(world: World): void {
   at(world, { type: 'reconfigure', voters: voters.length % 2 === 1 ? voters : voters.slice(1) })
 }
 
-/** Hosts that hold a permit, or are needed by the plan and are lost, and have been away for long. */
+/** Periodically writes off long-absent hosts that hold a permit, or that are lost and would block the plan. */
 export function writeOffs(world: World): void {
   if (world.schedule.reclaimAfterMs !== undefined && hasApps(world.watch.newest())) return
   const { fenced, permits } = world.watch.newest()
   for (const host of world.all) {
     if (fenced.includes(host.node) || world.now - host.absentSince < AWAY) continue
     const holds = permits.some(({ node }) => node === host.node)
-    // With churn, a host that is gone needs an operator only if it took a permit with it.
+    // With churn, a lost host needs a write-off only if it still holds a permit.
     const isLost = host.gone && (holds || world.schedule.churn === undefined)
     if (isLost || (holds && host.pausedUntil > world.now))
       at(world, {

@@ -6,7 +6,10 @@ import { isOffline } from './world.ts'
 const CONTACT_CHECK_MS = 200
 const RECLAIM_CHECK_MS = 1_000
 
-/** Sometimes takes the network from a host that has just flipped, for up to three deadlines. A bad link stays bad. */
+/**
+ * Sometimes takes a host offline just after a flip, for up to three health deadlines. A host that has had one outage
+ * gets another after every flip.
+ */
 export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, runChecks: () => void): void {
   const { schedule, random, agenda } = world
   if (schedule.outages === undefined || !world.faulty || isOffline(world, host)) return
@@ -21,11 +24,11 @@ export function mayLoseNetwork(world: World, host: Host, deadlineMs: number, run
   agenda.add(world.now + CONTACT_CHECK_MS, check)
 }
 
-/** Peers take a moment to answer again. */
+/** Whether the host detects an outage. This stays true briefly afterwards, until its peers answer again. */
 export const findsItselfCutOff = ({ broken, now }: World, { offlineUntil }: Host): boolean =>
   broken !== 'outage-unnoticed' && now <= offlineUntil + CONTACT_CHECK_MS
 
-/** A voter frees the permits of hosts that stay away, as daemon/rollout/reclaimer.ts does. */
+/** Makes a voter periodically reclaim the permits of absent hosts, as daemon/rollout/reclaimer.ts does. */
 export function reclaimPermits(world: World, host: Host, before: Absences = new Map(), watchedMs = 0): void {
   const reclaimAfterMs = world.schedule.reclaimAfterMs!
   const value = host.heard ?? host.first

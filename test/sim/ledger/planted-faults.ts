@@ -1,6 +1,4 @@
-/**
- * Faults that the checks must catch, each with its description. The simulator injects them: none is in the product.
- */
+/** Bugs that the simulator injects to prove that its checks detect them. None exists in production code. */
 export const PLANTED = {
   'permits-expire': 'voters drop permits after a while',
   'voters-forget': 'a restarted voter has lost its state',

@@ -10,7 +10,7 @@ export const withoutExpired = (value: LedgerValue, now: number): LedgerValue => 
   permits: value.permits.filter(permit => now - permit.since < PERMIT_TTL),
 })
 
-/** The plan as the rules see it: the true one, unless this schedule's rules are broken. */
+/** Returns the plan to pass to the ledger reducer, altered if the injected bug disables one of the plan's rules. */
 export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Plan> {
   if (broken === 'denied-forgotten') return { ...plan, body: { ...plan.body, force: true } }
   if (broken === 'pre-deploy-ignored') return { ...plan, body: { ...plan.body, preDeploy: undefined } }
@@ -18,7 +18,7 @@ export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Pl
   return plan
 }
 
-/** The plan as a host receives it. */
+/** Returns the plan to pass to a host, altered if the injected bug makes hosts ignore part of it. */
 export function asHeard(world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined {
   const { broken } = world
   if (broken === 'pre-deploy-ignored') return plan && asJudged(world, plan)
@@ -46,7 +46,7 @@ export function ownPermit(world: World, host: Host, layer: Layer): Permit | unde
   }
 }
 
-/** Habitat's rule: a host updates once the previous live host in the roster runs the new image. */
+/** Whether the previous live roster host runs the new image, which is Chef Habitat's rule for rolling updates. */
 function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): boolean {
   if (plan === undefined) return false
   const { roster, image } = plan.body
@@ -55,7 +55,7 @@ function isTurn(world: World, host: Host, plan: Statement<Plan> | undefined): bo
   return previous === undefined || world.hosts.get(previous)!.layers.some(({ current }) => current === image)
 }
 
-/** An unreachable member counts as dead. */
+/** Whether `host` sees the node as alive. A paused or unreachable node counts as dead. */
 function believesAlive(world: World, host: Host, node: NodeId): boolean {
   const other = world.hosts.get(node)
   return other?.alive === true && other.pausedUntil <= world.now && world.reaches(node, host.node)

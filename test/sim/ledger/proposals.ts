@@ -23,19 +23,22 @@ import type { Host, Queued, World } from './types.ts'
 import { judged } from './voters.ts'
 import { believedBy, isOfEra, useVotersOf } from './world.ts'
 
-/** How long a host waits for its delegate, and then avoids it. Shorter than in the daemon: faults last for 12 s. */
+/**
+ * How long a host waits for a voter to answer a forwarded proposal, and how long it then avoids a silent voter. Both
+ * are shorter than in the daemon, because faults last only 12 s.
+ */
 const PATIENCE = 2_500
 const PASSED_OVER = 20_000
 
-/** How often a proposal follows the ledger to other voters. */
+/** The maximum number of times that a proposal is retried because the voter set has changed. */
 const MAX_MOVES = 3
 
 type Done = (outcome: ProposerOutcome) => void
 
 /**
- * One proposal, or one read if `action` is null, as daemon/ledger/quorum.ts makes it: a voter is asked to propose, and
- * a read goes to one if it fails here, or first if the host would have to dial the others. Without `inTurn` it does not
- * queue behind the host's other proposals.
+ * Runs one proposal, or a read if `action` is null, as daemon/ledger/quorum.ts does. Proposals are forwarded to a
+ * voter. A read is forwarded if it fails locally, or immediately if the host would have to dial the other voters. If
+ * `inTurn` is false, the request bypasses the host's proposal queue.
  */
 export function propose(
   world: World,
@@ -79,7 +82,7 @@ function delegatesOf(world: World, host: Host, action: LedgerAction | null): Hos
   return [...alive.filter(isPreferred), ...(own >= 0 ? [] : alive.filter(voter => !isPreferred(voter)))]
 }
 
-/** Asks one voter after another. The outcome is undefined if none gave a usable one. */
+/** Forwards a proposal to each voter in turn. Calls `done` with undefined if no voter returns a usable outcome. */
 function forward(
   world: World,
   host: Host,
@@ -115,7 +118,7 @@ function forward(
   askFirst(delegatesOf(world, host, action))
 }
 
-/** Proposes for another member, as daemon/ledger/proposal-server.ts does. An error has no outcome. */
+/** Proposes on behalf of another member, as daemon/ledger/proposal-server.ts does. On error, `done` gets undefined. */
 export function proposeFor(
   world: World,
   from: Host,
@@ -167,7 +170,7 @@ export function serve(
   if (from === voter || request.type === 'read') return vote()
   const decide = (hasVerified: boolean): void => {
     const verdict = admission(world, from, voter, request)
-    // In the daemon other requests can come between the admission and the vote.
+    // Delay the vote on an attacker's request: in the daemon, other requests can run between admission and voting.
     if (verdict === 'vote') return from === world.rogue ? world.at(voter, world.random.int(20), vote) : vote()
     if (verdict === 'verify') {
       if (hasVerified) return reply({ type: 'illegal', reason: 'unconfirmed' })
@@ -175,19 +178,19 @@ export function serve(
       return propose(world, voter, null, () => decide(true))
     }
     if (verdict !== 'proxy') return reply(verdict)
-    // Only the rogue poses as 0.1, and it needs no reply.
+    // Send no reply: only the compromised member, posing as fleetd 0.1, takes this path.
     world.tally['accept-proxied'] += 1
     const action = request.type === 'accept' ? (request.change?.action ?? null) : undefined
     if (action !== undefined && action?.type !== 'batch') proposeFor(world, from, voter, action, () => undefined)
   }
   if (request.type === 'install' || voter.memory?.first.epoch === request.epoch) return decide(false)
-  // A read applies any recovery that the voter has received.
+  // Read first, which makes the voter apply any recovery that it has received.
   answerOnceCaughtUp(world, voter, { type: 'read', group: request.group, epoch: request.epoch }, own =>
     own.type === 'moved' ? reply(own) : decide(false),
   )
 }
 
-/** Proposes at this host, as rollout/ledger/client.ts does. What it has queued is lost when its daemon is killed. */
+/** Runs a proposal on this host, as rollout/ledger/client.ts does. Queued proposals are lost if the daemon dies. */
 export function drive(
   world: World,
   host: Host,
@@ -226,7 +229,7 @@ function writeNext(world: World, host: Host): void {
   })
 }
 
-/** Runs the real proposer at this host. Only a proposal that has its turn may use the prepared ballot. */
+/** Runs the real proposer on this host. Only a queued proposal (`inTurn`) may reuse the prepared ballot. */
 function runProposer(
   world: World,
   host: Host,
@@ -254,7 +257,7 @@ function runProposer(
   let wake = 0
   const ask = (voter: Host, serial: number, request: VoterRequest): void => {
     const hear = (reply: VoterReply) => (): void => {
-      // A recovery is believed only from an operator.
+      // Ignore a redirect to a recovered ledger until this host has the operator's signed recovery.
       if (reply.type === 'moved' && !isOfEra(host, reply.first)) return
       input({ type: 'reply', from: voter.node, serial, reply })
     }

@@ -22,7 +22,7 @@ function send(world: World, request: VoterRequest, nodes = world.watch.newest().
     world.deliver(rogue, host, () => serve(world, rogue, host, request, () => undefined))
 }
 
-/** A ballot at or above the highest promise, in its own name or that of a voter. */
+/** Returns a ballot whose round is at least the highest promised, under the attacker's or another host's node ID. */
 function ballotOf({ random, all, rogue }: World) {
   const round = Math.max(...all.map(({ memory }) => memory?.promised.round ?? 0))
   const jump = random.pick([0, 1, 1, 5, 2 ** 40])!
@@ -40,7 +40,7 @@ function accept(world: World): void {
   send(world, { type: 'accept', group, epoch: value.epoch, ballot: ballotOf(world), value, change: null, plan: null })
 }
 
-/** An accept that passes the acceptor's own checks, since its value follows from a true or false one by the reducer. */
+/** Sends an accept that passes the acceptor's validation, by applying the reducer to a real or forged value. */
 function change(world: World): void {
   const from = world.random.int(3) === 0 ? forge(world) : world.watch.newest()
   const action = rogueAction(world)

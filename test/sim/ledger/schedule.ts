@@ -3,22 +3,22 @@ import { EPOCH_START, POLICY_BUDGET, versionOf } from './fleet.ts'
 
 export interface AppSpec {
   readonly name: string
-  /** Its budget once the ledger has one per app. */
+  /** The app's disruption budget in the per-app ledger format. */
   readonly k: number
-  /** It begins on no host, and can be placed and stopped. Otherwise it is a layer in every host's configuration. */
+  /** True for an app that is deployed, placed and stopped by plans. False for a layer configured on every host. */
   readonly isRelease: boolean
-  /** Replacing it takes down the host's other apps too. */
+  /** Whether this is the system layer, whose replacement takes down all the apps on the host. */
   readonly isSystem?: boolean
 }
 
 export interface Churn {
-  /** The app that operators attend to last. */
+  /** The app that operators leave unrepaired until all other apps have settled. */
   readonly neglected: string | undefined
   /** How long a failed member stays listed. */
   readonly listedMs: number
-  /** The mean time between two changes of the members. */
+  /** The mean interval between membership changes. */
   readonly everyMs: number
-  /** The plans have no `select`, as those of fleetd 0.1: never, sometimes or always. */
+  /** How many plans in four omit `select`, as fleetd 0.1 plans do. */
   readonly oldPlansInFour: number
 }
 
@@ -28,12 +28,12 @@ export type RarePause = 'pause-after-grant' | 'pause-in-reread' | 'pause-after-o
 export interface Schedule {
   readonly voters: number
   readonly hosts: number
-  /** The budget that all layers share in the old format. No app's own budget is lower, and neither is the cap. */
+  /** The disruption budget shared by all layers in the legacy format. Per-app budgets and `cap` are never lower. */
   readonly k: number
   readonly apps: readonly AppSpec[]
-  /** How many hosts the policy allows to hold permits. */
+  /** The policy's limit on the number of hosts that hold permits at once. */
   readonly cap: number | undefined
-  /** When all hosts support the per-app format. May be infinite. */
+  /** The time from which all hosts support the per-app ledger format, or Infinity if they never do. */
   readonly upgradedAt: number
   readonly canary: number
   readonly maxFailed: number
@@ -41,7 +41,7 @@ export interface Schedule {
   readonly loss: number
   /** The group has had no plan before: there is no image to go back to. */
   readonly firstEver: boolean
-  /** When the first plan expires, in milliseconds from the beginning; undefined: not before the end. */
+  /** When the first plan expires, in milliseconds from the start. If undefined, the plan outlasts the run. */
   readonly notAfter: number | undefined
   /** One host may be lost permanently. */
   readonly losesOne: boolean
@@ -51,25 +51,25 @@ export interface Schedule {
   readonly drains: boolean
   /** Wall clocks jump while there are faults. */
   readonly clocksJump: boolean
-  /** Hosts forward their proposals to one voter. Otherwise to any, and the voters compete. */
+  /** If true, all hosts forward proposals to the same voter. Otherwise they pick random voters, which then compete. */
   readonly delegates: boolean
   /** How often a host polls the ledger; 1 s by default. */
   readonly readEvery?: number
-  /** While there are faults, every drain hook fails and every release is followed by a crash. */
+  /** While faults are injected, every drain hook fails and the daemon crashes after every permit release. */
   readonly harshReleases?: boolean
-  /** While there are faults, this pause happens at every chance. */
+  /** A normally rare process pause to inject at every opportunity during the fault period. */
   readonly always?: RarePause | undefined
-  /** Undefined: the members never change. */
+  /** The membership churn settings, or undefined for a fixed membership. */
   readonly churn?: Churn | undefined
   /** One member is compromised, and voters lose their files. */
   readonly rogue?: { readonly posesAsOld: boolean }
-  /** Hosts lose their network during their turn, and their checks may need it. */
+  /** Enables network outages during updates. With `failChecks`, health checks fail while a host is offline. */
   readonly outages?: { readonly failChecks: boolean } | undefined
-  /** Every app has a job, and most plans a pre-deploy command. */
+  /** Gives every app a scheduled job, and adds a pre-deploy command to most plans. */
   readonly jobs?: boolean
   /** The policy's `reclaimAfter`. */
   readonly reclaimAfterMs?: number | undefined
-  /** Releases declare memory, and hosts have so little that not all of them fit. */
+  /** Gives releases memory limits, and makes hosts too small to fit every release. */
   readonly limitsMemory?: boolean
   /** Whether a host is healthy with an image. */
   isHealthy(image: Digest, host: number): boolean
@@ -85,7 +85,10 @@ const drawApps = (random: Random, k: number, names: readonly string[]): AppSpec[
     isRelease: RELEASES.includes(name),
   }))
 
-/** `apart` is a second stream, so that a new draw does not change the schedule of a known seed. */
+/**
+ * Picks a run's parameters. `apart` is a second random stream for newly added parameters, so that adding one does not
+ * change the schedules of known seeds.
+ */
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
   const hosts = Math.max(3, voters) + random.int(2)
@@ -113,7 +116,7 @@ export function drawSchedule(random: Random, wanted: number | undefined, apart: 
   }
 }
 
-/** Adds churn. The voters follow the members then, and terminations replace the other ways of losing a host. */
+/** Adds membership churn. Voters then change automatically, and hosts are lost only by termination. */
 export function withChurn(schedule: Schedule, random: Random): Schedule {
   const hosts = Math.max(schedule.voters, 2 + random.int(3))
   const names = random.pick(APPS_WITH_CHURN)!
@@ -137,7 +140,10 @@ export function withRogue(schedule: Schedule, wanted: number | undefined, random
   return { ...schedule, voters, hosts: Math.max(3, voters + 1), rogue, drains, losesOne: false, losesMajority: false }
 }
 
-/** Sometimes makes one of several layers the system. It shares every app's budget, so none may be neglected. */
+/**
+ * Sometimes marks one layer as the system layer. System updates use every app's budget, so no app is then left
+ * unrepaired.
+ */
 export function withSystem(schedule: Schedule, random: Random): Schedule {
   const { apps, churn } = schedule
   const at = apps.findLastIndex(({ isRelease }) => !isRelease)
@@ -162,5 +168,5 @@ export const withMemory = (schedule: Schedule, random: Random): Schedule => ({
   limitsMemory: schedule.apps.filter(({ isRelease }) => isRelease).length > 1 && random.int(2) === 0,
 })
 
-/** How long the others take to learn that a host is down or fails its checks. */
+/** How long peers take to detect that a host is down or unhealthy. */
 export const DETECTION_MS = 300

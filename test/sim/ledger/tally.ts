@@ -1,5 +1,5 @@
 /**
- * The events that a run counts, each with its description. A fault that never happened was not tested.
+ * The events that a run counts, with descriptions. The counts reveal faults that never occurred and so went untested.
  */
 export const EVENTS = {
   crash: 'a process was killed',

@@ -42,68 +42,68 @@ export interface Layer {
   readonly name: string
   readonly isRelease: boolean
   readonly isSystem: boolean
-  /** The host's system layer, if that is another one. */
+  /** The host's system layer, or undefined if there is none or this is the system layer. */
   system: Layer | undefined
   machine: Replacement
-  /** What the slot and the intent file hold. Both survive a restart. */
+  /** The slot's image and the contents of the intent file. Both survive a restart. */
   current: Digest | null
   intent: Intent | null
   attempts?: Attempts | undefined
-  /** The last generation in which it reported that it had become unhealthy. */
+  /** The last generation in which the layer reported becoming unhealthy. */
   wasUnwellIn?: number
   /** A permit request is in flight. */
   asking: boolean
   reporting: boolean
-  /** The roster entry that it stands in for, if any. */
+  /** The roster host for which this layer's host substitutes, if any. */
   position: { readonly seat?: NodeId }
   wakes: number
   lastInputAt: number
   /** How far the host's clock was ahead at the last input. */
   clockLeadMs: number
-  /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
+  /** Whether the layer is voluntarily out of service, which counts against the budget. Survives a restart. */
   disrupted: boolean
-  /** Its slot was empty when its last replacement began, so it has no service to return to. */
+  /** Whether the slot was empty when the last replacement began, so that there is no service to restore. */
   wasEmpty: boolean
-  /** It was running when its host was drained. */
+  /** Whether the layer was running when its host was drained. */
   drained: boolean
-  /** Its checks fail whatever it runs, until it is replaced or repaired. */
+  /** Makes the layer's health checks fail with any image, until the layer is replaced or repaired. */
   faulty: boolean
-  /** An operator has repaired it, so it is healthy with any image. */
+  /** Whether an operator has repaired the layer, which makes it healthy with any image. */
   repaired: boolean
-  /** When its checks began to fail; infinite while they pass. */
+  /** When the layer's health checks began to fail, or Infinity while they pass. */
   failingSince: number
-  /** A drain hook or a new image has failed here. */
+  /** Whether a drain hook or a new image has ever failed on this layer. */
   hasFailedOnce: boolean
 }
 
-/** A host's part in the membership and in voter changes. */
+/** A host's state for membership and voter changes. */
 export interface Member {
-  /** The tag that plans select by. */
+  /** The host tag that plan selectors match. */
   readonly rack: 'a' | 'b'
-  /** The tag that apps are placed by. */
+  /** The host tag that app placements match. */
   disk: 'ssd' | 'hdd'
   wasRetagged: boolean
-  /** When its daemon last started or stopped. */
+  /** When the host's daemon last started or stopped. */
   since: number
-  /** Switched off, or stopped by a leave: it does not restart by itself. */
+  /** Whether the host was powered off or stopped by a leave, and so does not restart automatically. */
   off: boolean
   state: 'member' | 'leaving' | 'left'
-  /** The newest epoch in which it accepted an offer to vote, or 0. On disk. */
+  /** The newest epoch in which the host agreed to become a voter, or 0. Survives a restart. */
   offeredIn: number
   seen: SeenEpoch | undefined
-  /** Its daemon's member list, and what the daemon derives from it. */
+  /** The daemon's member list and the state derived from it. */
   view: MemberView
 }
 
-/** What a voter has lost, and how far it has caught up. */
+/** Tracks a voter's lost state and its progress in catching up with the other voters. */
 export interface Recall {
-  /** The newest epoch that it knows to have lost; 0 if none. */
+  /** The newest epoch whose state the voter knows it has lost, or 0. */
   lostUpTo: number
-  /** What it had before its directory was restored, until it has caught up. Its daemon does not know this. */
+  /** The voter's state from before a snapshot restore, kept until it catches up. Hidden from the simulated daemon. */
   forgotten: VoterState | undefined
   /** The epoch in which this process has caught up. */
   caughtUp: number
-  /** By epoch, the requests that wait for a catch-up. */
+  /** The requests that are waiting for the voter to catch up, by epoch. */
   readonly waiting: Map<number, (() => void)[]>
 }
 
@@ -115,26 +115,26 @@ export interface Host {
   readonly layers: readonly Layer[]
   readonly member: Member
   alive: boolean
-  /** Its disk and its key are lost: it never comes back. */
+  /** Whether the host is permanently lost, along with its disk and key. */
   gone: boolean
-  /** Counts the starts of its daemon. */
+  /** The number of times that the host's daemon has started. */
   life: number
-  /** Kills its daemon, which restarts later. */
+  /** Kills the host's daemon, which restarts later. */
   kill: () => void
   pausedUntil: number
-  /** It has no network until then. 0 if it has had no outage. */
+  /** When the host's latest network outage ends, or 0 if it has had none. */
   offlineUntil: number
-  /** Since when it has been paused, or gone. */
+  /** When the host was last paused or lost. */
   absentSince: number
-  /** How far its wall clock is off, in milliseconds. */
+  /** The offset of the host's wall clock from true time, in milliseconds. */
   skew: number
-  /** Its daemon's clock, which follows the wall clock but never goes back while the daemon runs. */
+  /** The daemon's clock, which follows the wall clock but is monotonic while the daemon runs. */
   clock: () => Millis
   /** The drain machine of the whole host, and its intent file. */
   drain: Drain
   drainIntent: DrainIntent | null
   drainWakes: number
-  /** Out of service because an operator drained it. Survives a restart. */
+  /** Whether an operator has drained the host. Survives a restart. */
   drained: boolean
   lock: HostLock
   /** When the queued writes of intents will have finished. */
@@ -144,20 +144,20 @@ export interface Host {
   disk: VoterState | null
   diskFreeAt: number
   silent: boolean
-  /** The last ledger value that it received. */
+  /** The last ledger value that the host received. */
   heard: LedgerValue | undefined
   /** The first value of a recovered ledger, once the recovery is on this host's disk. */
   recovered: LedgerValue | undefined
-  /** The first value of the newest epoch that this host knows, which names the voters. */
+  /** The initial ledger value of the newest epoch known to this host. It lists the voters to contact. */
   first: LedgerValue
   round: number
   busy: boolean
-  /** Voters that did not answer, and until when it forwards no proposal to them. */
+  /** Maps each unresponsive voter to the time until which this host avoids forwarding proposals to it. */
   readonly passedOver: Map<NodeId, number>
-  /** The last value that it saw committed while proposing for others. */
+  /** The last value that this host saw committed while proposing on behalf of other members. */
   committed: { readonly value: LedgerValue; readonly at: Millis } | undefined
   waiting: Queued[]
-  /** The ballot that its last write has prepared. */
+  /** The ballot that the host's last write prepared for its next write. */
   prepared: Prepared | undefined
 }
 
@@ -175,7 +175,7 @@ export interface Queued {
   done(outcome: ProposerOutcome): void
 }
 
-/** The state of one schedule. */
+/** The state of one simulation run. */
 export interface World {
   readonly random: Random
   readonly schedule: Schedule
@@ -197,9 +197,9 @@ export interface World {
   recovery: LedgerValue | undefined
   /** True while faults are being injected. */
   faulty: boolean
-  /** The time of the last fault or order. */
+  /** The time of the last fault or operator order. */
   calmSince: number
-  /** The app that operators neither resume nor repair until the others have settled. */
+  /** The app that operators neither resume nor repair until all other apps have settled. */
   neglected: string | undefined
   /** Event counts so far. */
   readonly tally: Tally
@@ -210,7 +210,7 @@ export interface World {
   oneWay: { readonly node: NodeId; readonly is: 'mute' | 'deafened' } | undefined
   /** Whether messages from `from` can arrive at `to`. */
   reaches(from: NodeId, to: NodeId): boolean
-  /** Plans that have been spread, by id. */
+  /** The plans that have been distributed to the hosts, by ID. */
   readonly plans: Map<Digest, Statement<Plan>>
   plan(id: Digest | null): Statement<Plan> | undefined
   /** Schedules an event at a host. It waits while the host is paused, and is dropped by a restart. */
@@ -218,21 +218,24 @@ export interface World {
   /** Sends a message, which may be delayed, lost, duplicated or blocked by a partition. */
   deliver(from: Host, to: Host, run: () => void): void
   latency(): number
-  /** A value was found to be committed. */
+  /** Records that a ledger value is known to be committed. */
   learn(value: LedgerValue): void
-  /** For benchmarks: a host asks for a permit, goes out of service, or returns to it. */
+  /** A benchmark hook, called when a host requests a permit, goes out of service or returns to service. */
   onTurn: ((host: Host, what: 'asks' | 'down' | 'up') => void) | undefined
   /** Called with each message about the ledger, to count its bytes. */
   onMessage?: (from: Host, to: Host, message: LedgerMessage) => void
 }
 
-/** Checks I2 to I7 at every event, committed value and flip. Each violation begins with its invariant's name. */
+/**
+ * Checks invariants I2 to I7 of docs/internals/ledger.md at every event, committed value and flip. Each violation
+ * message starts with the invariant's name.
+ */
 export interface Watch {
   readonly violations: string[]
   readonly grants: number
   /** The newest committed value that anybody has learned of. */
   newest(): LedgerValue
-  /** Records a plan that the operators submitted. No other may start. */
+  /** Records a plan that the operators submitted. Starting any unrecorded plan is a violation. */
   meant(plan: Statement<Plan>): void
   /** Records an operator's order for a generation. */
   ordered(verb: string, generation: number): void
@@ -241,13 +244,13 @@ export interface Watch {
   recovered(first: LedgerValue): void
   /** Records that a host saw this value committed. */
   committed(value: LedgerValue, now: number): void
-  /** A host begins to flip under its permit. */
+  /** Checks that a host that is starting a flip has a valid permit and plan. */
   flips(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined, now: number): void
-  /** A host begins to drain for this intent. */
+  /** Checks that a host does not start to drain for an expired plan. */
   drains(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined): void
-  /** After every event. */
+  /** Runs the checks that follow every simulator event. */
   look(world: World): void
-  /** At the end of a schedule without churn. */
+  /** Runs the final checks of a schedule without churn. */
   atEnd(world: World): void
 }
 
@@ -255,7 +258,7 @@ export interface MemberView {
   readonly directory: MemberDirectory
   readonly labels: HostLabels
   readonly rules: GroupRules
-  /** The clock of the member list. */
+  /** Returns the current time on the clock that timestamps the member list. */
   now(): Millis
   presence(plan: Plan): Presence
   electorate(value: LedgerValue): Electorate
@@ -270,41 +273,47 @@ export interface Checks {
   readonly jobs: JobCheck
   /** Call with each committed value that is newer than all before it. */
   committed(before: LedgerValue, value: LedgerValue): void
-  /** With churn: the violation that there would be if the schedule ended now, apart from the neglected app. */
+  /** Returns a violation if an app other than `neglected` has not settled yet. Used in schedules with churn. */
   unsettled(): string | undefined
 }
 
-/** I1: no app has more than its K hosts disrupted, and the group no more than its cap. */
+/** Checks invariant I1: disrupted hosts never exceed an app's budget or the group's cap. */
 export interface DisruptionCheck {
   isDown(layer: Layer): boolean
-  /** A voter proposes to free these permits, which weakens I1 like a write-off. */
+  /** Records a proposal to reclaim these permits. Like a write-off, a reclaim exempts the host from the budget. */
   reclaiming(node: NodeId, tokens: readonly number[]): void
   committed(before: LedgerValue, value: LedgerValue): void
-  /** After every event. */
+  /** Checks the number of disrupted hosts. Called after every simulator event. */
   look(): void
 }
 
-/** I8: in the end each live member runs its targets and nothing else, or says why. None converges to another image. */
+/**
+ * Checks invariant I8: each live member eventually runs exactly its target images, or reports why not. No member
+ * converges to any other image.
+ */
 export interface TargetCheck {
   committed(value: LedgerValue): void
-  /** A layer begins to flip under its permit. */
+  /** Checks that a layer that is starting a flip converges only to an allowed image. */
   flips(host: Host, layer: Layer): void
-  /** The violation that there would be if the schedule ended now. */
+  /** Returns a violation if a host is not on the app's target image and gives no valid reason. */
   straggler(app: string): string | undefined
   countOffTarget(): number
-  /** The plan made its image the target, whatever was ordered afterwards. */
+  /** Whether the plan ever completed and made its image the target, even if it was later undone or aborted. */
   hadCompleted(plan: Plan): boolean
-  /** A value of the per-app format has shown the plan as done. */
+  /** Whether any committed value in the per-app format has shown the plan as done. */
   wasDonePerApp(plan: Plan): boolean
-  /** A host reports its result under another's roster entry, which needs no permit. */
+  /** Records that a substitute host reported a result for the roster host `seat`, which needs no permit. */
   reportsFor(seat: NodeId, generation: number): void
-  /** Another host has taken this one's place in the rollout. */
+  /** Whether another host has substituted for `host` in the rollout. */
   wasStoodInFor(host: Host, rollout: Rollout): boolean
 }
 
-/** I9: a serving host gets no permit while K others of its app hold one, or were known not to serve. */
+/**
+ * Checks invariant I9: a serving host gets no permit while its app's budget is used up by permit holders and hosts
+ * known to be unavailable.
+ */
 export interface BudgetCheck {
-  /** `at` is the time in the request, which the permit repeats. A drain has no `layer`. */
+  /** Records a permit request. `at` is its timestamp, which the permit copies. `layer` is omitted for a drain. */
   requested(host: Host, at: Millis, layer?: Layer): void
   committed(before: LedgerValue, value: LedgerValue): void
 }
@@ -312,53 +321,53 @@ export interface BudgetCheck {
 export interface Offer {
   readonly epoch: number
   readonly voters: readonly NodeId[]
-  /** A member declined, so this set will not be proposed. */
+  /** Whether a member declined to become a voter, so that this voter set will not be proposed. */
   isWithdrawn: boolean
 }
 
-/** I10: a clean leave never costs the group its quorum, and never stalls a rollout. */
+/** Checks invariant I10: a graceful leave never costs the group its quorum, and never stalls a rollout. */
 export interface LeaveCheck {
   offered(epoch: number, voters: readonly NodeId[]): Offer
-  /** The current voters, and each set that may still succeed them. */
+  /** Returns the current voter set, and every pending set that may still replace it. */
   possibleVoters(): (readonly NodeId[])[]
-  /** `version` is that of the last value that the host read. */
+  /** Checks a completed leave. `version` is the last ledger version that the host read. */
   left(host: Host, version: number): void
   committed(before: LedgerValue, value: LedgerValue): void
-  /** The violation, if a rollout that is overdue waits for a host that has left. */
+  /** Returns a violation if an overdue rollout is waiting for a host that has left. */
   stall(rollout: Rollout, plan: Plan): string | undefined
-  /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
+  /** Whether the plan's image is untried and no eligible host remains. Only an operator can end such a rollout. */
   hasNobodyToTry(rollout: Rollout, plan: Plan): boolean
 }
 
-/** S2: a non-voter changes the ledger only for itself, or by an order that an operator signed. */
+/** Checks invariant S2: a non-voter changes the ledger only on its own behalf, or with an operator's signed order. */
 export interface SteeringCheck {
-  /** Marks a value that the rogue made up. */
+  /** Marks a value as forged by the compromised member. */
   forged(value: LedgerValue): LedgerValue
-  /** Marks an action that a voter is about to propose for the rogue. */
+  /** Marks an action that a voter is about to propose for the compromised member. */
   proposedForRogue(action: LedgerAction): LedgerAction
-  /** A voter's state has changed, by this request if there was one. */
+  /** Checks a voter's new state. `request` is the request that caused the change, if any. */
   stored(state: VoterState, request?: VoterRequest): void
-  /** A host treats a value as committed, or contacts the voters that it names. */
+  /** Checks for forgery when a host treats a value as committed, or contacts the voters listed in it. */
   believed(value: LedgerValue, as: 'committed' | 'voters'): void
   committed(value: LedgerValue): void
 }
 
 export type Rollout = Progress & { readonly layer: string; readonly stopped?: boolean }
 
-/** I12: an image is denied only if it was unhealthy for another reason than a lost network. */
+/** Checks invariant I12: an image is denied only if it was unhealthy for a reason other than a network outage. */
 export interface DenialCheck {
   blame(image: Digest): void
   committed(value: LedgerValue): void
 }
 
 /**
- * J1: a pre-deploy command starts at most once per deploy, before any flip. A job starts at most once per scheduled
- * time, and its runs never overlap.
+ * Checks invariant J1: a pre-deploy command starts at most once per deploy, before any flip. A job starts at most once
+ * per scheduled time, and its runs never overlap.
  */
 export interface JobCheck {
   started(host: Host, layer: Layer, task: Task): void
-  /** A layer begins to flip under its permit. */
+  /** Checks that the plan's pre-deploy command succeeded before this layer starts its flip. */
   flips(layer: Layer): void
-  /** The violation that there would be if the schedule ended now. */
+  /** Returns a violation if a job run has not ended yet. */
   unsettled(): string | undefined
 }

@@ -16,15 +16,16 @@ import { propose, serve } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { happens, pauseFor, useVotersOf } from './world.ts'
 
-// Changes the voters as daemon/ledger/{voters,voter-offers,voter-handoff,voter-withdrawals}.ts do, by the real rules.
+// Simulates voter changes with the real selection rules, as in
+// daemon/ledger/{voters,voter-offers,voter-handoff,voter-withdrawals}.ts.
 
-/** For the planted fault `offers-expire`. */
+/** How long a host remembers that it agreed to become a voter, under the injected bug `offers-expire`. */
 const OFFER_EXPIRY_MS = 7_000
 const UPKEEP_INTERVAL_MS = 2_000
 
 type Choose = (electorate: Electorate, silent: readonly NodeId[]) => readonly NodeId[] | undefined
 
-/** Sends one request to each node, and passes on those that agreed once all have answered or the time is up. */
+/** Sends a request to each node. After all replies or a timeout, passes the agreeing and silent nodes to `done`. */
 function askAll(
   world: World,
   host: Host,
@@ -69,7 +70,7 @@ function takeOffer(world: World, host: Host, epoch: number): boolean {
   return true
 }
 
-/** One attempt of a leaving member to have the epoch closed in which it accepted an offer. */
+/** Withdraws a leaving member's agreement to become a voter, by asking a voter once to close the epoch. */
 export function withdraw(world: World, host: Host, { epoch, voters }: LedgerValue, done: () => void): void {
   const close = (voter: Host, reply: (agrees: boolean) => void): void => {
     const { member, first, node, clock } = voter
@@ -83,7 +84,7 @@ export function withdraw(world: World, host: Host, { epoch, voters }: LedgerValu
   askAll(world, host, world.random.shuffle(seenAlive(host, voters)).slice(0, 1), close, done)
 }
 
-/** Chooses voters until all the reachable ones accept their seats, and proposes them. */
+/** Picks voter sets until every reachable candidate in a set agrees to vote, then proposes that set. */
 function changeVoters(
   world: World,
   host: Host,
@@ -109,7 +110,7 @@ function changeVoters(
         refused.push(...asked.filter(node => !agreed.has(node) && !unanswered.includes(node)))
         offer.isWithdrawn = agreed.size < asked.length
         if (offer.isWithdrawn) return attempt()
-        // The worst moment to be paused: the members that accepted may leave before the proposal does.
+        // Sometimes pause at the worst moment: members that agreed to vote may leave before the proposal is sent.
         if (happens(world, 'pause-after-offers', 12))
           pauseFor(world, host, 6_000 + world.random.int(14_000), 'pause-after-offers')
         world.at(host, 0, () => propose(world, host, { type: 'reconfigure', voters, of: value.epoch }, done, false))
@@ -119,7 +120,7 @@ function changeVoters(
   attempt()
 }
 
-/** Gives a committed value to all its voters. */
+/** Installs a committed value on each of its voters that the host sees as alive. */
 export function install(world: World, host: Host, first: LedgerValue, done: () => void): void {
   const request = { type: 'install', group: first.group, first } as const
   const give = (voter: Host, reply: (agrees: boolean) => void) => serve(world, host, voter, request, () => reply(true))
@@ -140,7 +141,7 @@ export function keepVoters(world: World, host: Host): void {
   })
 }
 
-/** One attempt of a leaving voter to have a set without itself committed. */
+/** Makes one attempt to commit a voter set that excludes this leaving voter. */
 export function handOnVote(world: World, host: Host, value: LedgerValue, done: () => void): void {
   const choose: Choose = (electorate, silent) => votersAfterLeave(withGone(electorate, silent), host.node)
   changeVoters(world, host, value, choose, outcome => {
@@ -149,7 +150,10 @@ export function handOnVote(world: World, host: Host, value: LedgerValue, done: (
   })
 }
 
-/** A host learns of new voters by installing them, from a known voter or, without a live majority, from any member. */
+/**
+ * Refreshes the host's voter set from its own disk, then if needed from a known voter. If no majority of the known
+ * voters is alive, any member may be asked.
+ */
 export function findVoters(world: World, host: Host): void {
   useVotersOf(host, host.disk?.first)
   const { voters } = host.first

@@ -15,7 +15,10 @@ import {
 import { abortsInsteadOfDenying, type Signed, violationsBetween } from './checks/transitions.ts'
 import type { Watch, World } from './types.ts'
 
-/** After the faults, a generation must end within this plus ⌈N/K⌉ · two deadlines (to the new image, and back). */
+/**
+ * The margin in a rollout's time limit after the faults stop. The limit is this plus two deadlines (update and
+ * rollback) for each of the ⌈hosts / budget⌉ batches.
+ */
 const SLACK = 30_000
 
 export function createWatch(begin: LedgerValue): Watch {
@@ -25,10 +28,10 @@ export function createWatch(begin: LedgerValue): Watch {
   const meant = new Map<Digest | null, Plan>()
   const said = new Set<string>()
   const recoveries = new Set<number>()
-  /** Committed values of the last seconds, with when they were learned, oldest first; never empty. */
+  /** Recently committed values and the time at which each was first seen, oldest first. Never empty. */
   const recent: { at: number; value: LedgerValue }[] = [{ at: 0, value: begin }]
   let newest = begin
-  /** The rollouts that should be moving, and since when each has been in its phase. */
+  /** The active, unpaused rollouts, each with the time at which it entered its phase. */
   let moving: { readonly rollout: Rollout; readonly since: number }[] = []
   /** The last known state of each rollout, by generation. */
   const seen = new Map<number, Rollout>()
@@ -82,7 +85,7 @@ export function createWatch(begin: LedgerValue): Watch {
       }
       const isNewer = isAfter(value, newest)
       if (!isNewer) {
-        // Learned late: it was the newest until what followed it was learned.
+        // This value was seen out of order. Treat it as the newest until the time at which its successor was seen.
         const after = recent.findIndex(entry => isAfter(entry.value, value))
         if (after > 0) recent.splice(after, 0, { at: recent[after]!.at, value })
         return
@@ -113,7 +116,7 @@ export function createWatch(begin: LedgerValue): Watch {
       const isNewest = (value: LedgerValue): boolean => rolloutOf(value, plan.body.layer)?.plan === plan.id
       const hasFailed = (value: LedgerValue): boolean =>
         isNewest(value) && isPastFailureLimit(rolloutOf(value, plan.body.layer)!, plan.body)
-      // A converging host follows an earlier plan, expired or not. checks/targets.ts checks that it is the right one.
+      // A converging host may follow an older or expired plan. checks/targets.ts verifies its choice of plan.
       if (intent.converges === true) {
         const { image, force } = plan.body
         if (intent.kind !== 'replace') return
@@ -166,18 +169,21 @@ function checkPace(world: World, rollout: Rollout, since: number): void {
   world.watch.violations.push(world.checks.leaves.stall(rollout, plan) ?? lateViolation(world, late))
 }
 
-/** Without churn, the hosts of a rollout that is over run what it ended with. `earlier` are its app's other rollouts. */
+/**
+ * Checks that hosts run the expected image after a finished rollout without churn. `earlier` lists the same app's other
+ * rollouts.
+ */
 function checkResult(world: World, rollout: Rollout, earlier: readonly Rollout[]): void {
   const { watch, schedule } = world
   const { layer, generation, phase, ok, failed } = rollout
   const plan = world.plan(rollout.plan)!.body
-  // A plan without `select` does not revert what an aborted one left behind. A recovery aborts too.
+  // A plan without `select` does not revert images left by an aborted rollout. A recovery counts as an abort.
   const aborted =
     world.recovery !== undefined || historyOf(watch.newest(), layer).some(past => past.phase === 'aborted')
   if (phase === 'aborted' || (phase === 'rolled-back' && aborted)) return
   const target = phase === 'done' ? plan.image : plan.previous
   const astray = world.all.filter(({ node, layers }, at) => {
-    // Nor does it move a host that failed in an earlier generation, or was drained and had not caught up.
+    // A rollback skips hosts that failed in an earlier generation, or that missed one while drained.
     const leftBehind = (past: Rollout): boolean =>
       isSet(past.failed, at) || past.phase === (isSet(past.ok, at) ? 'rolled-back' : 'done')
     if (phase === 'rolled-back' && earlier.some(leftBehind)) return false

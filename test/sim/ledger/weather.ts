@@ -4,7 +4,10 @@ import { pauseFor } from './world.ts'
 
 const MAX_SKEW = 10_000
 
-/** Injects faults until they stop. Schedules with churn or a rogue get fewer, so that rollouts advance meanwhile. */
+/**
+ * Injects a random fault and schedules the next, until the fault period ends. Faults are rarer with churn or a
+ * compromised member, so that rollouts still advance.
+ */
 export function fault(world: World): void {
   if (!world.faulty) return
   const { random, all, schedule, now, tally } = world
@@ -29,7 +32,7 @@ export function fault(world: World): void {
       pauseFor(world, host, random.int(3_000), 'pause')
       break
     case 4:
-      // Long enough for a re-read to grow stale, and for an operator to write the host off.
+      // Pause long enough for the host's permit check to expire, and for an operator to write the host off.
       if (random.int(3) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'long-pause')
       break
     case 5:

@@ -85,11 +85,11 @@ export const isOffline = ({ now }: World, { offlineUntil }: Host): boolean => no
 
 export const isUpgraded = ({ now, schedule }: World): boolean => now >= schedule.upgradedAt
 
-/** A host may use a value of a recovered ledger only once it has the recovery. */
+/** Whether a host may use this value. A value from a recovered ledger requires the host to have that recovery. */
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
   eraOf(epoch) <= eraOf(recovered?.epoch ?? 0)
 
-/** The value whose voters a host asks. */
+/** Returns the ledger value that lists the voters the host believes to be current. It may be unverified. */
 export const believedBy = ({ first, hearsay }: Host): LedgerValue =>
   hearsay !== undefined && hearsay.epoch > first.epoch ? hearsay : first
 
@@ -103,7 +103,7 @@ export function useVotersOf(host: Host, first: LedgerValue | undefined): void {
 export const seesAlive = (world: World, host: Host, node: NodeId): boolean =>
   node === host.node || (world.hosts.get(node)?.alive !== false && world.reaches(node, host.node))
 
-/** The clock of a daemon that starts now, in whole milliseconds. */
+/** Creates the clock for a newly started daemon, rounded down to whole milliseconds. */
 export function clockOf(world: World, host: Host): () => Millis {
   const exact = createClock(
     () => world.now + host.skew,
@@ -117,7 +117,7 @@ export const happens = ({ random, schedule }: World, pause: RarePause, oneIn: nu
 
 /** Stops a host's process for a while, unless it is stopped already. */
 export function pauseFor(world: World, host: Host, long: number, why: 'pause' | 'long-pause' | RarePause): void {
-  // Events that a pause delayed may run after the faults have stopped.
+  // Check `faulty` here too, because an event delayed by an earlier pause may run after the faults have stopped.
   if (host.pausedUntil > world.now || !world.faulty) return
   world.tally[why] += 1
   host.pausedUntil = world.now + long

@@ -99,7 +99,7 @@ class Daemon {
     })
   }
 
-  /** The commit and its answer are two steps. */
+  /** Proposes a ledger action. The commit and the reply are separate steps, so a fault can occur between them. */
   private propose(
     action: Parameters<Group['act']>[0],
     answer: (isAnswered: boolean) => ReplacementInput | undefined,

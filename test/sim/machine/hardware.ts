@@ -6,7 +6,7 @@ import { behaviourOf, nameOf, type World } from './world.ts'
 const BOOT_MS = 5_000
 export const TIMER_MS = 120_000
 
-/** A machine's disk, boot loader and power. It checks what B1 says about each boot. */
+/** Simulates a machine's disk, boot loader and power, and checks the boot safety invariant (B1) at each boot. */
 export class Hardware {
   readonly partitions: Record<SlotName, Digest | null> = { a: INSTALLED_SYSTEM, b: null }
   readonly loader: { default: SlotName; once: SlotName | null } = { default: 'a', once: null }
@@ -18,10 +18,10 @@ export class Hardware {
   readonly boots: Digest[] = []
   booted: SlotName = 'a'
   isManaged = false
-  /** The steps taken so far, and after which of them the machine is reset or its daemon killed. */
+  /** The number of steps taken so far. `faults` maps a step number to the reset or daemon kill that replaces it. */
   steps = 0
   readonly faults = new Map<number, 'reset' | 'kill'>()
-  /** A reset came between the boot loader's try and fleetd's first write, where it looks like a panic. */
+  /** Whether a reset hit a trial boot before fleetd's first write, which is indistinguishable from a kernel panic. */
   wasResetUnseen = false
   private life = 0
   private hasTimer = false
@@ -38,7 +38,7 @@ export class Hardware {
     return this.partitions[this.booted]!
   }
 
-  /** Runs one step of this daemon later, unless it has ended by then. */
+  /** Schedules one daemon step, which is dropped if the daemon has stopped by then. */
   step(delayMs: number, run: () => void): void {
     const { life } = this
     this.world.after(delayMs, () => {
@@ -125,7 +125,7 @@ export class Hardware {
     }
   }
 
-  /** An operator selects the other system in the boot menu. */
+  /** Simulates an operator selecting the other system in the boot menu. */
   fallBack(): void {
     this.committed = null
     this.boot(otherSlot(this.booted))

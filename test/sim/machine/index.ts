@@ -1,5 +1,6 @@
-// Simulates machines with two root partitions through a rollout of one system, its undo or a later fallback, and a
-// good system afterwards. Any step of any daemon can be replaced by a reset or a kill. It checks B1, I1 and I12.
+// Simulates machines with two root partitions through a system rollout, an optional undo or manual fallback, and a
+// rollout of a good system. Any daemon step can be replaced by a reset or a kill. Checks boot safety (B1), the
+// disruption budget (I1) and that only bad images are denied (I12).
 import { INSTALLED_SYSTEM } from '../../../protocol/index.ts'
 import { isDenied, isOver } from '../../../rollout/index.ts'
 import { image, NODES } from '../../rollout/ledger/fixtures.ts'
@@ -14,7 +15,7 @@ export interface Schedule {
   readonly behaviour: Behaviour
   readonly hosts: number
   readonly faults: readonly (readonly [host: number, step: number, fault: 'reset' | 'kill'])[]
-  /** What happens if the first rollout completes. */
+  /** The operator action that follows if the first rollout completes. */
   readonly sequel?: 'undo' | 'fallback' | undefined
   readonly planted?: Planted | undefined
 }

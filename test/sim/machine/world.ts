@@ -2,7 +2,7 @@ import { type Digest, INSTALLED_SYSTEM, type Random, seededRandom } from '../../
 import { image, later } from '../../rollout/ledger/fixtures.ts'
 import { type Group, group } from '../../rollout/ledger/group.ts'
 
-/** Faults that the checks must catch. The simulator injects them: none is in the product. */
+/** Bugs that the simulator injects to prove that its checks detect them. None exists in production code. */
 export const PLANTED = {
   'blessed-at-boot': 'a system is marked good as soon as its kernel has started',
   'no-timer': 'only fleetd ends a trial',
@@ -16,14 +16,14 @@ export type Planted = keyof typeof PLANTED
 export const BEHAVIOURS = ['good', 'panic', 'no-fleetd', 'no-network', 'breaks-app'] as const
 export type Behaviour = (typeof BEHAVIOURS)[number]
 
-/** Images are named after what they do. */
+/** Returns an image's simulated behaviour, which is given by its name. */
 export const behaviourOf = (digest: Digest): Behaviour => BEHAVIOURS.find(name => image(name) === digest) ?? 'good'
 export const nameOf = (digest: Digest | null): string =>
   digest === INSTALLED_SYSTEM
     ? 'installed'
     : ([...BEHAVIOURS, 'next'].find(name => image(name) === digest) ?? `${digest}`)
 
-/** One group's ledger as a single register, a clock, and the events that are due. */
+/** The shared simulation state: the group's ledger as one atomic register, a virtual clock and an event queue. */
 export class World {
   readonly ledger: Group = group('per-app')
   readonly random: Random

@@ -1,7 +1,7 @@
 import type { MemberSnapshot, Membership } from '../../../membership/index.ts'
 import type { Host, World } from './types.ts'
 
-/** Checks M1: all views agree. `loss` returns the current loss rate. */
+/** Creates the check that all members' views agree (invariant M1). `loss` returns the current packet loss rate. */
 export function createAgreement(
   hosts: readonly Host[],
   loss: () => number,
@@ -13,7 +13,7 @@ export function createAgreement(
   const describe = (view: MemberSnapshot | undefined): string => {
     if (view === undefined) return 'unknown'
     const { status, epoch, addresses, tags } = view
-    // Under packet loss some member is always briefly suspect.
+    // Treat suspect as alive under packet loss, where some member is always briefly suspect.
     const settled = loss() > 0 && status === 'suspect' ? 'alive' : status
     return `${settled} ${epoch} ${addresses.join()} ${JSON.stringify(tags)}`
   }

@@ -4,12 +4,12 @@ import type { Statements } from './statements.ts'
 import type { Host, Process, World } from './types.ts'
 import type { Weather } from './weather.ts'
 
-/** gossipsub's seenTTL, in milliseconds. */
+/** How long a message is remembered for deduplication, in milliseconds. Matches gossipsub's seenTTL. */
 const SEEN_FOR = 120_000
-/** The number of 32-bit words per host in a convoy, with one bit per message. */
+/** The number of 32-bit words per host in a message batch (`Convoy`), with one bit per message. */
 const WORDS = 8
 
-/** A bitset of a convoy's messages, with WORDS words per host. */
+/** A bitset over the messages of a `Convoy`, with WORDS words per host. */
 type Marks = Int32Array
 
 /** A batch of messages that are propagated together, for CPU cache locality. */
@@ -25,7 +25,7 @@ interface Convoy {
 
 export interface FloodsInit {
   readonly hosts: readonly Host[]
-  /** Gossip is read at multiples of this. Milliseconds. */
+  /** The interval at which hosts read gossip, in milliseconds. */
   readonly grain: number
   readonly weather: Weather
   readonly statements: Statements
@@ -45,8 +45,9 @@ export interface Floods {
 }
 
 /**
- * Each host reads its pending messages in one batch and forwards the new ones. Each copy is lost independently. A fleet
- * of 10,000 takes gigabytes and is bound by memory latency, so copies are bits and hosts are visited in memory order.
+ * Creates the gossip simulation. Each host reads its pending messages in one batch and forwards the new ones. Each copy
+ * is lost independently. A fleet of 10,000 takes gigabytes and is bound by memory latency, so copies are stored as bits
+ * and hosts are visited in memory order.
  */
 export function createFloods(init: FloodsInit): Floods {
   const { hosts, grain, weather, statements, sent } = init
@@ -73,7 +74,7 @@ export function createFloods(init: FloodsInit): Floods {
     for (let left = copies; left !== 0; left &= left - 1) if (weather.dropped(from, to)) kept ^= left & -left
     return kept
   }
-  /** Forwards the messages of one word. `spared` is 1 if they came from a neighbour, which gets no copy. */
+  /** Forwards the messages in one bitset word. `spared` is 1 if they came from a neighbour, which gets no copy. */
   const send = (from: Process, convoy: Convoy, word: number, bits: number, spared: 0 | 1): void => {
     const copies = Math.max(0, from.peers.length - spared)
     for (let left = bits; left !== 0; left &= left - 1) {
@@ -81,7 +82,7 @@ export function createFloods(init: FloodsInit): Floods {
       sent.gossipBytes += copies * convoy.messages[placementOf(word, left)]!.bytes
     }
     for (const index of from.peers) {
-      // The receiver would discard messages that it has seen.
+      // Skip messages that the receiver has already seen, since it would discard them.
       const unseen = bits & ~convoy.seen[WORDS * index + word]!
       if (unseen === 0 || weather.isBlocked(from.host, hosts[index]!)) continue
       dueAt(convoy, init.now() + init.delay())[WORDS * index + word]! |= survivors(unseen, from.host, hosts[index]!)
@@ -144,5 +145,5 @@ export function createFloods(init: FloodsInit): Floods {
   }
 }
 
-/** The index in the convoy of the message for the lowest set bit. */
+/** Converts the lowest set bit of a bitset word to an index into `Convoy.messages`. */
 const placementOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)

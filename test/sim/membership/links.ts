@@ -23,13 +23,15 @@ export interface LinksInit {
 export interface Links {
   open(from: Process, to: Process): void
   dial(from: Process, effect: Extract<MembershipEffect, { type: 'connect' }>): void
-  /** A live host's kernel answers even if the process is paused. One of several tries must succeed both ways. */
+  /**
+   * Simulates a TCP probe, which the kernel answers even for a paused process. One of four round trips must succeed.
+   */
   tcpProbe(from: Process, effect: Extract<MembershipEffect, { type: 'tcpProbe' }>): void
   deliver(from: Process, to: NodeId, input: MembershipInput): void
   /** The network delay of a message sent now, in milliseconds. */
   delay(): number
   disconnect(from: Process, peer: NodeId): void
-  /** The process is gone. Its host resets its connections where it can; the others time out. */
+  /** Closes a dead process's connections: with a reset if the peer is reachable, and otherwise after a timeout. */
   abandon(process: Process): void
   /** Breaks the host's blocked connections after a timeout, unless they are unblocked by then. */
   strain(host: Host): void
@@ -50,7 +52,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
     tell(to, { type: 'linkUp', peer: from.host.id })
     tell(from, { type: 'linkUp', peer: to.host.id })
   }
-  /** Notifies both ends, immediately or after a network delay. */
+  /** Closes a link and notifies both ends, immediately or after a network delay. */
   const close = (way: Way | undefined, told: 'at once' | 'soon'): void => {
     if (way?.isOpen !== true) return
     const both = [way, way.to.links.get(way.from.host.id)!]
@@ -79,7 +81,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
       const fail = (after: number, refused: boolean): void =>
         later(after, () => tell(from, { type: 'dialFailed', peer, addresses, refused }))
       if (fault === 'forgets-the-dead' && target !== undefined) {
-        // Even the join address is not dialled once its member has failed.
+        // Injected bug: never dial a failed member, even through the join address.
         const status = from.machine.status(target.id)
         if (status === 'failed' || (status === undefined && peer !== undefined)) return fail(1, false)
       }

@@ -8,7 +8,7 @@ import { assemble, createWorld, type Host, type World, type WorldOptions } from 
  */
 const SETTLES_IN = 240_000
 
-/** The minimum size of a large fleet. */
+/** The fleet size from which schedules use `LARGE_PLAN`. */
 const LARGE = 50
 
 /** Schedule parameters for one fleet size. Durations are in milliseconds. */
@@ -17,12 +17,12 @@ interface Plan {
   readonly losses: readonly number[]
   /** One in this many schedules bootstraps the fleet. The others start with a converged fleet. */
   readonly assembles: number
-  /** One in this many schedules also gossips the health reports of steady members. */
+  /** One in this many schedules also gossips the health reports of non-intermittent members. */
   readonly vitals: number
   /** One in this many schedules encodes and decodes frames, which takes a third of its run time. */
   readonly coded: number
   readonly steps: number
-  /** After a step: up to `brief`, and one time in `seldom` up to `long`. */
+  /** The maximum random wait after a step: usually `brief`, but `long` for one in `seldom` steps. */
   readonly waits: { readonly brief: number; readonly seldom: number; readonly long: number }
   /** How long to keep running after convergence before checking it again. */
   readonly rest: number
@@ -36,7 +36,7 @@ const SMALL_PLAN: Plan = {
   waits: { brief: 3_000, seldom: 4, long: 60_000 },
   rest: 30_000,
 }
-/** A step's cost is quadratic in the fleet size, and most of its effects end within seconds. */
+/** Large fleets get fewer, shorter steps: a step's cost is quadratic in size, and most effects end within seconds. */
 const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
   assembles: 12,
@@ -47,7 +47,7 @@ const LARGE_PLAN: Plan = {
   rest: 5_000,
 }
 
-/** Discards the first outputs, which are similar for adjacent seeds. */
+/** Creates a seeded random generator and discards its first outputs, which are similar for adjacent seeds. */
 function generatorOf(seed: number): Random {
   const random = seededRandom(seed)
   for (let count = 0; count < 16; count++) random.int(2)
@@ -65,8 +65,8 @@ export function sizeBetween(least: number, most: number, seed: number): number {
 }
 
 /**
- * Runs one seeded schedule: assembles a fleet, injects faults, ends them and checks M1. M2 and M3 are checked
- * throughout. Returns the violations with the seed.
+ * Runs one seeded schedule: assembles a fleet, injects faults, ends them and checks that views converge. The other
+ * membership invariants are checked throughout. Returns the violations with the seed.
  */
 export function runSchedule(options: Partial<WorldOptions> & { seed: number }): string[] {
   const random = generatorOf(options.seed ^ 0x5eed)

@@ -21,7 +21,7 @@ export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
   /** Returns the statement for these bytes. */
   read(kind: GossipKind, bytes: Uint8Array): VerifiedStatement
-  /** False if a planted fault hides the statement from this host. */
+  /** Whether the host accepts the statement. False only if an injected bug makes the host ignore it. */
   believes(host: Host, heard: VerifiedStatement): boolean
 }
 
@@ -29,14 +29,14 @@ export function createStatements(
   options: Pick<WorldOptions, 'vitals' | 'fault'>,
   byId: ReadonlyMap<NodeId, Host>,
 ): Statements {
-  /** Indexed by the number that replaces the signature at the start of their bytes. */
+  /** All statements so far. Each statement's bytes start with its index in this array instead of a signature. */
   const said: VerifiedStatement[] = []
   /** Deduplicates statements with the same content, host and time. */
   const byWords = new Map<Digest, Statement<unknown>>()
   const signer =
     (host: Host, clock: () => number) =>
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
-      // A suppressed health report names no member, so the host's own table ignores it.
+      // To suppress a health report, blank its node ID, so that even the host's own member table ignores it.
       const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
       // Copy field by field like a decoder: spreading gives each object its own V8 shape, which slows reads.
       const body = Object.fromEntries(Object.entries(unsaid ? { ...content, node: '' } : (content as object))) as T
@@ -62,7 +62,7 @@ export function createStatements(
       if (tag === 'record') host.said = body as NodeRecord
       return statement
     }
-  /** A newer statement by the subject, which the dismissing node had not seen, voids the dismissal. */
+  /** Marks a stopped host as pruned by a force-leave, unless the host has a newer record, which voids the prune. */
   const notePruning = ({ subject, epoch, seq, presence, prune }: Dismissal): void => {
     const host = byId.get(subject)!
     const { said: last, process } = host

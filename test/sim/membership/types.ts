@@ -4,15 +4,15 @@ import type { HostSet } from './host-set.ts'
 
 /** An injected bug that the checks must detect. */
 export type Fault =
-  /** It reuses its epoch after a restart, and ignores its peers' records of it. */
+  /** A node reuses its epoch after a restart, and ignores what its peers have stored about it. */
   | 'epoch-not-persisted'
-  /** It never dials failed members or peers from before a restart. */
+  /** A node never dials failed members, or peers that it knew before a restart. */
   | 'forgets-the-dead'
-  /** It ignores revocations. */
+  /** A node ignores revocations. */
   | 'ignores-revocations'
-  /** It never hears that it is suspected. */
+  /** A node ignores suspicions about itself, and so never refutes them. */
   | 'never-refutes'
-  /** Every second host ignores dismissals. */
+  /** Every second host ignores force-leave statements. */
   | 'ignores-dismissals'
   /** Signatures are not verified, and a pruned member's record is forged. */
   | 'believes-forgeries'
@@ -26,8 +26,8 @@ export interface WorldOptions {
   readonly fault?: Fault
   readonly intermittent?: number
   /**
-   * How the health reports of steady members spread; they do not affect liveness. `synced`: by anti-entropy only.
-   * `never`: they are not published.
+   * How the health reports of non-intermittent members spread. These reports do not affect liveness.
+   * `synced`: by anti-entropy only. `never`: they are not published.
    */
   readonly vitals?: 'gossiped' | 'synced' | 'never'
   /**
@@ -46,18 +46,21 @@ export interface Host {
   readonly id: NodeId
   address: Address
   readonly class: 'cloud' | 'intermittent'
-  /** What survives a crash. */
+  /** The persistent state, which survives a crash. */
   readonly disk: { epoch: number; peers: readonly (readonly [NodeId, readonly Address[]])[] }
   process: Process | undefined
   powered: boolean
   revoked: boolean
   left: boolean
-  /** Pruned at its latest incarnation and not restarted since. It must not reappear on nodes that dropped it. */
+  /**
+   * Whether the host was pruned at its latest incarnation and has not restarted since. Such a host must not reappear on
+   * nodes that dropped it.
+   */
   pruned: boolean
-  /** Its newest record. */
+  /** The newest node record that the host has signed. */
   said: NodeRecord | undefined
   tags: Record<string, string>
-  /** When a fault or repair last affected it or its links. M2 applies only after it has had time to recover. */
+  /** When a fault or repair last affected the host or its links. Peers may list it as failed for a while after. */
   disturbedAt: number
   /** Inbound traffic is blocked, but outbound traffic is not. */
   deaf: boolean
@@ -68,16 +71,16 @@ export interface Host {
 export interface Process {
   readonly host: Host
   readonly machine: Membership
-  /** Keyed by peer ID. */
+  /** The open connections, by peer ID. */
   readonly links: Map<NodeId, Way>
-  /** The host indexes of the linked peers. */
+  /** The host indexes of the connected peers. */
   readonly peers: number[]
-  /** The members that it lists as failed. */
+  /** The members that this process lists as failed. */
   readonly failed: HostSet
   wake: number
   pausedUntil: number
   held: MembershipInput[]
-  /** The pruned members that it no longer lists. */
+  /** The pruned members that this process has removed from its member list. */
   readonly dropped: Set<Host>
 }
 
@@ -94,7 +97,7 @@ export interface Way {
 export interface World {
   readonly hosts: readonly Host[]
   readonly now: number
-  /** Violations of M2, M3 and the machines' internal invariants. */
+  /** The violations so far: lasting false failures (M2), resurrected members (M3) and broken internal invariants. */
   readonly violations: readonly string[]
   /** Traffic counters: link frames and bytes, gossiped statements, and gossip copies and bytes. */
   readonly sent: { frames: number; bytes: number; statements: number; gossip: number; gossipBytes: number }
@@ -106,16 +109,16 @@ export interface World {
   start(host: Host): void
   /** Starts hosts (all by default) as an already converged fleet. */
   startTogether(hosts?: readonly Host[]): void
-  /** kill -9. */
+  /** Kills the host's process, like `kill -9`. */
   crash(host: Host): void
   /** Cuts the power: connections are not reset, and dials time out. */
   powerOff(host: Host): void
-  /** SIGSTOP and, later, SIGCONT. */
+  /** Suspends the host's process for the given time, like SIGSTOP followed by SIGCONT. */
   pause(host: Host, milliseconds: number): void
   leave(host: Host): void
-  /** Runs force-leave on `by`. */
+  /** Makes the node `by` force-leave `host`. */
   dismiss(by: Host, host: Host, prune: boolean): void
-  /** A malicious member gossips a force-leave of a live member. */
+  /** Makes the malicious member `by` gossip a force-leave of the live member `host`. */
   slander(by: Host, host: Host): void
   move(host: Host): void
   revoke(host: Host): void
@@ -130,7 +133,7 @@ export interface World {
   lose(share: number): void
   view(host: Host, of: Host): MemberSnapshot | undefined
   running(): Host[]
-  /** M1: all running nodes have the same view and list each other as alive. */
+  /** Whether all running nodes have the same view and list each other as alive (invariant M1). */
   agreed(): boolean
   /** Describes up to `most` disagreements. */
   disagreements(most?: number): string[]

@@ -19,7 +19,10 @@ export interface WatchInit {
   readonly onEvent: WorldOptions['onEvent']
 }
 
-/** Checks M2, M3 and the machines' internal invariants once a second. Returns the listener for member events. */
+/**
+ * Checks once a second for live members that stay failed (M2), removed members that reappear (M3) and broken internal
+ * invariants. Returns the listener for member events.
+ */
 export function watch(init: WatchInit): (process: Process, other: Host, event: MemberEvent) => void {
   const { hosts, profile, weather, violations, start, now, later, onEvent } = init
   const recoversIn = 20_000 + profile.redialLast
@@ -47,7 +50,7 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
     !host.deaf &&
     host.loss.in + host.loss.out === 0 &&
     now() - host.disturbedAt > recoversIn
-  /** Checks M2 for a responsive host. */
+  /** Records a violation if any node has listed this responsive host as failed for too long (invariant M2). */
   const acquit = (other: Host): void => {
     const refutedIn = refutationTime(profile, weather.loss())
     const holders = hosts.filter(({ process }) => process?.failed.has(other))
@@ -79,7 +82,8 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
       for (const other of process.dropped) if (!other.pruned) process.dropped.delete(other)
       for (const other of pruned) {
         const status = process.machine.status(other.id)
-        // A new process may know only the member's address, and can still get its record before the prune.
+        // Count the member as dropped only if the process has its record. A restarted process may know only the
+        // address, and can legitimately receive the record before the prune.
         if (status === undefined) {
           if (process.machine.record(other.id) !== undefined) process.dropped.add(other)
         } else if (process.dropped.has(other))
@@ -94,15 +98,15 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   return told
 }
 
-/** Under packet loss M2 is probabilistic: one in this many false failures may exceed the bound. */
+/** Under packet loss, one in this many false failures may last longer than `refutationTime` allows. */
 const ONE_IN = 1_000_000
 /**
- * M2's bound on how long a responsive member may be listed as failed, in milliseconds. Without loss, gossip or the
- * first sync delivers the refutation. With loss, the bound relies on syncs alone. A node takes part in two per
- * syncInterval, and each needs four frames (digest, keys, want, items), so it succeeds with probability (1 - loss)^4.
- * The bound allows enough syncs that all fail only once in ONE_IN:
+ * Returns how long a responsive member may be listed as failed (invariant M2), in milliseconds. Without loss, gossip or
+ * the first sync delivers the refutation. With loss, the bound relies on syncs alone. A node takes part in two syncs
+ * per syncInterval. Each needs four frames (digest, keys, want, items), so it succeeds with probability (1 - loss)^4.
+ * The bound allows enough syncs that the probability of all failing is at most 1 / ONE_IN:
  *
- *   10 s + ln(1 / ONE_IN) / ln(1 - (1 - loss)^4) * syncInterval / 2
+ *   10 s + ceil(ln(1 / ONE_IN) / ln(1 - (1 - loss)^4)) * syncInterval / 2
  *
  * With the local profile and 1, 5, 10 and 30% loss, that is 48, 78, 108 and 393 s. A typical refutation takes well
  * under a second, because gossip has redundant paths and each new suspicion triggers another refutation.

@@ -10,7 +10,7 @@ export interface Weather {
   isLossy(from: Host, to: Host): boolean
   /** Decides at random whether a message is lost. Call once per message. */
   dropped(from: Host, to: Host): boolean
-  /** Blocked or dropped. */
+  /** Whether a message fails to arrive, because its path is blocked or it is randomly dropped. */
   lost(from: Host, to: Host): boolean
   /** Whether a cut or partition affects the host. */
   isSevered(host: Host): boolean

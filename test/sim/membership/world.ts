@@ -32,7 +32,7 @@ import type { Host, Process, World, WorldOptions } from './types.ts'
 import { watch } from './watch.ts'
 import { createWeather } from './weather.ts'
 
-/** Small enough for V8 to store times as small integers, without heap allocation. */
+/** The virtual start time, low enough for V8 to store times as small integers without heap allocation. */
 const START = 1_000_000_000
 
 export function createWorld(options: WorldOptions): World {
@@ -90,7 +90,7 @@ export function createWorld(options: WorldOptions): World {
     tell,
   })
 
-  /** Throws if a daemon would reject the frame as malformed. */
+  /** Returns a frame as the receiver gets it. In `coded` mode, throws if a daemon would reject it as malformed. */
   const carried = (frame: Frame): Frame => {
     if (options.frames === 'handed') return frame
     const bytes = encodeFrame(frame)
@@ -136,7 +136,7 @@ export function createWorld(options: WorldOptions): World {
       case 'event':
         return watchEvent(process, byId.get(effect.member.id)!, effect.event)
       case 'duplicateIdentity':
-        // The simulator never clones a key.
+        // The simulator never clones a key, so any report of a duplicate identity is false.
         violations.push(`${host.index} took what it had said itself for a twin's`)
         return
       case 'document':
@@ -201,7 +201,7 @@ export function createWorld(options: WorldOptions): World {
     if (first !== undefined && first !== host && host.disk.peers.length === 0)
       step(process, { type: 'join', peer: undefined, addresses: [first.address] })
   }
-  /** Skips discovery: one machine learns all members, and the others are copied from it and linked. */
+  /** Starts a converged fleet without discovery: one machine learns all members, and the rest copy it and connect. */
   const startTogether = (together: readonly Host[] = hosts): void => {
     for (const host of together) host.disk.epoch += 1
     const first = boot(together[0]!).machine
@@ -221,7 +221,7 @@ export function createWorld(options: WorldOptions): World {
         const other = byId.get(peer)!
         if (other.index > process!.host.index) links.open(process!, other.process!)
       }
-    // A node without links dials its peers itself.
+    // Wake the nodes that have no connections, so that they dial their peers.
     for (const { process } of together) if (process!.links.size === 0) step(process!, { type: 'wake', late: 0 })
   }
   const stop = (host: Host): void => {
@@ -353,11 +353,11 @@ export function createWorld(options: WorldOptions): World {
   return world
 }
 
-/** V8 compares interned property names by address, which is faster than comparing characters. */
+/** Interns an ID by using it as a property name, so that V8 compares it by address instead of by character. */
 const interned = (id: NodeId): NodeId => Object.keys({ [id]: 0 })[0] as NodeId
 const isVitals = (message: Uint8Array): boolean => decodeGossip(message)[0] === 'vitals'
 
-/** Starts all hosts, a little apart, and waits until they agree. Returns how long that took after the last start. */
+/** Starts all hosts 20 ms apart. Returns the time from the last start until their views agree. */
 export function assemble(world: World): number {
   for (const host of world.hosts) {
     world.start(host)

@@ -5,7 +5,7 @@ import { grant, group, placedOn } from '../group.ts'
 
 const node = NODES[0]!
 
-test('fleetd 0.1 may not reinstall during a rollout or after an abort', () => {
+test('refuses a fleetd 0.1 reinstall request during a rollout or after an abort', () => {
   const ledger = group('legacy').start('v1')
   expect(refused(ledger.value, grant(node, { renew: true }))).toBe('phase')
   expect(refused(ledger.order('abort').value, grant(node, { renew: true }))).toBe('phase')

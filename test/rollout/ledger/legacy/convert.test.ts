@@ -49,13 +49,13 @@ test('an app that has dropped out of the shared history keeps its target and its
   expect(ledger.value).not.toHaveProperty('older')
 })
 
-test('unknown fields are carried over', () => {
+test('conversion to the per-app format preserves unknown fields', () => {
   const ledger = group('legacy').roll('v1')
   ledger.value = { ...ledger.value, ...{ quota: 7 } }
   expect(converted(ledger).finish().value).toMatchObject({ quota: 7 })
 })
 
-test('a voter that lacks a plan starts the rollout in the old format', () => {
+test('a voter that is missing an earlier plan starts the rollout without converting the ledger', () => {
   const ledger = group('legacy').roll('v1').roll('v2')
   const action = withRules(ledger.value, startDb(ledger), RULES, id =>
     id === ledger.value.plan ? ledger.plan() : undefined,

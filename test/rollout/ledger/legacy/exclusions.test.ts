@@ -23,7 +23,7 @@ import { image, NODES, NOW, plan } from '../fixtures.ts'
 import { applied, attempt, ledgerWith } from '../formats.ts'
 
 const DAYS = 3_653
-/** Only the form of these ids matters, and deriving thousands of real keys is slow. */
+/** Returns a well-formed node ID without a real key, because deriving thousands of keys is slow. */
 const host = (day: number): NodeId => nodeIdOf(image(`host ${day}`) as string as PublicKey)
 const empty: LedgerValue = ledgerWith({ app: image('v1') }, 'legacy')
 const planOf = (digest: Digest, generation: number, rest: Parameters<typeof plan>[0] = {}) =>
@@ -39,7 +39,10 @@ function failRollout(value: LedgerValue, digest: Digest): LedgerValue {
   return applied(granted, { type: 'release', node, token, outcome: 'rolledback', reason: 'unhealthy', now: NOW })
 }
 
-/** One write-off and one denied image a day. The first and last hundred images fail in real rollouts. */
+/**
+ * Builds a ledger with ten years of history: one write-off and one denied image per day. The first and last 100 images
+ * are denied by failed rollouts; the rest are denied directly.
+ */
 function tenYears(): LedgerValue {
   let value = empty
   for (let day = 0; day < DAYS; day++) {
@@ -62,7 +65,7 @@ test('ten years of daily failures and write-offs are all remembered', () => {
   expect(countOverflow(aged)).toEqual({ denied: DAYS - 64, fenced: DAYS - 256 })
 })
 
-test('the denied and fenced lists match fleetd 0.1, with no overflow field until needed', () => {
+test("keeps the denied and fenced lists within fleetd 0.1's limits, and adds `overflow` only when needed", () => {
   expect(aged.denied).toEqual(Array.from({ length: 64 }, (_, at) => image(`bad ${DAYS - 64 + at}`)))
   expect(aged.fenced).toEqual(Array.from({ length: 256 }, (_, at) => host(DAYS - 256 + at)))
   expect(failRollout(applied(empty, writeOff(host(0))), image('bad'))).not.toHaveProperty('overflow')

@@ -27,7 +27,7 @@ import { invariants } from '../invariants.ts'
 
 export const [DEVICE, VOTER] = NODES
 
-/** A device, and the ledger of its group, which it reaches from time to time. */
+/** Simulates an intermittently connected device with local ledgers, together with its group's ledger. */
 export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
   const plans: Statement<Plan>[] = []
   const device = {
@@ -81,7 +81,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
         return act({ ...step.action, now })
     }
   }
-  /** Returns whether it made progress. */
+  /** Runs one reconciliation pass on the device, and returns whether any step succeeded. */
   const reconcile = (hasQuorum: boolean): boolean => {
     store({ ...device.state, dismissed: plansToDismiss(input(hasQuorum)) ?? device.state.dismissed })
     return reconcileSteps(input(hasQuorum)).map(perform).includes(true)
@@ -113,7 +113,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     receivePlans(): void {
       device.seen = [...plans]
     },
-    /** A restart loses the value of the group's ledger. */
+    /** Simulates a restart while offline, which loses the device's cached copy of the group's ledger. */
     restartOffline(): void {
       device.heard = undefined
       reconcile(false)
@@ -153,7 +153,7 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
         now: later(time),
         inconclusive: true,
       }),
-    /** Reaches the voters, and reconciles until nothing changes. */
+    /** Reconnects the device to the voters, and reconciles until nothing changes. */
     connect(): void {
       for (let rounds = 0; ; rounds++) {
         device.heard = group

@@ -73,13 +73,13 @@ function expectAgreement(own: LocalLedger['value'], app: AppState): void {
   if (app.phase === 'rolled-back' || app.phase === 'reversing')
     expect(['reversing', 'rolled-back']).toContain(own.phase)
   if (app.phase === 'rolling') {
-    // A failed first image has nothing to go back to, so it pauses.
+    // If an app's first image fails, the rollout pauses, because there is no earlier image to roll back to.
     expect(own.phase === 'paused').toBe(hasBit(own.failed, 0) && own.phase !== 'rolled-back')
     expect([hasBit(app.ok, 0), hasBit(app.failed, 0)]).toEqual([own.phase === 'done', hasBit(own.failed, 0)])
   }
 }
 
-test('a device that has missed plans goes to the newest', () => {
+test('a device that has missed several plans starts only the newest', () => {
   const world = deviceAndGroup()
   for (const version of ['v1', 'v2', 'v3']) world.start(true, version)
   expect(world.app()).toMatchObject({ generation: 3, phase: 'rolling', target: { image: image('v2') } })
@@ -88,7 +88,7 @@ test('a device that has missed plans goes to the newest', () => {
   world.replace(true)
   world.connect()
   expect(world.own()).toMatchObject({ phase: 'done', targets: { app: image('v3') } })
-  // The other host of the roster is still away.
+  // The group's rollout is unfinished because the other roster host has not reported yet.
   expect(world.app()).toMatchObject({ phase: 'rolling' })
 })
 
@@ -120,7 +120,7 @@ test('a device that has missed plans for two apps starts both, and neither waits
   expect(world.own()).toMatchObject({ phase: 'done', targets: { app: image('v2') } })
 })
 
-test("a plan that is resumed starts after another app's newer plan", () => {
+test('a device starts a resumed plan even after it has started a newer plan for another app', () => {
   const world = perApp()
   world.start(true, 'v1')
   world.order('pause')
@@ -172,7 +172,7 @@ test('a device keeps following a plan imported offline when other apps get new p
   expect(world.followed()).toEqual(['app'])
 })
 
-test("offline, a layer may use another app's local ledger only if the group's budget does not cover it", () => {
+test("a layer uses another app's local ledger only while offline and outside the group's budget", () => {
   const world = deviceAndGroup()
   world.start(true, 'v1', 'base')
   world.start(false, 'v1')
@@ -183,7 +183,7 @@ test("offline, a layer may use another app's local ledger only if the group's bu
   expect(layers.map(world.keyOf)).toEqual(['base', undefined, 'base'])
 })
 
-test("the ledger that 0.1 and 0.2 read has every app's denied images and the next token", () => {
+test("the local ledger saved for fleetd 0.1 and 0.2 includes all apps' denied images and the next token", () => {
   const world = deviceAndGroup()
   for (const name of LAYERS) world.start(true, name, name)
   connected(world)
@@ -224,7 +224,7 @@ test("a device finishes its plan, then follows the group's ledger if the next pl
   expect([world.began(), world.followed()]).toEqual([[1, 3], ['app']])
 })
 
-test("a device that is in no roster follows an undo, and then the group's ledger", () => {
+test("a device outside the roster rolls back locally on undo, then returns to the group's ledger", () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { ...OTHERS_ONLY, select: [] })
   connected(world)
@@ -298,7 +298,7 @@ test.each([
   expect(world.own().phase).toBe(phase)
 })
 
-test("a device returns to the group's ledger if its plan's rollback was superseded by a plan that failed too", () => {
+test("a device returns to the group's ledger after an aborted rollback if the next plan is undone too", () => {
   const world = perApp()
   for (const version of ['v1', 'v2']) world.start(true, version, 'app', { select: [] })
   connected(world)

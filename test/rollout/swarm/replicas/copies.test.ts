@@ -67,7 +67,7 @@ test('distributes image names evenly across members', () => {
   const load = new Map<NodeId, number>()
   for (let at = 0; at < 2_000; at++)
     for (const holder of pickReplicaHolders(`team/app-${at}`, nodes, 3)) load.set(holder, (load.get(holder) ?? 0) + 1)
-  // 300 each on average, with a standard deviation of 16.
+  // Each member should hold about 300 replicas, with a standard deviation of 16.
   expect(Math.min(...nodes.map(({ id }) => load.get(id) ?? 0))).toBeGreaterThan(200)
   expect(Math.max(...load.values())).toBeLessThan(400)
 })

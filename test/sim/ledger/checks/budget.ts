@@ -3,9 +3,9 @@ import { DETECTION_MS } from '../schedule.ts'
 import type { BudgetCheck, Host, Layer, World } from '../types.ts'
 import { appOf, hasApps, includes } from './read.ts'
 
-/** The hosts that a requester knew to be unavailable. An entry is missing if it was unavailable itself. */
+/** The hosts that a permit requester knew to be unavailable. No list is kept if the requester was not serving. */
 interface Known {
-  /** For the old format, in which all layers share one budget. */
+  /** The unavailable hosts of the whole group, for the legacy format, in which all layers share one budget. */
   readonly inGroup: readonly Host[] | undefined
   readonly byApp: ReadonlyMap<string, readonly Host[]>
 }
@@ -26,7 +26,8 @@ function knownTo(world: World, host: Host, asker: Layer | undefined): Known {
     others.filter(
       other => layerOf(other, name).current !== null && isKnownNotToServe(world, other, [layerOf(other, name)]),
     )
-  // The old format does not know which layer is the system. A host whose system fails does not count as serving.
+  // A drain affects all layers, and so does a system update, with two exceptions: a host whose system is failing does
+  // not count as serving, and the legacy format cannot identify the system layer.
   const isWholeHost = asker === undefined || (asker.isSystem && !isFailing(asker) && hasApps(world.watch.newest()))
   const serving = (isWholeHost ? host.layers : [asker]).filter(each => each.current !== null && !isFailing(each))
   const inGroup = others.filter(other =>
@@ -48,7 +49,7 @@ function checkGrant(world: World, before: LedgerValue, value: LedgerValue, permi
   }
   if (!hasApps(value) && known.inGroup !== undefined) check(earlier, known.inGroup, schedule.k, 'serve')
   for (const { name, k } of schedule.apps) {
-    // The grant was somewhere between the two values.
+    // The grant happened between `before` and `value`, so count only hosts that have the app in both.
     const counts = (host: Host): boolean => [before, value].every(each => includes(appOf(each, name), host))
     const others = known.byApp.get(name)
     if (others === undefined || !counts(hosts.get(permit.node)!)) continue
@@ -66,7 +67,7 @@ export function createBudgetCheck(world: () => World): BudgetCheck {
     requested(host, at, layer) {
       if (world().schedule.churn === undefined) return
       const known = knownTo(world(), host, layer)
-      // A permit of the old format names no app.
+      // Also record the request without an app, because legacy-format permits have none.
       for (const app of [layer?.name, undefined]) requests.set(`${host.node} ${at} ${app}`, known)
     },
     committed(before, value) {

@@ -3,9 +3,12 @@ import type { DisruptionCheck, Host, Layer, World } from '../types.ts'
 import { hasApps, isCapacity } from './read.ts'
 
 export function createDisruptionCheck(world: () => World): DisruptionCheck {
-  /** Hosts that were written off or reclaimed and have not served since. A recovery from an older value may forget them. */
+  /**
+   * Hosts that have not served since they were written off or their permits were reclaimed. They are tracked here
+   * because a ledger recovered from an older value may no longer list them.
+   */
   const writtenOff = new Set<NodeId>()
-  /** The layers whose app has been placed elsewhere since their host got its permit for a drain or a new system. */
+  /** Layers whose app moved to another host while their own host held a permit for a drain or a system update. */
   const vacated = new Set<Layer>()
   const reclaiming = new Map<number, NodeId>()
   let hasConverted = false
@@ -47,7 +50,7 @@ export function createDisruptionCheck(world: () => World): DisruptionCheck {
       const { all, schedule, watch, tally } = world()
       const down: Host[] = []
       for (const host of all) {
-        // A host that leaves is no longer its group's capacity.
+        // A host that is leaving or has left is no longer part of the group's capacity, so it is not counted.
         const isOut = host.member.state === 'member' && (host.drained || host.layers.some(isDown))
         if (!isOut && writtenOff.size === 0) continue
         if (!isOut) writtenOff.delete(host.node)

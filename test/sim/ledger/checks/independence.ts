@@ -3,8 +3,8 @@ import type { ProposerOutcome } from '../../../../rollout/index.ts'
 import type { World } from '../types.ts'
 import { hasApps, isActive, rolloutOf, storedTarget } from './read.ts'
 
-// I11: an app that is paused, failing or stuck holds up no other. After the faults, operators leave one app as it is
-// until the others have settled, which those must do within the usual time.
+// Checks invariant I11: a paused, failing or stuck app never blocks another app. After the faults end, operators leave
+// one app unrepaired, and the other apps must still settle within the usual time.
 
 export function isInTrouble({ watch, all }: World, name: string): boolean {
   const layers = all.filter(({ gone }) => !gone).flatMap(host => host.layers)
@@ -14,7 +14,7 @@ export function isInTrouble({ watch, all }: World, name: string): boolean {
   )
 }
 
-/** An app that is late while another is left in trouble breaks I11 too. */
+/** Reports a late rollout as a violation of app independence (I11) if the unrepaired app is still stuck or failing. */
 export function lateViolation(world: World, violation: string): string {
   const { neglected } = world
   return neglected !== undefined && isInTrouble(world, neglected)
@@ -22,7 +22,7 @@ export function lateViolation(world: World, violation: string): string {
     : violation
 }
 
-/** A plan may conflict only with the state of its own app. */
+/** Records a violation if a plan was refused as a conflict although its own app's state allows it. */
 export function checkStart({ watch }: World, { layer, previous }: Plan, outcome: ProposerOutcome): void {
   if (outcome.type !== 'refused' || outcome.refusal.refused !== 'conflict' || !hasApps(outcome.value)) return
   if (!isActive(rolloutOf(outcome.value, layer)) && storedTarget(outcome.value, layer) === previous)

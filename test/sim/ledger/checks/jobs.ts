@@ -13,7 +13,8 @@ export function createJobCheck(world: () => World): JobCheck {
       if (earlier.some(each => each.task.run.due === due)) found(`${job} of ${app} started twice for ${due}`)
       const isAsked = [...plans.values()].some(({ body }) => body.generation === due && body.preDeploy === true)
       if (job === PRE_DEPLOY && !isAsked) found(`a pre-deploy command started for generation ${due}, which has none`)
-      // A write-off or a recovery declares a host gone that may not be, and a deploy does not wait for a lost one.
+      // Overlapping runs are allowed after a write-off or recovery, which can declare a live host gone. Pre-deploy
+      // commands may overlap too, because a deploy does not wait for a lost host.
       const era = eraOf(host.first.epoch)
       const isRunning = (other: (typeof started)[number]): boolean =>
         other.task.endsAt > now && !other.host.gone && !watch.newest().fenced.includes(other.host.node)
@@ -32,7 +33,7 @@ export function createJobCheck(world: () => World): JobCheck {
           result.code === 0 &&
           endsAt <= world().now,
       )
-      // A plan whose hosts all ran the image already completes without the command.
+      // Exempt completed plans: a plan skips its pre-deploy command if all its hosts already ran the image.
       if (body.preDeploy === true && !hasPassed && !world().checks.targets.wasDonePerApp(body))
         found(`a host took generation ${body.generation} before its pre-deploy command had succeeded`)
     },

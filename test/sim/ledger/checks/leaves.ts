@@ -5,7 +5,7 @@ import { appOf, includes } from './read.ts'
 
 export function createLeaveCheck(world: () => World): LeaveCheck {
   const offers: Offer[] = []
-  /** The first value that was seen to hold each token. */
+  /** Maps each permit token to the first ledger version in which it was seen. */
   const grantedIn = new Map<number, number>()
   const hostOf = (node: NodeId): Host => world().hosts.get(node)!
   const hasLeft = (node: NodeId): boolean => hostOf(node).member.state === 'left'

@@ -4,14 +4,15 @@ import { limitOf, memoryOf } from '../memory.ts'
 import type { Host, World } from '../types.ts'
 import { appOf, fits, hasApps, includes, isActive } from './read.ts'
 
-// P1: voters give no replica to a host that lacks the memory, and in the end they have relieved an overcommitted host.
+// Checks the memory rules of invariant P1: voters never assign a replica to a host without enough memory, and they
+// eventually move replicas off an overcommitted host.
 
 const appsIn = (value: LedgerValue): readonly App[] => (hasApps(value) ? value.apps : [])
 
-/** An app whose rollout has not ended, or was aborted, may hold more of a host than its target needs. */
+/** Whether an app's rollout has ended without an abort. Otherwise it may use more memory than its target needs. */
 const isSettled = (app: App): boolean => !isActive(app) && app.target?.hold == null && app.phase !== 'aborted'
 
-/** The host's free memory after subtracting the targets of `apps`. */
+/** Returns the host's free memory after subtracting the memory limits of the `apps` that are placed on it. */
 const left = (world: World, apps: readonly App[], host: Host): number =>
   apps
     .filter(app => includes(app, host))
@@ -24,7 +25,7 @@ export function hasRoom(world: World, value: LedgerValue, name: string, host: Ho
   return limitOf(world, appOf(value, name)?.target?.image) + reserve <= left(world, others, host)
 }
 
-/** Checks a voter's proposal against the value that it was made from. */
+/** Records a violation if a voter proposes to move a replica to a host that, in `value`, lacks the memory. */
 export function checkMove(world: World, value: LedgerValue, app: App, to: readonly NodeId[]): void {
   const others = appsIn(value).filter(({ layer }) => layer !== app.layer)
   const added = to.filter(node => !app.assignment?.includes(node)).map(node => world.hosts.get(node)!)
@@ -33,7 +34,7 @@ export function checkMove(world: World, value: LedgerValue, app: App, to: readon
     world.watch.violations.push(`P1: a replica of ${app.layer} is given to a host that lacks the memory`)
 }
 
-/** The violation that there would be if the schedule ended now. */
+/** Returns a violation if the app is on an overcommitted host whose replicas could move elsewhere. */
 export function overcommitted(world: World, name: string): string | undefined {
   const value = world.watch.newest()
   const hosts = world.all.filter(({ gone, node }) => !gone && !value.fenced.includes(node))

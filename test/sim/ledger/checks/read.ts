@@ -3,7 +3,8 @@ import type { App, LedgerValue } from '../../../../rollout/index.ts'
 import type { Progress } from '../../../../rollout/ledger/state.ts'
 import type { Host, Rollout, World } from '../types.ts'
 
-// Reads the stored fields of either format. The product's reader converts old values, and is among what is checked.
+// Reads ledger fields directly in either format. The checks avoid the production reader, because its conversion of
+// legacy values is itself under test.
 
 export type { Rollout }
 
@@ -24,7 +25,7 @@ export const rolloutOf = (value: LedgerValue, name: string): Rollout | undefined
 export const isActive = (rollout: Rollout | undefined): boolean =>
   rollout !== undefined && !['done', 'rolled-back', 'aborted'].includes(rollout.phase)
 
-/** The plans that have started for an app, and how far each has got. */
+/** Returns the plans that have started for an app, each with its latest phase. */
 export function historyOf(value: LedgerValue, name: string): { plan: Digest; phase: RolloutPhase }[] {
   const holder = hasApps(value) ? appOf(value, name) : value
   if (holder === undefined) return []

@@ -4,9 +4,10 @@ import type { Host, World } from '../types.ts'
 import { hasRoom } from './memory.ts'
 import { appOf, fits, hasApps, isActive } from './read.ts'
 
-// P1: in the end an app with `replicas: N` runs on exactly N matching hosts, or on all of them if there are fewer.
+// Checks invariant P1: an app with `replicas: N` eventually runs on exactly N matching hosts, or on all matching hosts
+// if there are fewer.
 
-/** The violation that there would be if the schedule ended now. */
+/** Returns a violation if the app runs on the wrong number of hosts, or on a host outside its placement. */
 export function misplaced(world: World, name: string): string | undefined {
   const { watch, all } = world
   const value = watch.newest()
@@ -17,7 +18,7 @@ export function misplaced(world: World, name: string): string | undefined {
     ({ gone, layers }) => !gone && layers.some(each => each.name === name && each.current !== null),
   )
   if (!running.every(host => fits(placement, host))) return `P1: ${name} runs on a host that does not match`
-  // A pinned replica is lost with its host, until an operator deploys or scales.
+  // A pinned replica on a lost host is not replaced until an operator deploys or scales the app.
   const lost = placement.failover === null ? all.filter(host => isLost(host) && assignment!.includes(host.node)) : []
   const isUsable = (host: Host): boolean =>
     !isLost(host) && fits(placement, host) && (assignment!.includes(host.node) || hasRoom(world, value, name, host))
@@ -26,7 +27,7 @@ export function misplaced(world: World, name: string): string | undefined {
   return `P1: ${name} runs on ${running.length} hosts instead of ${wanted}`
 }
 
-/** A placement comes from a plan that completed, and a pinned replica stays while its host matches. */
+/** Checks that only a completed plan changes a placement, and that a pinned replica stays while its host matches. */
 export function checkPlacements({ watch, plan, hosts }: World, before: LedgerValue, value: LedgerValue): void {
   for (const app of hasApps(value) ? value.apps : []) {
     const wanted = app.phase === 'done' ? plan(app.plan)?.body.placement : undefined

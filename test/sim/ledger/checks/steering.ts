@@ -5,7 +5,7 @@ import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 // Checks each ledger change against the simulator's ground truth. It uses product code only to split batches.
 
-/** The phases that each order can lead to. A rollout may go on or end in the same step. */
+/** The phases that each operator order can lead to. The same write may also advance or finish the rollout. */
 const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   pause: ['paused'],
   abort: ['aborted'],
@@ -16,11 +16,11 @@ const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
   readmit: undefined,
 }
 
-/** Marks the rogue's actions. Unlike their identity, it survives the copy in which a voter fills in its own fields. */
+/** Tags the compromised member's actions. Object identity would not work, because voters copy each action. */
 const ASKED = Symbol('asked')
 interface Asked {
   readonly action: LedgerAction
-  /** The hosts that some voter could not reach at the time. */
+  /** The hosts that were down, or unreachable for some host, when the action was proposed. */
   readonly absent: readonly NodeId[]
 }
 const askedOf = (action: LedgerAction & { [ASKED]?: Asked }): Asked | undefined => action[ASKED]
@@ -30,7 +30,7 @@ const permitsBut = ({ permits }: LedgerValue, node: NodeId | undefined) => permi
 
 export function createSteeringCheck(world: () => World): SteeringCheck {
   const forged = new WeakSet<LedgerValue>()
-  /** How each stored value was made, until it is known to be committed. */
+  /** Maps each stored value to the previous value and action that produced it, until it is known to be committed. */
   const steps = new Map<LedgerValue, { readonly from: LedgerValue; readonly action: LedgerAction }>()
   const stored = new WeakSet<LedgerValue>()
   const usedOrders = new Set<Statement<Order>>()
@@ -84,7 +84,7 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
           .plan(before.plan)!
           .body.roster.filter((_, index) => hasChanged(index)),
       )
-      // Its own result may end a stage, and its failure may pause or reverse the rollout.
+      // The compromised member's own result may end a stage, and its own failure may pause or reverse the rollout.
       const stops = after.phase !== before.phase && ['paused', 'reversing', 'aborted'].includes(after.phase)
       if (stops && (after.phase === 'aborted' || !differ(before.failed, after.failed))) return 'stopped the rollout'
     }
@@ -121,7 +121,7 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
     believed(value, as) {
       if (!forged.has(value)) return
       if (as === 'committed') return found('a host cached a value that the rogue made up')
-      // A false value may name the true voters, which may also have been chosen but not be known yet.
+      // A forged value is harmless if it names the real voters, including a new set that is not yet known as committed.
       const isTrue = ({ memory }: World['all'][number]): boolean =>
         (memory?.first.epoch === value.epoch && !differ(memory.first.voters, value.voters)) ||
         (memory?.first.epoch === value.epoch - 1 && !differ(memory.value.successors, value.voters))
@@ -130,7 +130,7 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
       if (!isNewest && !world().all.some(isTrue)) found('a host believes in voters that the rogue named')
     },
     committed(newest) {
-      // A committed value commits those that it was made from.
+      // Walk back through the value's ancestors, because committing a value commits them too.
       for (let value = newest, step = steps.get(value); step !== undefined; step = steps.get(value)) {
         steps.delete(value)
         if (askedOf(step.action)) world().tally['rogue-committed'] += 1

@@ -4,7 +4,7 @@ import { versionOf } from '../fleet.ts'
 import type { Host, Layer, TargetCheck, World } from '../types.ts'
 import { appOf, hasApps, historyOf, includes, isSet, rolloutOf, storedTarget } from './read.ts'
 
-/** A plan that has started, and how far it has got. */
+/** A started plan and its latest phase. */
 interface Rollout {
   readonly plan: Plan
   readonly phase: RolloutPhase
@@ -14,7 +14,7 @@ const nameOf = (image: Digest | null | undefined): string => (image ? `v${versio
 const selects = ({ select }: Plan, { member }: Host): boolean =>
   select?.every(([, rack]) => rack === member.rack) === true
 
-/** A completed plan without a selector is also for the hosts that have no system image yet. */
+/** Whether a completed plan applies to a host. Without a selector, it applies to hosts with no system image yet. */
 const binds = (plan: Plan, host: Host, { isSystem, current }: Layer): boolean =>
   selects(plan, host) || (isSystem && current === null && plan.select === undefined)
 
@@ -22,14 +22,14 @@ const rolloutsOf = (world: World, value: LedgerValue, layer: Layer): Rollout[] =
   historyOf(value, layer.name).map(({ plan, phase }) => ({ plan: world.plan(plan)!.body, phase }))
 
 /**
- * The image of the last plan that completed, and the plans that completed it since another image was the target. It is
- * derived from the plans and how they ended.
+ * Derives a layer's target from the rollout history. Returns the image of the last completed plan, and all the plans
+ * that completed with that image since it became the target.
  */
 function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
-    // An undo that was aborted has not changed the target back. Only the per-app format remembers whom that binds.
+    // An aborted undo leaves the target unchanged. Only the per-app format still records which hosts it applies to.
     const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
     if (!isBinding && phase === 'aborted' && world.checks.targets.hadCompleted(plan)) [image, plans] = [plan.image, []]
     if (!isBinding) continue
@@ -39,13 +39,13 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   return { image, plans }
 }
 
-/** Whether the host's image is that of a plan for all selected hosts which was undone after the target completed. */
+/** Whether the layer runs the image of a plan that has a selector and was rolled back since the last completed plan. */
 function runsUndoneImage(rollouts: readonly Rollout[], { current }: Layer): boolean {
   const since = rollouts.slice(rollouts.findLastIndex(({ phase }) => phase === 'done') + 1)
   return since.some(({ plan, phase }) => phase === 'rolled-back' && plan.image === current && plan.select !== undefined)
 }
 
-/** An abort holds a host until a later plan selects it. */
+/** Whether an aborted rollout blocks the host from converging, which lasts until a later plan selects the host. */
 function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): boolean {
   const last = rollouts.findLast(
     ({ plan, phase }) => phase === 'aborted' || (phase === 'done' ? binds(plan, host, layer) : selects(plan, host)),
@@ -53,7 +53,9 @@ function isHeldByAbort(rollouts: readonly Rollout[], host: Host, layer: Layer): 
   return last?.phase === 'aborted'
 }
 
-/** Whether the newest plan still binds this member of its roster, which was not skipped or replaced and did not fail. */
+/**
+ * Whether the newest plan still applies to this roster host, which must not have failed or been skipped or replaced.
+ */
 function isOwedStep(world: World, value: LedgerValue, host: Host, layer: Layer): boolean {
   const rollout = rolloutOf(value, layer.name)
   if (rollout === undefined) return false
@@ -63,7 +65,7 @@ function isOwedStep(world: World, value: LedgerValue, host: Host, layer: Layer):
   return phase === 'rolled-back' ? isSet(ok, index) : phase === 'done' && !isSet(failed, index)
 }
 
-/** What a layer should run: null for nothing, and undefined if no plan has decided that. */
+/** Returns the image that a layer should run, null if it should be stopped, or undefined if no plan has decided. */
 function wantedIn(world: World, value: LedgerValue, host: Host, layer: Layer): Digest | null | undefined {
   if (!includes(appOf(value, layer.name), host)) return null
   const rollouts = rolloutsOf(world, value, layer)
@@ -74,7 +76,7 @@ function wantedIn(world: World, value: LedgerValue, host: Host, layer: Layer): D
   return targetOf(world, rollouts, layer).image ?? (isStopped ? null : undefined)
 }
 
-/** The explanations that are true of a layer that is off its target. */
+/** Returns patterns for the status messages that would correctly explain why a layer is not on its target image. */
 function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer): RegExp[] {
   const rollouts = rolloutsOf(world, value, layer)
   const { image, plans } = targetOf(world, rollouts, layer)
@@ -102,7 +104,7 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
   if (last === undefined || (hasApps(value) ? last : value).phase === 'paused') return false
-  // An undo after the abort also takes its image off the hosts that its plan did not select.
+  // A rollback after the abort also reverts hosts that run the rolled-back image but were not selected by its plan.
   const isUndone = rollouts
     .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
     .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)
@@ -117,7 +119,7 @@ function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: 
 }
 
 export function createTargetCheck(world: () => World): TargetCheck {
-  /** The committed values, each with the time at which the next one was learned. */
+  /** The committed ledger values. `until` is the time at which a newer value was first seen. */
   const values: { readonly value: LedgerValue; until: number }[] = []
   const reported = new Set<string>()
 

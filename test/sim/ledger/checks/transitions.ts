@@ -2,14 +2,17 @@ import type { Digest, Plan } from '../../../../protocol/index.ts'
 import type { LedgerValue } from '../../../../rollout/index.ts'
 import { appOf, hasApps, isActive, isPastFailureLimit, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
-/** What operators have signed. */
+/** Looks up the plans and orders that operators have signed. */
 export interface Signed {
-  /** Undefined unless they submitted the plan. */
+  /** Returns the plan with this ID, or undefined if the operators never submitted it. */
   plan(id: Digest | null): Plan | undefined
   wasOrdered(verb: string, generation: number): boolean
 }
 
-/** The violations of I3, I4, I6 and I7 between two committed values of one era, which may be several steps apart. */
+/**
+ * Yields the violations of plan authorization (I3), generation order (I4), image denial (I6) and the failure limit (I7)
+ * between two committed values. The values may be several writes apart, with no recovery between them.
+ */
 export function* violationsBetween(before: LedgerValue, value: LedgerValue, signed: Signed): Generator<string> {
   if (hasApps(before) && !hasApps(value)) yield 'the ledger went back to the old format'
   const isNext = value.version === before.version + 1
@@ -47,14 +50,20 @@ const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean 
     (plan.onFailure === 'stop' &&
       (isPastFailureLimit(rollout, plan) || (appOf(value, plan.layer)?.lost?.length ?? 0) > plan.maxUnavailable)))
 
-/** The run may show a success later, if its host was given up and returns. */
+/**
+ * Whether the plan's pre-deploy command failed or had no host. The run's result is ignored, because a host that was
+ * declared lost may return and report success.
+ */
 function failedItsPreDeploy(value: LedgerValue, { layer, generation, preDeploy }: Plan): boolean {
   const app = appOf(value, layer)
   const hasEnded = app?.jobs?.some(({ runs }) => runs.some(({ due, end }) => due === generation && end !== null))
   return preDeploy === true && app?.reason.code === (hasEnded === true ? 'pre-deploy-failed' : 'no-host')
 }
 
-/** In the old format, a voter aborts a rollout without a way back when it loses a host during that host's turn. */
+/**
+ * Whether a voter may have aborted the rollout itself. In the legacy format, a voter does so when a host is lost during
+ * its update and the rollout cannot be rolled back.
+ */
 export function abortsInsteadOfDenying(before: LedgerValue, value: LedgerValue, signed: Signed): boolean {
   const plan = signed.plan(value.plan)
   if (hasApps(value) || value.phase !== 'aborted' || plan === undefined) return false
