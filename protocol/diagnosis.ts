@@ -93,7 +93,12 @@ export function describeMissing({ image, holders }: MissingImage): { problem: st
 export const silentVoters = ({ voters }: GroupVoters): string[] =>
   voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
 
+/** An offline device misses the voters of every group for the same reason, which is reported once. */
+export const distinctLosses = (lost: readonly GroupVoters[]): GroupVoters[] =>
+  lost.filter(each => each.offline !== true || each === lost.find(({ offline }) => offline))
+
 export function quorumLoss(lost: GroupVoters): string {
+  if (lost.offline === true) return 'this device is offline, so only its own state is current'
   if (lost.cutOff === true)
     return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
   const silent = silentVoters(lost)
@@ -104,7 +109,9 @@ export function quorumLoss(lost: GroupVoters): string {
 }
 
 /** The advice is whole sentences, which lead to the command. */
-export function quorumRemedy({ recover, mayBePartitioned }: GroupVoters): Remedy {
+export function quorumRemedy({ recover, mayBePartitioned, offline }: GroupVoters): Remedy {
+  if (offline === true)
+    return { advice: 'It catches up when it reconnects. See what it runs:', command: 'fleetctl status' }
   if (mayBePartitioned === true)
     return {
       advice:

@@ -26,7 +26,11 @@ export async function status(
   const misplaced = context.json ? [] : await Promise.all(answer.apps.map(each => placementProblem(context, each)))
   showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
-    const unreadable = unknown.map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
+    const offline = new Set(lost.filter(each => each.offline).map(each => each.group))
+    const unreadable = unknown
+      .filter(name => !offline.has(name))
+      .map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
+    if (apps.length === 0 && offline.size > 0) return ['it knows of no app', ...unreadable].join('\n')
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),

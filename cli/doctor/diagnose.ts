@@ -8,7 +8,7 @@ import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
 import { TARGETS } from './targets.ts'
-import type { Check, Facts, Finding } from './types.ts'
+import { type Check, type Facts, type Finding, offlineReport } from './types.ts'
 
 const CHECKS: readonly Check[] = [
   ...NETWORK,
@@ -36,7 +36,8 @@ export interface CheckResult {
 export function diagnose(facts: Facts): CheckResult[] {
   const checks =
     facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk'), DAMAGE] : CHECKS
-  return checks.map(({ name, inspect, pending: pendingOf, good }) => {
+  return checks.map(({ name, inspect, pending: pendingOf, good, needsNetwork }) => {
+    if (needsNetwork && offlineReport(facts)) return { check: name, findings: [], good: 'not checked while offline' }
     const findings = inspect(facts)
     const pending = pendingOf?.(facts) ?? []
     return { check: name, findings, pending, good: findings.length + pending.length === 0 ? good(facts) : '' }

@@ -1,9 +1,10 @@
 import type { PeerCheck } from '../../protocol/api/index.ts'
+import { quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { isReachable } from '../../protocol/member-status.ts'
 import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../output/text.ts'
 import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
-import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
+import { type Check, type Facts, type Finding, isAre, names, offlineReport } from './types.ts'
 
 /**
  * The peers that should answer. The failure detector will decide about suspects, and a device stays listed as alive for
@@ -40,6 +41,11 @@ const FLEET: Check = {
           run: 'fleetctl init',
         },
       ]
+    const offline = offlineReport(facts)
+    if (offline !== undefined) {
+      const { advice, command } = quorumRemedy(offline)
+      return [{ severity: 'warning', what: quorumLoss(offline), mend: advice, on: info.name, run: command }]
+    }
     const others = members.filter(({ id, status }) => id !== info.id && status !== 'left')
     if (others.length > 0 && checkup.links === 0)
       return [
@@ -59,6 +65,7 @@ const FLEET: Check = {
 
 const PORTS: Check = {
   name: 'ports',
+  needsNetwork: true,
   inspect(facts) {
     const found: Finding[] = []
     const notOpen = alivePeers(facts).filter(peer => peer.port !== 'open' && !relayed(peer))
@@ -87,6 +94,7 @@ const PORTS: Check = {
 
 const INBOUND: Check = {
   name: 'reachable',
+  needsNetwork: true,
   inspect(facts) {
     const { info } = facts
     const tested = alivePeers(facts).filter(({ back }) => back !== null)
@@ -114,6 +122,7 @@ const INBOUND: Check = {
 
 const ANSWERS: Check = {
   name: 'answers',
+  needsNetwork: true,
   inspect(facts) {
     const silent = alivePeers(facts).filter(peer => peer.silence !== null && (peer.port === 'open' || relayed(peer)))
     if (silent.length === 0) return []
@@ -136,6 +145,7 @@ const ANSWERS: Check = {
 
 const MEMBERS: Check = {
   name: 'members',
+  needsNetwork: true,
   inspect(facts) {
     const { members, checkup, info } = facts
     const tried = new Map(checkup.peers.map(peer => [peer.node, peer.port]))

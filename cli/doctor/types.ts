@@ -82,6 +82,8 @@ export interface Finding {
 
 export interface Check {
   readonly name: string
+  /** It tests other hosts, so an offline device skips it. */
+  readonly needsNetwork?: true
   /** Returns no findings if the check passes. */
   readonly inspect: (facts: Facts) => readonly Finding[]
   /** What is not as it should be yet, but needs no operator. */
@@ -89,6 +91,9 @@ export interface Check {
   /** The summary to print if the check passes. */
   readonly good: (facts: Facts) => string
 }
+
+/** Set if this host is a device that is offline. */
+export const offlineReport = ({ voters }: Facts): GroupVoters | undefined => voters?.find(({ offline }) => offline)
 
 /** Lists the first `most` names, and counts the rest. */
 export function names(all: readonly string[], most = 5): string {

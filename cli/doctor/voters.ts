@@ -5,7 +5,7 @@ import { isReachable } from '../../protocol/member-status.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../output/text.ts'
 import { RENEW_RECOVERIES } from '../rollouts/quorum.ts'
-import { type Check, type Facts, type Finding, type LedgerFact, names } from './types.ts'
+import { type Check, type Facts, type Finding, type LedgerFact, names, offlineReport } from './types.ts'
 
 /** Has the daemon ask every voter. One of version 0.1 cannot, and lacks the route. */
 export const gatherVoters = (client: Context['client']): Promise<Pick<Facts, 'voters' | 'votersError'>> =>
@@ -24,12 +24,16 @@ export const QUORUM: Check = {
     ...orphaned(facts),
     ...queryFailure(facts),
   ],
-  good: ({ ledgers }) =>
-    ledgers.length === 0 ? 'no ledger to read' : `every voter of ${plural(ledgers.length, 'group')} can vote`,
+  good: facts => {
+    if (offlineReport(facts)) return 'not checked while offline'
+    const { length } = facts.ledgers
+    return length === 0 ? 'no ledger to read' : `every voter of ${plural(length, 'group')} can vote`
+  },
 }
 
 function inspectGroup(facts: Facts, fact: LedgerFact): Finding[] {
   const asked = facts.voters?.find(({ group }) => group === fact.group)
+  if (asked?.offline === true) return []
   if (asked !== undefined && (asked.recover !== null || asked.cutOff === true)) {
     const { advice, command } = quorumRemedy(asked)
     const on = asked.cutOff === true ? 'another member' : facts.info.name

@@ -94,5 +94,7 @@ export async function imageImport(context: Context, path: string): Promise<undef
   )
   if (problem !== undefined)
     printWarnings(context, [plain(`this host cannot run ${name}:${version} yet, and keeps what it runs: ${problem}`)])
+  for (const group of new Set(plans.filter(({ started }) => started).map(({ group }) => group)))
+    context.hint(`See the result with: fleetctl rollout status --group ${group} --watch`)
   return
 }

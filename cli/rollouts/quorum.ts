@@ -1,6 +1,6 @@
 // How commands report a group that has lost the majority of its voters, or may lose it.
 import type { GroupVoters, Result } from '../../protocol/api/index.ts'
-import { quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
+import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/diagnosis.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -20,6 +20,7 @@ export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fl
 
 /** The loss and its remedy, with the command on a line of its own. */
 function quorumLines(lost: GroupVoters): string[] {
+  if (lost.offline === true) return [quorumLoss(lost)]
   const { advice, command } = quorumRemedy(lost)
   return [quorumLoss(lost), advice, `  ${command}`].map(plain)
 }
@@ -32,7 +33,10 @@ export function showAfterQuorumLoss(
   text: () => string,
 ): void {
   if (lost.length === 0) context.show(value, text)
-  else context.show({ lostQuorums: lost, ...value }, () => [...lost.flatMap(quorumLines), '', text()].join('\n'))
+  else
+    context.show({ lostQuorums: lost, ...value }, () =>
+      [...distinctLosses(lost).flatMap(quorumLines), '', text()].join('\n'),
+    )
 }
 
 export function quorumError(lost: GroupVoters): FleetError {
@@ -47,7 +51,11 @@ export async function assertQuorum(context: Context, group: string): Promise<voi
 }
 
 /** What `leave` adds if the node did not hand on all its votes. */
-export function voteWarnings({ keptVotes = [], handingOff }: Result<'POST /v1/leave'>): string[] {
+export function voteWarnings({ keptVotes = [], handingOff, lastMember }: Result<'POST /v1/leave'>): string[] {
+  if (lastMember === true)
+    return [
+      "It was the last member. Its data directory holds the fleet's ledgers; keep it if you may need the fleet again.",
+    ]
   const warnings = keptVotes.map(({ reason }) => `warning: its vote was not handed on: ${plain(reason)}`)
   if (handingOff === true) warnings.push('warning: its votes are not handed on yet; the daemon logs the outcome')
   if (warnings.length === 0) return []

@@ -28,7 +28,7 @@ export async function init(context: Context): Promise<undefined> {
   if (before.fleet !== null) {
     throw new FleetError(
       'refused',
-      `this daemon belongs to fleet ${short(before.fleet)} already; invite others with: fleetctl invite`,
+      `this daemon belongs to fleet ${short(before.fleet)} already; invite others with: fleetctl invite --group ${before.group}`,
     )
   }
   const made = !(await keyExists(keyFile))
@@ -40,7 +40,7 @@ export async function init(context: Context): Promise<undefined> {
       made ? `operator key written to ${keyFile}; keep a copy, it cannot be recovered` : `operator key: ${keyFile}`,
     ].join('\n'),
   )
-  context.hint('Next, a token for the second host: fleetctl invite')
+  context.hint(`Next, a token for the second host: fleetctl invite --group ${info.group}`)
   return
 }
 

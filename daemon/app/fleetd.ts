@@ -28,7 +28,7 @@ const RESPONSE_GRACE_MS = 100
 /** A started daemon, as main.ts uses it. */
 export interface RunningDaemon {
   readonly config: Config
-  readonly node: Pick<NodeContext, 'network' | 'trust'>
+  readonly node: Pick<NodeContext, 'network' | 'trust' | 'labels'>
   readonly servers: Pick<Servers, 'api' | 'apiFingerprint' | 'web'>
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void

@@ -191,7 +191,7 @@ function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
           `node ${network.self} of fleet ${trust.demand().fleet.slice(0, 12)}, reached at ${network.addresses().join(' ')}`,
           `  deploy an app:   ${ctl} deploy ${existsSync(EXAMPLE) ? `${EXAMPLE}     then: curl localhost:8080` : '--init'}`,
           `  list members:    ${ctl} members`,
-          `  add a host:      ${ctl} invite          then on it: fleetd --join TOKEN`,
+          `  add a host:      ${ctl} invite --group ${fleetd.node.labels().group}     then on it: fleetd --join TOKEN`,
         ]
   const page = servers.web()
   const places = [

@@ -102,3 +102,11 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
     },
   }
 }
+
+/** The local ledgers that are ahead of what this host last heard of a group. Reports use them if it has no quorum. */
+export const ledgersAhead = (
+  local: ReadonlyMap<string, EffectiveLedger>,
+  group: string,
+  known: LedgerValue | undefined,
+): [app: string, ledger: EffectiveLedger][] =>
+  [...local].filter(([, { value }]) => value.group === group && value.generation > (known?.generation ?? 0))

@@ -6,7 +6,7 @@ import type { LedgerTable } from './group-ledgers.ts'
 import { mayBePartitioned } from './partition.ts'
 import type { Recoveries } from './recovery.ts'
 import { unreachedPeers } from './recovery-members.ts'
-import { decidingVoters, isLost, lostVoters } from './survey.ts'
+import { decidingVoters, isLost, lostVoters, type VoterSurvey } from './survey.ts'
 
 /** For the quorum read, and again for asking the members. The report must fit in fleetctl's 10 s with the survey. */
 const STEP_TIMEOUT_MS = 2_000
@@ -33,13 +33,35 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
   const { recoveries, isLocal } = init
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
+  /** Whether this host is a device that no steady neighbour answers. They are asked, as links outlast the network. */
+  async function isDeviceAlone(group: string, signal: AbortSignal): Promise<boolean> {
+    if (labels().class !== 'intermittent') return false
+    const { quorum } = init.groups.of(group)
+    const steady = (directory.members()?.links() ?? []).filter(peer => directory.find(peer)?.class !== 'intermittent')
+    return Promise.any(steady.map(peer => quorum.probe(peer, timeLimit(STEP_TIMEOUT_MS, signal)))).then(
+      () => false,
+      () => true,
+    )
+  }
+
+  /** Voters that have left are gone, whether or not this host is online. */
+  function areOutOfReach(survey: VoterSurvey): boolean {
+    const others = decidingVoters(survey).filter(
+      node => node !== context.network.self && directory.find(node)?.status !== 'left',
+    )
+    return others.length > 0 && others.every(node => lostVoters(survey).includes(node))
+  }
+
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
     const ledger = init.groups.of(group)
     const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
     const reported = read ?? (await ledger.news.gather(timeLimit(STEP_TIMEOUT_MS, signal)))
     if (reported !== undefined) ledger.view.useVotersOf(reported, 'unverified')
-    const survey = await ledger.quorum.survey(reported, signal)
+    const [survey, isAlone] = await Promise.all([
+      ledger.quorum.survey(reported, signal),
+      read === null && isDeviceAlone(group, signal),
+    ])
     const hasMajority = read !== null || !isLost(survey)
     if (hasMajority && onlyLost) return []
     const problemOf = (node: NodeId): string | null => {
@@ -49,7 +71,8 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     }
     const lost = lostVoters(survey).map(node => `--lost ${nameOf(node)}`)
     const reason = lost.length === 0 ? '--reason "ledger state lost"' : '--reason "voters lost"'
-    const isCutOff = !hasMajority && (await unreachedPeers(context)) !== undefined
+    const isOffline = !hasMajority && isAlone && areOutOfReach(survey)
+    const isCutOff = isOffline || (!hasMajority && (await unreachedPeers(context)) !== undefined)
     const isElsewhere = !hasMajority && !isCutOff && mayBePartitioned(group, decidingVoters(survey), directory.all())
     return [
       {
@@ -59,6 +82,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         recover: hasMajority || isCutOff ? null : ['fleetctl ledger recover', group, ...lost.sort(), reason].join(' '),
         local: group === labels().group && isLocal(),
         ...(isCutOff ? { cutOff: true } : {}),
+        ...(isOffline ? { offline: true } : {}),
         ...(isElsewhere ? { mayBePartitioned: true } : {}),
         ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),
       },

@@ -14,6 +14,8 @@ const groupVotersSchema = z.object({
   local: z.boolean(),
   /** No majority answers, but this host has reached no other member, so it cannot tell whether the quorum is lost. */
   cutOff: z.boolean().optional(),
+  /** This host is intermittent, and reaches neither a voter nor a steady member. `cutOff` is set too. */
+  offline: z.boolean().optional(),
   /** A majority may be at work on the other side of a partition, where `recover` would make a second ledger. */
   mayBePartitioned: z.boolean().optional(),
   /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
@@ -28,6 +30,8 @@ export type KeptVote = z.infer<typeof keptVoteSchema>
 /** Empty if every vote was handed on. */
 export const leftSchema = z.object({
   keptVotes: list(keptVoteSchema).optional(),
+  /** Set with `keptVotes` if every other member has left. */
+  lastMember: z.boolean().optional(),
   /** The daemon is still trying, and logs the outcome. */
   handingOff: z.boolean().optional(),
   /** The node has not left yet: it serves these apps until their replicas run on other hosts. */

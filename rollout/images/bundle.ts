@@ -152,7 +152,7 @@ function frameReader(source: BundleSource) {
   }
   /** The letter and length of the frame that comes next. */
   const next = async (): Promise<{ letter: Letter; length: number }> => {
-    const head = Buffer.from(await read(FRAME_HEADER_BYTES, 'before the end of its content'))
+    const head = Buffer.from(await read(FRAME_HEADER_BYTES, ', and the rest is missing'))
     const letter = head.toString('latin1', 0, 1) as Letter
     if (!FRAMES.includes(letter)) throw broken('it has a section of unknown type')
     return { letter, length: head.readUInt32BE(1) }
@@ -173,7 +173,7 @@ function frameReader(source: BundleSource) {
       const frame = found ?? (await next())
       if (frame.letter !== letter) throw broken('its sections are out of order')
       if (frame.length > most) throw tooLarge(frame.length, most)
-      return read(frame.length, 'before the end of its content')
+      return read(frame.length, ', and the rest is missing')
     },
     async skip(length: number): Promise<void> {
       await source.skip(length)
@@ -237,7 +237,7 @@ export async function* readBundle(
     size += length
   }
   const end = reader.position() + size
-  if (format === 1 && source.size !== undefined && source.size < end) throw truncated(source.size, `of ${end} bytes`)
+  if (format === 1 && source.size !== undefined && source.size < end) throw truncated(source.size, ` of ${end} bytes`)
   yield { type: 'index', bytes: index, refs, chunks, size }
 
   if (format === 1) yield* plainChunks(reader, refs, chunks)
@@ -277,7 +277,7 @@ async function* plainChunks(
     let taken = false
     const take = async (): Promise<VerifiedChunk> => {
       taken = true
-      const chunk = verifyChunk(ref.digest, await read(ref.length, `in chunk ${number}`))
+      const chunk = verifyChunk(ref.digest, await read(ref.length, `, and ends in chunk ${number}`))
       if (chunk === undefined)
         throw broken(
           `its chunk ${number} does not match its digest; copy the file again (chunks already imported are kept)`,
@@ -294,7 +294,7 @@ const broken = (why: string): FleetError =>
 const truncated = (at: number, where: string): FleetError =>
   new FleetError(
     'corrupt',
-    `the bundle is truncated: it ends after ${at} bytes ${where}; copy the file again (chunks already imported are kept)`,
+    `the bundle is truncated: it has only ${at} bytes${where}; copy the file again (chunks already imported are kept)`,
   )
 const tooLarge = (length: number, most: number): FleetError =>
   new FleetError('too-large', `the bundle has a section of ${length} bytes, but the limit is ${most}`)

@@ -92,8 +92,8 @@ test('rejects a truncated, tampered, invalid or missing bundle with a clear erro
   for (const name of ['cut', 'cut-plain']) truncateSync(bundle(name), SIZE / 2)
   for (const [file, why] of [
     [bundle('changed'), /^fleetctl: image import: .+\n$/],
-    [bundle('cut'), /the bundle is truncated: it ends after \d+ bytes before the end of its content/],
-    [bundle('cut-plain'), /the bundle is truncated: it ends after \d+ bytes of \d+ bytes/],
+    [bundle('cut'), /the bundle is truncated: it has only \d+ bytes, and the rest is missing/],
+    [bundle('cut-plain'), /the bundle is truncated: it has only \d+ bytes of \d+ bytes/],
     [join(box.dir, 'v1'), /not a bundle that this version of fleetd can read/],
     [join(box.dir, 'nothing'), /there is no such file on the daemon's host/],
   ] as const) {

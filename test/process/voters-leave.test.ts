@@ -12,7 +12,7 @@ afterEach(() => box.close())
 const votersOf = async (from: Daemon, group: string): Promise<string[]> =>
   (await from.json<LedgerView>('ledger', 'show', group)).voters.map(({ name }) => name)
 
-test('a leaving founder transfers its vote in every group; the last member warns that it cannot', async () => {
+test('a leaving founder transfers its vote in every group; the last member is told that it is the last', async () => {
   const [founder, other] = (await box.fleet(2, at => ({ group: at === 0 ? 'db' : 'web' }))) as [Daemon, Daemon]
   await votersBecome(other, [founder])
   expect(await founder.ctl('leave')).toMatchObject({ code: 0, stdout: expect.not.stringContaining('warning') })
@@ -20,7 +20,7 @@ test('a leaving founder transfers its vote in every group; the last member warns
   expect([await votersOf(other, 'web'), await votersOf(other, 'db')]).toEqual([['n1'], ['n1']])
   const last = await other.ctl('leave')
   expect(last.code).toBe(0)
-  expect(last.stdout).toContain('its vote was not handed on: no other member can vote for group web')
+  expect(last.stdout).toContain('It was the last member')
 }, 120_000)
 
 test('two of three voters that get SIGINT together hand the ledger over to the third', async () => {

@@ -17,7 +17,7 @@ import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { type AppState, appState, isFenced, isPerApp, newestRollout } from '../../../rollout/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { assertPerApp, readsAppLedger } from '../../ledger/index.ts'
+import { assertPerApp, ledgersAhead, readsAppLedger } from '../../ledger/index.ts'
 import { appStatuses, canBeAsked, rolloutHosts, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
 import { memoryLimitOf } from '../../rollout/index.ts'
 import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
@@ -105,10 +105,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     const value = read ?? groups.known(group)
     const { self } = cluster.network
     const common = { now: node.now, memory: rollouts.memory, blockersOf: rollouts.rollouts.blockersOf }
-    const local = [...(read === null ? rollouts.localLedgers() : [])].filter(
-      ([app, own]) =>
-        app === (filter.app ?? app) && own.value.group === group && own.value.generation > (value?.generation ?? 0),
-    )
+    const ahead = read === null ? ledgersAhead(rollouts.localLedgers(), group, value) : []
+    const local = ahead.filter(([app]) => app === (filter.app ?? app))
     const own = await Promise.all(
       local.map(async ([app, { value, plans: plan }]) => {
         const reason = (await appPeers.report(self, app, signal))?.explanation ?? ''

@@ -1,5 +1,6 @@
 import { type DriftReport, type DriftReportView, isReachable, type NodeId } from '../../../protocol/index.ts'
-import { divergenceOf, type LayerDivergence, type LedgerValue, targetsOf } from '../../../rollout/index.ts'
+import { divergenceOf, type LayerDivergence, targetsOf } from '../../../rollout/index.ts'
+import { ledgersAhead } from '../../ledger/index.ts'
 import { observeLayer } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -8,7 +9,7 @@ import { memberFinder } from './member-finder.ts'
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
   readonly host: Pick<HostDeps, 'evidence'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'nodeOrders' | 'plans' | 'rollouts' | 'appPeers'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'nodeOrders' | 'plans' | 'rollouts' | 'appPeers' | 'localLedgers'>
 }
 
 /** Routes for drift, taints, hotfixes and evidence. */
@@ -19,18 +20,26 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const { find, nameOf } = finder
   const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
-  const readOrCached = async (group: string, signal: AbortSignal) =>
-    (await rollouts.groups.read(group, signal).catch(() => null)) ?? rollouts.groups.known(group)
 
-  function layersOf(value: LedgerValue, signal: AbortSignal): Promise<LayerDivergence[]> {
+  /** Undefined if nothing is known of the group. Without a quorum, a device goes by its own newer local ledgers. */
+  async function layersOf(name: string, signal: AbortSignal): Promise<LayerDivergence[] | undefined> {
+    const read = await rollouts.groups.read(name, signal).catch(() => null)
+    const value = read ?? rollouts.groups.known(name)
+    const local = new Map(read === null ? ledgersAhead(rollouts.localLedgers(), name, value) : [])
+    if (value === undefined && local.size === 0) return undefined
     const members = finder
       .members()
       .members()
-      .filter(({ group, status }) => group === value.group && status !== 'left')
-    const group = { value, members, plan: rollouts.plans.get, blockersOf: rollouts.rollouts.blockersOf }
+      .filter(({ group, status }) => group === name && status !== 'left')
+    const { blockersOf } = rollouts.rollouts
     const reported = members.flatMap(member => member.layers.map(({ layer }) => layer))
+    const shared = value === undefined ? [] : [...Object.keys(targetsOf(value)), ...reported]
     return Promise.all(
-      [...new Set([...Object.keys(targetsOf(value)), ...reported])].sort().map(async layer => {
+      [...new Set([...shared, ...local.keys()])].sort().map(async layer => {
+        const own = local.get(layer)
+        const group = own
+          ? { value: own.value, members: members.filter(({ id }) => id === self), plan: own.plans, blockersOf }
+          : { value: value!, members, plan: rollouts.plans.get, blockersOf }
         const { value: app, involved } = await observeLayer(layer, group, rollouts.appPeers, {
           asks: 'off-target',
           signal,
@@ -59,10 +68,10 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
     async 'GET /v1/divergence'(_request, signal) {
       const members = finder.members().members()
       const groups = [...new Set(members.map(({ group }) => group))].sort()
-      const values = await Promise.all(groups.map(group => readOrCached(group, signal)))
+      const found = await Promise.all(groups.map(group => layersOf(group, signal)))
       return {
-        layers: (await Promise.all(values.map(value => (value ? layersOf(value, signal) : [])))).flat(),
-        unknown: groups.filter((_, at) => values[at] === undefined),
+        layers: found.flatMap(layers => layers ?? []),
+        unknown: groups.filter((_, at) => found[at] === undefined),
       }
     },
     async 'GET /v1/hotfixes'(_request, signal) {

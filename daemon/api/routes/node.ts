@@ -62,9 +62,13 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       return info()
     },
     async 'POST /v1/leave'() {
+      const isLast = cluster
+        .members()
+        ?.members()
+        .every(({ id, status }) => id === network.self || status === 'left')
       node.requestStop({ leave: true })
       const kept = await Promise.race([node.prepareToLeave(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
-      if (kept !== undefined) return kept.length === 0 ? {} : { keptVotes: kept }
+      if (kept !== undefined) return kept.length === 0 ? {} : { keptVotes: kept, ...(isLast && { lastMember: true }) }
       const moving = node.movingApps()
       return moving.length === 0 ? { handingOff: true } : { moving }
     },

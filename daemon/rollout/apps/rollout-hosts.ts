@@ -11,7 +11,7 @@ import {
 import { type AppState, hasBit, isFenced, isOver } from '../../../rollout/index.ts'
 import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { awaitedOffline, isOffline } from './devices.ts'
-import { type AppPeers, canBeAsked } from './peers.ts'
+import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import type { LayerProgressReport } from './progress-feed.ts'
 
 /** Hosts whose stages are followed at a time: those with a permit, those that failed, and the next in line. */
@@ -60,12 +60,24 @@ export async function rolloutHosts(
       : peers.report(host.node, plan.body.layer, signal)
     ).catch(() => undefined)
     if (isOffline(member, report === undefined, now())) offline.add(host.node)
-    return report?.plan === plan.id ? { ...host, ...report.progress } : host
+    return report?.plan === plan.id ? { ...host, ...report.progress, steps: stepsToShow(plan.body, report) } : host
   }
   const answers = new Map(await Promise.all(followed.map(async host => [host, await withProgress(host)] as const)))
   const asked = hosts.map(host => answers.get(host) ?? host)
   const awaited = new Set(awaitedOffline(value, plan.body, find, offline))
   return asked.map(host => (awaited.has(host.node) ? { ...host, awaitedOffline: true } : host))
+}
+
+/** Under a local plan a host asks nobody for a permit, and a device may report an update that it finished long ago. */
+function stepsToShow(
+  { coordination, image }: Plan,
+  report: LayerProgressReport & Partial<Pick<LayerReport, 'status'>>,
+): HostProgress['steps'] {
+  const { steps } = report.progress
+  if (coordination !== 'local') return steps
+  if (report.status?.digest === image && report.status.state === 'running') return []
+  // A wait that still lasts has a reason worth showing.
+  return steps.filter(step => step.stage !== 'waiting' || step === steps.at(-1))
 }
 
 /**

@@ -36,11 +36,14 @@ afterEach(() => peers.stop())
 const signed = (body: Recovery, key = peers.fleet.operator) =>
   openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
 
-/** A member that lists the running members and `failed`. `knew` is its stored peer list. */
+/**
+ * Starts a host whose member list has every running member as alive and the nodes in `failed` as failed. `knew` is the
+ * peer list stored on its disk.
+ */
 async function host(
   at: number,
   disk?: Map<string, Uint8Array>,
-  { failed = [] as NodeId[], knew = [] as NodeId[] } = {},
+  { failed = [] as NodeId[], knew = [] as NodeId[], hostClass = 'cloud' } = {},
 ) {
   const peer = await peers.start(at, disk)
   const member = (id: NodeId, status: string) => ({
@@ -49,9 +52,24 @@ async function host(
   })
   const all = () => [...peers.up.map(({ self }) => member(self, 'alive')), ...failed.map(id => member(id, 'failed'))]
   const node = {
-    ...{ network: peer.network, now, random: seededRandom(at), log: quiet, labels: () => ({ group: 'web' }) },
+    ...{
+      network: peer.network,
+      now,
+      random: seededRandom(at),
+      log: quiet,
+      labels: () => ({ group: 'web', class: hostClass }),
+    },
     trust: { demand: () => authority },
-    directory: { all, find: (id: NodeId) => all().find(each => each.id === id) },
+    directory: {
+      members: () => ({
+        links: () =>
+          all()
+            .map(({ id }) => id)
+            .filter(id => id !== ids[at]),
+      }),
+      all,
+      find: (id: NodeId) => all().find(each => each.id === id),
+    },
     documents: { subscribe: () => undefined },
     audit: { note: () => undefined },
     dataDir: { peers: { load: async () => knew.map(id => [id, []]) } },
@@ -66,7 +84,7 @@ async function host(
 }
 const nodesOf = ({ members }: Recovery) => members.map(({ node }) => node)
 
-test('competing recoveries get distinct eras and token ranges', async () => {
+test('two competing ledger recoveries get separate epoch ranges and permit token ranges', async () => {
   const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
   const drafts = [(await a.draft()).recovery, (await a.draft()).recovery]
   const [lower, higher] = drafts.sort((x, y) => x.epoch - y.epoch) as [Recovery, Recovery]
@@ -76,17 +94,17 @@ test('competing recoveries get distinct eras and token ranges', async () => {
   expect(higher.nextToken - lower.nextToken).toBeGreaterThanOrEqual(1_000_000)
 })
 
-test('refuses a recovery whose tokens would overlap the range of local ledgers', async () => {
+test('refuses a recovery whose permit tokens would overlap the range reserved for local ledgers', async () => {
   const a = await host(1, diskWith({ ...last, nextToken: 2 ** 39 }, first), { failed: [ids[2]!] })
   await expect(a.draft()).rejects.toThrow(/tokens are used up/)
 })
 
-test('a recovery includes a host that only another member knows', async () => {
+test("a recovery's member list includes a host that is known only to another member", async () => {
   const [a] = [await host(1, diskWith(last, first)), await host(4, undefined, { failed: [ids[5]!] })]
   expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
 })
 
-test('one member cannot block a recovery with a long list of hosts', async () => {
+test('a member cannot block a recovery by reporting a very long list of hosts', async () => {
   const failed = Array.from({ length: 400 }, () => nodeIdOf(generateKeyPair().publicKey))
   const [a] = [await host(1, diskWith(last, first), { failed: [ids[5]!] }), await host(4, undefined, { failed })]
   expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
@@ -96,6 +114,13 @@ test('a host that has never reached a member neither suggests nor drafts a recov
   const alone = await host(5)
   await expect(alone.draft()).rejects.toThrow(/has never reached another member/)
   expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
+})
+
+test('a device suggests a recovery only if a steady member answers it', async () => {
+  const device = await host(1, diskWith(last, first), { failed: ids.slice(2, 4), hostClass: 'intermittent' })
+  expect(await device.report()).toMatchObject({ offline: true, recover: null })
+  await host(4)
+  expect((await device.report())?.recover).toContain('ledger recover')
 })
 
 test('a recovery on a host isolated since startup treats all stored peers as lost', async () => {
@@ -139,7 +164,10 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   })
 })
 
-/** The founder has voted, and starts again without its ledger file, or with nothing but a damaged one. */
+/**
+ * Restarts the founder after it has voted, either with its ledger file deleted or with a disk that holds only a damaged
+ * ledger file.
+ */
 async function forgetfulFounder(loss: string) {
   const before = await peers.start(0)
   await before.groups.propose(
@@ -153,15 +181,18 @@ async function forgetfulFounder(loss: string) {
   return host(0, loss === 'deleted' ? before.disk : new Map([['ledger/web', Uint8Array.of(1)]]))
 }
 
-test.each(['deleted', 'damaged'])('the only voter is recovered, not written off, when its state is %s', async loss => {
-  const founder = await forgetfulFounder(loss)
-  const { recovery, silent, rebuilt } = await founder.draft()
-  expect({ silent, rebuilt, lost: recovery.lost }).toEqual({ silent: [], rebuilt: true, lost: [NO_NODE] })
-  founder.recoveries.accept(signed(recovery))
-  expect(await founder.quorum.read(soon())).toMatchObject({
-    ...{ voters: [founder.id], fenced: [NO_NODE], targets: { app: image('v1') } },
-  })
-})
+test.each(['deleted', 'damaged'])(
+  'a recovery keeps the sole voter instead of fencing it when its ledger file is %s',
+  async loss => {
+    const founder = await forgetfulFounder(loss)
+    const { recovery, silent, rebuilt } = await founder.draft()
+    expect({ silent, rebuilt, lost: recovery.lost }).toEqual({ silent: [], rebuilt: true, lost: [NO_NODE] })
+    founder.recoveries.accept(signed(recovery))
+    expect(await founder.quorum.read(soon())).toMatchObject({
+      ...{ voters: [founder.id], fenced: [NO_NODE], targets: { app: image('v1') } },
+    })
+  },
+)
 
 test('a voter with corrupt state does not reinitialize from an old recovery', async () => {
   const founder = await forgetfulFounder('damaged')
@@ -169,7 +200,7 @@ test('a voter with corrupt state does not reinitialize from an old recovery', as
   expect(await founder.quorum.read(briefly())).toBeNull()
 })
 
-test('a recovery writes off a dead voter but not a live voter that lost its state', async () => {
+test('a recovery marks a dead voter as lost, but not a live voter whose ledger file is corrupt', async () => {
   const [a] = [await host(1, diskWith(last, first)), await host(2, new Map([['ledger/web', Uint8Array.of(1)]]))]
   const { recovery, rebuilt } = await a.draft()
   expect({ lost: recovery.lost, rebuilt }).toEqual({ lost: [ids[3]], rebuilt: undefined })

@@ -1,4 +1,4 @@
-import { obstaclesOf, quorumLoss, quorumRemedy } from '../../../../protocol/diagnosis.ts'
+import { distinctLosses, obstaclesOf, quorumLoss, quorumRemedy } from '../../../../protocol/diagnosis.ts'
 import type { GroupVoters, RolloutStatusView } from '../../../../protocol/index.ts'
 import { useAnswer } from './live.ts'
 
@@ -11,7 +11,13 @@ export function LostQuorums() {
   if (answer.state !== 'answered') return null
   return (
     <>
-      {answer.value.groups.map(lost => {
+      {distinctLosses(answer.value.groups).map(lost => {
+        if (lost.offline === true)
+          return (
+            <p key={lost.group} class="why payload" role="status">
+              {quorumLoss(lost)}.
+            </p>
+          )
         const { advice, command } = quorumRemedy(lost)
         return (
           <p key={lost.group} class="why payload" role="alert">

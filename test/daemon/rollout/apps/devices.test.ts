@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { driftHandlers } from '../../../../daemon/api/routes/drift.ts'
 import { awaitedOffline, isOffline, releasesBehind } from '../../../../daemon/rollout/apps/devices.ts'
+import { rolloutHosts } from '../../../../daemon/rollout/apps/rollout-hosts.ts'
 import { image, knownPlans, NODES } from '../../../rollout/ledger/fixtures.ts'
 import { type Group, grant, group } from '../../../rollout/ledger/group.ts'
 
@@ -22,7 +24,9 @@ test('releasesBehind counts each newer release once and skips rolled-back releas
 })
 
 describe('offline devices that block a rollout', () => {
-  /** `states` lists the state of each of the three hosts, separated by spaces. */
+  /**
+   * Returns the offline devices that the rollout is waiting for. `states` has the three hosts' space-separated states.
+   */
   function awaitedIn(ledger: Group, states: string) {
     const stateOf = node => states.split(' ')[NODES.indexOf(node)]
     const find = node =>
@@ -47,12 +51,47 @@ describe('offline devices that block a rollout', () => {
     expect(awaitedIn(begun(), 'unlisted unlisted unlisted')).toEqual([])
   })
 
-  test('lists the holder of the last permit only once its status is away', () => {
+  test('lists the device that holds the only permit when it is marked away, but not when just unresponsive', () => {
     expect(awaitedIn(begun().act(grant(b)), 'online silent away')).toEqual([])
     expect(awaitedIn(begun().act(grant(b)), 'online away online')).toEqual([b])
   })
 
   test('lists the offline devices that still have to roll back', () => {
     expect(awaitedIn(begun().order('undo'), 'away online online')).toEqual([a])
+  })
+})
+
+describe('a device that updates under a local plan', () => {
+  const status = { layer: 'app', digest: image('v2'), version: 'v2', state: 'running' }
+  const device = {
+    ...{ id: a, name: 'ship', group: 'web', class: 'intermittent', status: 'alive' },
+    ...{ tags: {}, features: ['releases'], layers: [status] },
+  }
+  const { signal } = new AbortController()
+
+  test.each([
+    ['verifying', ['fetching', 'checking']],
+    ['running', []],
+  ])('shows no wait for a permit, and no stages once it has finished (%s)', async (state, stages) => {
+    const ledger = group().roll('v1').start('v2')
+    const plan = { ...ledger.plan(), body: { ...ledger.plan().body, coordination: 'local' as const } }
+    const steps = ['fetching', 'waiting', 'checking'].map(stage => ({ stage }))
+    const report = async () => ({ plan: plan.id, status: { ...status, state }, progress: { steps, failure: null } })
+    const lookup = { peers: { report }, find: () => device, now: () => 0 }
+    const [host] = await rolloutHosts(ledger.app(), plan, lookup as never, signal)
+    expect(host.steps.map(({ stage }) => stage)).toEqual(stages)
+  })
+
+  test('is compared with its own target while it is offline', async () => {
+    const rollouts = {
+      groups: { read: async () => null, known: () => group().roll('v1').value },
+      localLedgers: () => new Map([['app', { value: group().roll('v1').roll('v2').value, plans: knownPlans }]]),
+      plans: { get: knownPlans },
+      rollouts: {},
+      appPeers: { manifest: async () => undefined, report: async () => null },
+    }
+    const cluster = { network: { self: a }, trust: { demand() {} }, members: () => ({ members: () => [device] }) }
+    const { layers } = await driftHandlers({ cluster, rollouts } as never)['GET /v1/divergence']({}, signal)
+    expect(layers).toMatchObject([{ wanted: { digest: image('v2') }, stragglers: [] }])
   })
 })
