@@ -1,5 +1,5 @@
-// Why a rollout or a host does not move, and what to do about it. The daemon, fleetctl and the page all take these words
-// from here. The page bundles this file, so it must import no schema.
+// Messages that explain why a rollout or a host is stuck, and how to fix it. The daemon, fleetctl and the web page
+// share them. This file is bundled into the web page, so it must not import any schema.
 import type { Blocked, GroupVoters, MissingImage, PermitView, Remedy, RolloutStatusView } from './api/index.ts'
 import { formatDuration } from './input/duration.ts'
 
@@ -11,13 +11,15 @@ interface Named {
 }
 
 export interface HostFacts extends Named {
-  /** Undefined if it is no longer listed. */
+  /** The host's membership status. Undefined if it is no longer in the member list. */
   readonly status: string | undefined
   readonly permit?: Pick<PermitView, 'token' | 'kind'> | undefined
   readonly isWrittenOff?: boolean
-  /** From its last health report. */
+  /** The layer states from the host's last health report. */
   readonly layers?: readonly { readonly state: string; readonly wholeHost?: true | undefined }[] | undefined
-  /** The policy's `reclaimAfter`, if the group's ledger is one that it applies to. */
+  /**
+   * The policy's `reclaimAfter`: how long the voters wait for a lost host. Unset if it does not apply to this ledger.
+   */
   readonly reclaimAfterMs?: number | undefined
 }
 
@@ -28,7 +30,10 @@ export const hostText = ({ name, problem, remedy }: HostDiagnosis): string => `$
 const isReplacingSystem = ({ state, wholeHost }: NonNullable<HostFacts['layers']>[number]): boolean =>
   wholeHost === true && ['draining', 'starting', 'verifying', 'reverting'].includes(state)
 
-/** Why a host that is known not to serve does not. `members` shows whether a rebuilt host bears its name. */
+/**
+ * Explains why a host is out of service, and how to fix that. Suggested commands use the node id if another of
+ * `members`, such as a rebuilt host, has the same name.
+ */
 export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDiagnosis {
   const { id: node, name, status, permit, reclaimAfterMs } = host
   const reference = members.some(other => other.name === name && other.id !== node) ? node : name
@@ -39,16 +44,21 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
   if (status !== 'alive' && status !== 'suspect') {
     const state = status === undefined ? 'is no longer a member' : status === 'left' ? 'has left' : 'is down'
     const isSwitching = status === 'failed' && permit !== undefined && host.layers?.some(isReplacingSystem) === true
-    const holding = isSwitching ? 'is rebooting into another system, under' : `${state} and holds`
+    const holding = isSwitching ? 'is rebooting into another system image and holds' : `${state} and holds`
     const problem = permit === undefined ? state : `${holding} permit ${permit.token}`
     if (reclaimAfterMs !== undefined && (status === 'failed' || permit !== undefined))
       return found(
         'down',
         problem,
-        `the voters go on without it once it has been gone for ${formatDuration(reclaimAfterMs)}`,
+        `rollouts continue without this host once it has been gone for ${formatDuration(reclaimAfterMs)}`,
       )
     if (status === 'failed' && permit === undefined)
-      return found('down', problem, 'bring it back or, to go on until it returns', `fleetctl force-leave ${reference}`)
+      return found(
+        'down',
+        problem,
+        'bring it back or, to continue without it until it returns',
+        `fleetctl force-leave ${reference}`,
+      )
     const writeOff = `fleetctl node write-off ${reference} --reason gone`
     if (isSwitching)
       return found('down', problem, 'it should return by itself; only if it is permanently gone', writeOff)
@@ -66,7 +76,7 @@ export function diagnoseHost(host: HostFacts, members: readonly Named[]): HostDi
   return found('rebooting', `holds permit ${permit.token} for a reboot`, advice)
 }
 
-const ORDER_ADVICE = { resume: 'to go on', undo: 'to roll it back', abort: 'to end it where it is' }
+const ORDER_ADVICE = { resume: 'to go on', undo: 'to roll it back', abort: 'to end it without rolling back' }
 
 export const orderRemedy = (
   verb: keyof typeof ORDER_ADVICE,
@@ -76,11 +86,11 @@ export const orderRemedy = (
   command: `fleetctl rollout ${verb} --group ${group}${app === undefined ? '' : ` --app ${app}`}`,
 })
 
-/** The hosts that hold up a rollout, and the command that it waits for. Empty if it needs nothing. */
+/** Describes the hosts that block a rollout and the command that unblocks it. Empty if nothing blocks the rollout. */
 export const obstaclesOf = ({ blocked, remedy }: Pick<RolloutStatusView, 'blocked' | 'remedy'>): string =>
   [blocked?.message, remedy && remedyText(remedy)].filter(Boolean).join('; ')
 
-/** The doctor of fleetctl 0.2 parses `text`, so its form is fixed. */
+/** Describes an image that no live member has in full. Keep the format of `text`: `fleetctl doctor` 0.2 parses it. */
 export function describeMissing({ image, holders }: MissingImage): { problem: string; remedy: string; text: string } {
   const heldBy = holders.map(({ name, status }) => `${name} (${status})`).join(', ')
   const names = holders.map(({ name }) => name).join(' or ')
@@ -93,7 +103,7 @@ export function describeMissing({ image, holders }: MissingImage): { problem: st
 export const silentVoters = ({ voters }: GroupVoters): string[] =>
   voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
 
-/** An offline device misses the voters of every group for the same reason, which is reported once. */
+/** Keeps only the first `offline` entry, because an offline device gets the same entry for every group. */
 export const distinctLosses = (lost: readonly GroupVoters[]): GroupVoters[] =>
   lost.filter(each => each.offline !== true || each === lost.find(({ offline }) => offline))
 
@@ -104,23 +114,27 @@ export function quorumLoss(lost: GroupVoters): string {
   const silent = silentVoters(lost)
   const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
   if (lost.mayBePartitioned === true)
-    return `group ${lost.group} cannot be updated from here, and this side may be the one that is cut off: ${count} cannot be reached: ${silent.join(', ')}`
+    return `group ${lost.group} cannot be updated from here, and this host may be on the minority side of a network partition: ${count} cannot be reached: ${silent.join(', ')}`
   return `group ${lost.group} has lost its quorum, so none of its hosts can be updated: ${count} cannot vote: ${silent.join(', ')}`
 }
 
-/** The advice is whole sentences, which lead to the command. */
+/** Returns the remedy for a lost quorum. The advice is in full sentences, the last of which introduces the command. */
 export function quorumRemedy({ recover, mayBePartitioned, offline }: GroupVoters): Remedy {
   if (offline === true)
-    return { advice: 'It catches up when it reconnects. See what it runs:', command: 'fleetctl status' }
+    return {
+      advice: 'This device catches up when it reconnects. To see what it is running:',
+      command: 'fleetctl status',
+    }
   if (mayBePartitioned === true)
     return {
       advice:
-        'Those voters may still be at work, so check the network first. If they are permanently gone, mark each with "fleetctl force-leave NAME" and ask again. See which hosts are out of reach:',
+        'Those voters may still be running, so check the network first. If they are permanently gone, mark each with "fleetctl force-leave NAME" and check again. To list the unreachable hosts:',
       command: 'fleetctl members --status failed',
     }
   if (recover === null)
     return {
-      advice: 'Check that the other hosts run and that this one can reach them. See what another member lists:',
+      advice:
+        'Check that the other hosts are running and reachable from this host. Then view the member list on another host:',
       command: 'fleetctl members',
     }
   const advice = recover.includes(' --lost ')

@@ -9,7 +9,7 @@ import { leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from 
 import { byText } from './preflight.ts'
 import { STATUS_COLUMNS } from './status-table.ts'
 
-/** Hosts with a problem that are listed for each app, unless one app was asked for. */
+/** The maximum number of host problems, and of warnings, listed per app. The status of a single app lists them all. */
 const MAX_LISTED = 10
 
 export async function status(
@@ -30,7 +30,7 @@ export async function status(
     const unreadable = unknown
       .filter(name => !offline.has(name))
       .map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
-    if (apps.length === 0 && offline.size > 0) return ['it knows of no app', ...unreadable].join('\n')
+    if (apps.length === 0 && offline.size > 0) return ['no apps are known to this device', ...unreadable].join('\n')
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
@@ -70,7 +70,7 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
       .map(text => `${app} on ${text}`),
     ...withProblems.slice(0, most).map(line),
     ...(withProblems.length > most
-      ? [`${app}: ${withProblems.length - most} more hosts; see "fleetctl status ${app}"`]
+      ? [`${app}: ${withProblems.length - most} more hosts have problems; see "fleetctl status ${app}"`]
       : []),
   ]
 }

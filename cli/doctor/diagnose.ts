@@ -44,11 +44,11 @@ export function diagnose(facts: Facts): CheckResult[] {
   })
 }
 
-/** A lost quorum comes before other problems, because it blocks their remedies. */
+/** Returns a finding's sort rank. A lost quorum comes first, because it blocks the fixes for other problems. */
 const rankOf = ({ severity, check }: Finding & { readonly check: string }): number =>
   severity === 'warning' ? 2 : check === 'quorum' ? 0 : 1
 
-/** Problems first. */
+/** Lists the findings of all checks, with problems before warnings. */
 export const bySeverity = (all: readonly CheckResult[]): (Finding & { readonly check: string })[] =>
   all
     .flatMap(({ check, findings }) => findings.map(finding => ({ check, ...finding })))

@@ -7,8 +7,8 @@ import { diagnoseMember, IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names, offlineReport } from './types.ts'
 
 /**
- * The peers that should answer. The failure detector will decide about suspects, and a device stays listed as alive for
- * two minutes after it has gone offline.
+ * Returns the peers that are expected to answer. Skips suspect peers, which are left to the failure detector, and
+ * intermittent devices that did not answer, which stay listed as alive for two minutes after going offline.
  */
 function alivePeers({ checkup, members }: Facts): PeerCheck[] {
   const devices = new Set(members.filter(member => member.class === 'intermittent').map(({ id }) => id))
@@ -17,7 +17,7 @@ function alivePeers({ checkup, members }: Facts): PeerCheck[] {
   )
 }
 const nameOf = ({ name }: { readonly name: string }): string => name
-/** A relayed member advertises a circuit address, and need not be directly reachable. */
+/** Whether a member advertises a relay (circuit) address, in which case it need not be directly reachable. */
 const relayed = ({ addresses }: Pick<PeerCheck, 'addresses'>): boolean =>
   addresses.some(address => address.includes('/p2p-circuit'))
 const addressOf = ({ addresses }: PeerCheck): string =>
@@ -163,7 +163,8 @@ const MEMBERS: Check = {
         run: START,
       })
     }
-    // The daemon does not probe its own address.
+    // Find the failed members whose address this daemon now uses. They look unreachable only because the daemon does
+    // not probe its own address.
     const displaced = failed.filter(
       ({ id, addrs }) =>
         tried.get(id) === 'none' && addrs.length > 0 && addrs.every(address => info.addresses.includes(address)),
@@ -173,21 +174,21 @@ const MEMBERS: Check = {
     if (displaced.length > 0)
       found.push({
         severity: 'problem',
-        what: `${names(displaced.map(nameOf))} ${displaced.length === 1 ? 'has' : 'have'} failed, and this daemon now has that address`,
-        mend: 'If this host took its place, mark it as left. Otherwise start it at another address.',
+        what: `${names(displaced.map(nameOf))} ${displaced.length === 1 ? 'has' : 'have'} failed, and this daemon now uses the same address`,
+        mend: 'If this host replaced the failed member, mark that member as left. Otherwise start that member at another address.',
         on: info.name,
         run: `fleetctl force-leave ${displaced[0]!.name}`,
       })
     report(of('refused'), ': the host is up, but fleetd is not running')
     report(of('open'), ': its port is open, but fleetd does not answer')
     report(of('none'), ': the host does not answer')
-    // The daemon probes only a sample of the failed members.
+    // Report the remaining failed members without a cause, because the daemon probes only a sample.
     report(of(undefined), '')
     const overdue = withoutSuperseded(members).filter(({ status }) => status === 'overdue')
     if (overdue.length > 0)
       found.push({
         severity: 'problem',
-        what: `${names(overdue.map(nameOf))} ${isAre(overdue.length)} overdue: away for longer than agreed`,
+        what: `${names(overdue.map(nameOf))} ${isAre(overdue.length)} overdue: offline for longer than allowed`,
         mend: 'Check that the device is on and connected. If it will not come back, mark it as left.',
         on: info.name,
         run: `fleetctl force-leave ${overdue[0]!.name}`,

@@ -24,15 +24,15 @@ export interface Facts {
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
-  /** Absent if it could not be read. */
+  /** The fleet's policy. Absent if it could not be read. */
   readonly policy?: Policy | undefined
   /** What each voter answered, or why the voters could not be asked. */
   readonly voters?: readonly GroupVoters[]
   readonly votersError?: string
   readonly promises: readonly HostPromiseView[]
-  /** Empty with an older daemon. */
+  /** The apps whose target is a release. Empty if the daemon is too old to report them. */
   readonly releases: readonly ReleaseFact[]
-  /** The images that fetching hosts find no holder of. */
+  /** Images that hosts are trying to download, but that no live member has in full. */
   readonly fetches?: readonly MissingImage[]
   /** The fleet's invites, or why they could not be read. */
   readonly invites?: readonly InviteView[]
@@ -42,7 +42,7 @@ export interface Facts {
   readonly sharedUsersError?: string
   /** Why `releases` could not be read. */
   readonly releasesError?: string
-  /** What members run beside their targets, or why that could not be read. */
+  /** A comparison of the images that members run with their target images, or the error from reading it. */
   readonly targets?: Divergence | { readonly error: string }
 }
 
@@ -50,14 +50,14 @@ export interface Facts {
 export interface ReleaseFact {
   readonly app: string
   readonly group: string
-  /** Set if it runs on more hosts than it should, or on fewer. */
+  /** Problem descriptions, set if the app runs on hosts that it no longer selects, or on too few hosts. */
   readonly leftRunning?: string | undefined
   readonly missingReplicas?: string | undefined
-  /** Set if its hosts' apps declare more memory than those have. */
+  /** A problem description, set if this app runs on a host whose apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]
-  /** Hosts that should run it and cannot, each with its own reason. */
+  /** Hosts that should run the app but cannot, each with its reason. */
   readonly refusals: readonly { readonly name: string; readonly reason: string }[]
 }
 
@@ -82,17 +82,17 @@ export interface Finding {
 
 export interface Check {
   readonly name: string
-  /** It tests other hosts, so an offline device skips it. */
+  /** Set if the check contacts other hosts. An offline device skips such checks. */
   readonly needsNetwork?: true
   /** Returns no findings if the check passes. */
   readonly inspect: (facts: Facts) => readonly Finding[]
-  /** What is not as it should be yet, but needs no operator. */
+  /** Describes temporary conditions that should resolve without an operator. */
   readonly pending?: (facts: Facts) => readonly string[]
   /** The summary to print if the check passes. */
   readonly good: (facts: Facts) => string
 }
 
-/** Set if this host is a device that is offline. */
+/** Returns the voter report that marks this host as an offline device, if there is one. */
 export const offlineReport = ({ voters }: Facts): GroupVoters | undefined => voters?.find(({ offline }) => offline)
 
 /** Lists the first `most` names, and counts the rest. */

@@ -7,13 +7,13 @@ import { plural } from '../output/text.ts'
 import { RENEW_RECOVERIES } from '../rollouts/quorum.ts'
 import { type Check, type Facts, type Finding, type LedgerFact, names, offlineReport } from './types.ts'
 
-/** Has the daemon ask every voter. One of version 0.1 cannot, and lacks the route. */
+/** Asks the daemon to check whether each voter can vote. fleetd 0.1 lacks this route and answers `not-found`. */
 export const gatherVoters = (client: Context['client']): Promise<Pick<Facts, 'voters' | 'votersError'>> =>
   client.call('GET /v1/voters', { query: {} }).then(
     ({ groups }) => ({ voters: groups }),
     (error: unknown) => {
       const { code, message } = toFleetError(error)
-      return { votersError: code === 'not-found' ? 'the daemon is too old to ask them' : message }
+      return { votersError: code === 'not-found' ? 'the daemon is too old to support this check' : message }
     },
   )
 
@@ -43,7 +43,7 @@ function inspectGroup(facts: Facts, fact: LedgerFact): Finding[] {
   return minorityLost(facts, asked ?? byMembership(facts, fact.group, fact.ledger))
 }
 
-/** The best guess if the voters could not be asked. */
+/** Estimates which voters can vote from their membership status. Used when the voters could not be queried. */
 function byMembership({ members }: Facts, group: string, { epoch, voters }: LedgerView): GroupVoters {
   const problemOf = (node: string): string | null => {
     const member = members.find(({ id }) => id === node)
@@ -63,10 +63,10 @@ function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
   return [
     {
       severity: 'warning',
-      what: `${names(silentVoters(asked))}, of the ${voters.length} voters of group ${group}, cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
+      what: `group ${group} has ${voters.length} voters, and ${names(silentVoters(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
       mend: isRunning
-        ? 'Its daemon runs. A voter whose disk failed or filled up stops voting: fix the cause and restart it.'
-        : 'Bring the voter back with its data directory. Otherwise another member replaces it within minutes, if there is one.',
+        ? 'fleetd is running on that voter, but stops voting if its disk fails or fills up. Fix the cause and restart fleetd.'
+        : 'Bring the voter back with its data directory. Otherwise it is replaced within minutes, if another member is available.',
       on: first.name,
       run: `systemctl ${isRunning ? 'restart' : 'start'} fleetd`,
     },
@@ -81,7 +81,7 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
     mend:
       failed.length === 0
         ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'
-        : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they are running, this side may be the one that is cut off.`,
+        : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they are running, this host may be on the minority side of a network partition.`,
     on: failed[0] ?? info.name,
     run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
   }
@@ -92,8 +92,8 @@ const orphaned = ({ voters = [], info }: Facts): Finding[] =>
     .filter(({ orphanedRecovery }) => orphanedRecovery === true)
     .map(({ group }) => ({
       severity: 'problem',
-      what: `the ledger of group ${group} was recovered by an operator who has been removed, so hosts that join cannot follow it`,
-      mend: 'Apply the policy unchanged with the key of a current operator, which signs the recovery again.',
+      what: `the ledger of group ${group} was recovered by an operator who has been removed, so new hosts cannot verify the recovery or use the ledger`,
+      mend: "Re-sign the recovery by applying the unchanged policy with a current operator's key.",
       on: info.name,
       run: RENEW_RECOVERIES,
     }))
@@ -105,7 +105,7 @@ const queryFailure = ({ votersError, info }: Facts): Finding[] =>
         {
           severity: 'warning',
           what: `the voters could not be asked whether they can vote: ${votersError}`,
-          mend: 'Check again, on a host whose daemon is as new as this fleetctl.',
+          mend: 'Run the check again on a host whose daemon is at least as new as this fleetctl.',
           on: info.name,
           run: 'fleetctl doctor',
         },

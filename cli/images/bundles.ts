@@ -28,7 +28,10 @@ async function requestBundle({ client }: Context, ref: string, options: ImageExp
   })
 }
 
-/** Writes to a temporary file and renames it once it is complete and synced. `-` is standard output. */
+/**
+ * Exports an image as a bundle. Writes to a temporary file and renames it once it is complete and synced. An output of
+ * `-` means standard output.
+ */
 export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<undefined> {
   const { output } = options
   const { size: total, bytes } = await requestBundle(context, ref, options)
@@ -61,7 +64,9 @@ export async function imageExport(context: Context, ref: string, options: ImageE
   }
   context.show({ file: output, size: done }, () => `${output}: ${size(done)}`)
   if (total !== undefined && options.bundleFormat === undefined)
-    context.hint('It is not compressed, so that fleetd 0.1 can import it. For a newer host, add --bundle-format 2.')
+    context.hint(
+      'The bundle is uncompressed so that fleetd 0.1 can import it. To compress it for a newer host, add --bundle-format 2.',
+    )
   context.hint(`Next, on the offline host: fleetctl image import ${output}`)
   return
 }
@@ -93,7 +98,9 @@ export async function imageImport(context: Context, path: string): Promise<undef
     ].join('\n'),
   )
   if (problem !== undefined)
-    printWarnings(context, [plain(`this host cannot run ${name}:${version} yet, and keeps what it runs: ${problem}`)])
+    printWarnings(context, [
+      plain(`this host cannot run ${name}:${version} yet, so its running apps are unchanged: ${problem}`),
+    ])
   for (const group of new Set(plans.filter(({ started }) => started).map(({ group }) => group)))
     context.hint(`See the result with: fleetctl rollout status --group ${group} --watch`)
   return

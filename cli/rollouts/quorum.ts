@@ -6,8 +6,8 @@ import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 
 /**
- * The groups without a majority, of all or of one. Empty if the daemon cannot tell, because it is too old or the caller
- * is a deployer: the command's own request then reports what it can.
+ * Lists the groups that have lost their quorum, checking only `group` if given. Returns an empty list if the daemon is
+ * too old or the caller is a deployer, which leaves the command's main request to report any error.
  */
 export const lostQuorums = ({ client }: Context, group: string | undefined): Promise<readonly GroupVoters[]> =>
   client.call('GET /v1/voters', { query: { group, lost: 'true' } }).then(
@@ -15,10 +15,10 @@ export const lostQuorums = ({ client }: Context, group: string | undefined): Pro
     () => [],
   )
 
-/** Applying the policy unchanged re-signs what removed operators signed. */
+/** The command that re-signs the ledger recoveries of removed operators, by applying the policy unchanged. */
 export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
 
-/** The loss and its remedy, with the command on a line of its own. */
+/** Formats a quorum loss and its remedy, with the suggested command on its own line. */
 function quorumLines(lost: GroupVoters): string[] {
   if (lost.offline === true) return [quorumLoss(lost)]
   const { advice, command } = quorumRemedy(lost)
@@ -44,20 +44,26 @@ export function quorumError(lost: GroupVoters): FleetError {
   return new FleetError('no-quorum', `${quorumLoss(lost)}. ${advice} ${command}`)
 }
 
-/** Throws `no-quorum` with the remedy, unless this host has a local ledger to show instead. */
+/** Throws `no-quorum`, with the remedy, if the group has lost its quorum and this host has no local ledger to show. */
 export async function assertQuorum(context: Context, group: string): Promise<void> {
   const [lost] = await lostQuorums(context, group)
   if (lost !== undefined && !lost.local) throw quorumError(lost)
 }
 
-/** What `leave` adds if the node did not hand on all its votes. */
+/** Returns the warnings that `fleetctl leave` prints if the node did not transfer all its voter roles. */
 export function voteWarnings({ keptVotes = [], handingOff, lastMember }: Result<'POST /v1/leave'>): string[] {
   if (lastMember === true)
     return [
-      "It was the last member. Its data directory holds the fleet's ledgers; keep it if you may need the fleet again.",
+      "This node was the last member. Its data directory holds the fleet's ledgers; keep the directory if you may need the fleet again.",
     ]
-  const warnings = keptVotes.map(({ reason }) => `warning: its vote was not handed on: ${plain(reason)}`)
-  if (handingOff === true) warnings.push('warning: its votes are not handed on yet; the daemon logs the outcome')
+  const warnings = keptVotes.map(
+    ({ reason }) => `warning: this node's voter role was not transferred to another member: ${plain(reason)}`,
+  )
+  if (handingOff === true)
+    warnings.push('warning: this node is still transferring its voter roles; see the daemon log for the outcome')
   if (warnings.length === 0) return []
-  return [...warnings, 'Keep its data directory until "fleetctl doctor" on another member reports a quorum.']
+  return [
+    ...warnings,
+    'Keep the data directory of this node until "fleetctl doctor" on another member reports a quorum.',
+  ]
 }

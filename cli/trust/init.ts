@@ -19,7 +19,7 @@ import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import { createKey, keyExists, loadKey } from './keys/store.ts'
 
-/** Short, because the first node uses its own invite immediately. */
+/** The lifetime of the first node's own invite. It is short because the node uses the invite immediately. */
 const OWN_INVITE_TTL_MS = 10 * 60_000
 
 export async function init(context: Context): Promise<undefined> {
@@ -40,7 +40,7 @@ export async function init(context: Context): Promise<undefined> {
       made ? `operator key written to ${keyFile}; keep a copy, it cannot be recovered` : `operator key: ${keyFile}`,
     ].join('\n'),
   )
-  context.hint(`Next, a token for the second host: fleetctl invite --group ${info.group}`)
+  context.hint(`Next, create a token for the second host: fleetctl invite --group ${info.group}`)
   return
 }
 

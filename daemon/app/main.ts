@@ -20,14 +20,14 @@ const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION_
 
 /** How long a stop may take before the process exits anyway. */
 const STOP_TIMEOUT_MS = 15_000
-/** The same for leaving the fleet, which also stops the programs. */
+/** How long leaving the fleet may take before the process exits anyway. Leaving also stops the apps. */
 const LEAVE_TIMEOUT_MS = 180_000
 /** Time for the result of a shutdown to reach its client before the servers close. */
 const RESPONSE_GRACE_MS = 100
-/** A signal this soon after the first is the same one, forwarded by the launcher or by npm. */
+/** A signal within this time of the first is ignored as a duplicate forwarded by the launcher or by npm. */
 const DUPLICATE_SIGNAL_MS = 1_000
 
-/** Reads the configuration: fleetd's own, or with `fleetd agent` also Serf's. Undefined after printing help. */
+/** Loads the configuration, including Serf's options for `fleetd agent`. Returns undefined if it only printed help. */
 async function load(): Promise<AgentConfig | undefined> {
   const argv = process.argv.slice(2)
   if (argv[0] === 'agent') {
@@ -60,13 +60,13 @@ async function main(): Promise<void> {
   let stopping: 'stop' | 'leave' | undefined
   let shutdown: Promise<readonly string[]> | undefined
   const stop = (request: StopRequest): void => {
-    // A shutdown stops the daemon itself, once the programs have stopped.
+    // Ignore the request during a shutdown, which stops the daemon anyway once the apps have stopped.
     if (stopping === undefined && shutdown === undefined) exit(request)
   }
   const exit = ({ leave, restart }: StopRequest): void => {
     stopping = leave ? 'leave' : 'stop'
-    // No STOPPING on a restart, or systemd would kill the next fleetd too. Nor on a leave: systemd would allow it 20 s,
-    // and restart it if its programs take longer to stop.
+    // Send STOPPING to systemd only for a plain stop. On a restart, systemd would kill the next fleetd too. On a leave,
+    // it would allow only 20 s, and restart fleetd if the apps took longer to stop.
     if (restart !== true && !leave) notify('STOPPING=1', log)
     log.info(leave ? 'leaving the fleet' : 'stopping')
     if (leave) askLauncherForTime(log)
@@ -100,14 +100,16 @@ async function main(): Promise<void> {
       }, RESPONSE_GRACE_MS)
     }
   }
-  // A terminal, or a unit with KillMode=control-group, signals both fleetd and its parent, which forwards the signal.
+  // The time of the first signal, used to ignore duplicates: a terminal, or a unit with KillMode=control-group, signals
+  // both fleetd and its parent, and the parent forwards the signal.
   let signalledAt: number | undefined
   const onSignal = (signal: 'SIGINT' | 'SIGTERM'): void => {
     if (signalledAt !== undefined && performance.now() - signalledAt <= DUPLICATE_SIGNAL_MS) return
     // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
     if (signalledAt !== undefined) process.exit(1)
     signalledAt = performance.now()
-    // Leaving would give up the permit that a new system's reboot runs under.
+    // Do not leave the fleet on the SIGTERM of a reboot into a new system image: that would release the reboot's
+    // permit.
     const leave = latest.leavesOn[signal] && !(signal === 'SIGTERM' && fleetd?.isRebooting() === true)
     if (stopping === 'leave' || (stopping === undefined && leave))
       notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
@@ -132,7 +134,7 @@ async function main(): Promise<void> {
     log,
   })
   process.on('SIGHUP', () => {
-    // During startup the files have only just been read, and systemd expects no reload notification.
+    // Skip the reload during startup: the configuration was just read, and systemd expects no reload notification.
     if (fleetd === undefined) log.warn('ignoring SIGHUP: the daemon is not ready yet; send it again later')
     else void reload()
   })
@@ -166,11 +168,11 @@ async function openOrStandBy(config: Config, log: Logger): Promise<DataDir> {
   }
 }
 
-/** In a checkout, relative to where `npm start` runs. */
+/** The path of the example app in a source checkout, relative to the directory where `npm start` runs. */
 const EXAMPLE = 'examples/hello'
 
 function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
-  // Under npm, in a checkout, the programs are not on the PATH.
+  // Suggest npx if npm started the daemon, because fleetctl is not on the PATH in a source checkout.
   const program = process.env.npm_lifecycle_event === undefined ? 'fleetctl' : 'npx fleetctl'
   const { servers } = fleetd
   const api = servers.api().find(address => address.startsWith('unix:')) ?? servers.api()[0]!

@@ -27,17 +27,23 @@ export interface EffectiveLedger {
 /** The ledger that a layer follows: its group's or, for a plan with `coordination: local`, a local one. */
 export interface FollowedLedger {
   propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
-  /** Reads the ledger that granted the permit `token`, or the followed one for null. Null if there is no quorum. */
+  /**
+   * Reads the ledger that granted the permit `token`, or the layer's current ledger if `token` is null. Returns null if
+   * there is no quorum.
+   */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
 }
 
 /** The ledgers that this host's layers follow. */
 export interface HostLedger extends LocalSync {
-  /** Without a layer, it is the group's ledger, though a permit always returns to the ledger that granted it. */
+  /**
+   * Returns the ledger that `layer` follows, or the group's ledger if no layer is given. In both cases, a permit is
+   * released in the ledger that granted it.
+   */
   of(layer?: string): FollowedLedger
   /** The local ledgers in effect, by app, oldest first. */
   local(): ReadonlyMap<string, EffectiveLedger>
-  /** The key in `local` of the ledger that a layer follows. Undefined if it follows the group's. */
+  /** Returns the key in `local()` of a layer's local ledger, or undefined if the layer follows the group's ledger. */
   localKeyOf(layer: string): string | undefined
   /** The listener is called when the local ledgers have been loaded or have changed. */
   subscribe(listener: () => void): void
@@ -65,7 +71,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
   })
   const keyOf = (layer: string | undefined): string | undefined => layer && localKeyOf(view(), layer)
 
-  /** The key of the local ledger that granted a permit. For one that has been released, the layer's own will do. */
+  /** Returns the key of the local ledger that granted a permit. Falls back to `layer` if the permit was released. */
   async function keyOfPermit(token: number, layer: string | undefined): Promise<string | undefined> {
     if (!isLocalToken(token)) return undefined
     const { ledgers } = await own.load()
@@ -85,7 +91,7 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
         if (key !== undefined) return own.propose(key, action)
         if (action.type === 'unwell' && action.inconclusive)
           return { type: 'no-quorum', reason: "this layer follows its group's ledger" }
-        // Layers stamp actions with the trusted clock. The group's ledger uses wall clocks, as other hosts do.
+        // Replace the action's trusted-clock timestamp with wall-clock time, which all hosts use in the group's ledger.
         return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
       },
       async read(token, signal) {
@@ -103,7 +109,10 @@ export function createHostLedger(context: NodeContext, init: LocalSyncInit): Hos
   }
 }
 
-/** The local ledgers that are ahead of what this host last heard of a group. Reports use them if it has no quorum. */
+/**
+ * Returns the local ledgers that are newer than `known`, this host's cached copy of the group's ledger. Status reports
+ * use them when the group has no quorum.
+ */
 export const ledgersAhead = (
   local: ReadonlyMap<string, EffectiveLedger>,
   group: string,

@@ -8,14 +8,17 @@ import type { Recoveries } from './recovery.ts'
 import { unreachedPeers } from './recovery-members.ts'
 import { decidingVoters, isLost, lostVoters, type VoterSurvey } from './survey.ts'
 
-/** For the quorum read, and again for asking the members. The report must fit in fleetctl's 10 s with the survey. */
+/**
+ * The timeout for each step of a report, such as the quorum read or querying the members. All steps, plus the survey of
+ * the voters, must fit within fleetctl's 10 s request timeout.
+ */
 const STEP_TIMEOUT_MS = 2_000
 const MAX_CONCURRENT_GROUPS = 32
 
 export interface VoterQuery {
   /** Defaults to every group that has members. */
   readonly group?: string | undefined
-  /** Leaves out the groups that have a majority, which spares waiting for their silent voters. */
+  /** Omits the groups that have a quorum, which avoids waiting for their unresponsive voters. */
   readonly onlyLost: boolean
 }
 
@@ -33,7 +36,10 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
   const { recoveries, isLocal } = init
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
-  /** Whether this host is a device that no steady neighbour answers. They are asked, as links outlast the network. */
+  /**
+   * Whether this host is an intermittent device that reaches none of its always-on neighbours. It probes them, because
+   * a connection can still look open after the network has gone down.
+   */
   async function isDeviceAlone(group: string, signal: AbortSignal): Promise<boolean> {
     if (labels().class !== 'intermittent') return false
     const { quorum } = init.groups.of(group)
@@ -44,7 +50,10 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     )
   }
 
-  /** Voters that have left are gone, whether or not this host is online. */
+  /**
+   * Whether all other voters are unreachable. Ignores voters that have left the fleet, because their silence does not
+   * show that this host is offline.
+   */
   function areOutOfReach(survey: VoterSurvey): boolean {
     const others = decidingVoters(survey).filter(
       node => node !== context.network.self && directory.find(node)?.status !== 'left',

@@ -65,7 +65,7 @@ export interface BundleParts {
   readonly index: readonly ChunkRef[]
   /** Chunks that are left out. */
   readonly without: { has(chunk: Digest): boolean }
-  /** Selects format 2, whose index is a delta from this one: that of `head.since`, or an empty one. */
+  /** If set, selects format 2, which encodes `index` as a delta from `base`: the index of `head.since`, or empty. */
   readonly base?: readonly ChunkRef[] | undefined
 }
 
@@ -95,7 +95,7 @@ export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; rea
   return { before: Buffer.concat([magicOf(base === undefined ? 1 : 2), ...pieces]), chunks }
 }
 
-/** Encodes a window of a format 2 bundle. */
+/** Encodes one patch window (a batch of compressed chunks) as a frame of a format 2 bundle. */
 export const windowFrame = (window: PatchWindow): Uint8Array => frameOf('w', encodeWindow(window))
 
 function frameOf(letter: Letter, content: Uint8Array): Uint8Array {
@@ -138,7 +138,10 @@ export type BundlePart =
     }
   /** `take` reads and verifies the chunk. If it is not called, the chunk is skipped. */
   | { readonly type: 'chunk'; readonly at: number; readonly take: () => Promise<VerifiedChunk> }
-  /** In place of `chunk` parts. The consumer must read all windows. Their targets are the listed chunks, in order. */
+  /**
+   * Replaces the `chunk` parts in format 2. The consumer must read all windows, which decode to the chunks listed in
+   * the `index` part, in order.
+   */
   | { readonly type: 'patch'; readonly windows: AsyncIterable<PatchWindow> }
 
 /** Reads the frames of a bundle, and counts its bytes. */
@@ -150,7 +153,7 @@ function frameReader(source: BundleSource) {
     if (bytes.byteLength < length) throw truncated(at, what)
     return bytes
   }
-  /** The letter and length of the frame that comes next. */
+  /** Reads the next frame's header: its type letter and its length. */
   const next = async (): Promise<{ letter: Letter; length: number }> => {
     const head = Buffer.from(await read(FRAME_HEADER_BYTES, ', and the rest is missing'))
     const letter = head.toString('latin1', 0, 1) as Letter
@@ -248,7 +251,8 @@ export async function* readBundle(
 function indexFromDelta(delta: Uint8Array, head: BundleHead, manifest: Manifest, indexOf: IndexLookup): Uint8Array {
   const base = head.since === null ? [] : indexOf(head.since)
   if (base !== undefined) return applyIndexDelta(delta, base, manifest.chunks)
-  // A bundle may be imported again for its plan, after its base has been collected.
+  // The base image may have been garbage-collected since an earlier import. Use the image's stored index, so that the
+  // bundle can be imported again for its rollout plan.
   const known = indexOf(head.image)
   if (known !== undefined) return encodeIndex(known)
   throw new FleetError(

@@ -25,7 +25,7 @@ import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
-/** Of the hosts that run the same images, how many are asked for their users. */
+/** The maximum number of hosts with the same group and images that are asked which apps share a Unix user. */
 const MAX_ALIKE = 16
 /** After this long without a quorum, the cached ledger value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
@@ -64,7 +64,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     signal: AbortSignal,
   ): Promise<Verdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
-    // A restart binds only its roster, and a replica must be healthy before the one that it replaces stops.
+    // Whether the host can be skipped now and update itself later. Restarts rule this out because they apply only to
+    // the plan's roster, and replicated apps because a new replica must be healthy before the old one stops.
     const catchesUp = member.features.includes('converge') && !question.restart && !hasReplicas
     if (!isReachable(member))
       return {
@@ -93,7 +94,10 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
     }
   }
 
-  /** Undefined if nothing is known of the group. Without a quorum, a device shows its own newer local ledgers. */
+  /**
+   * Lists the apps of a group, or returns undefined if nothing is known of the group. Without a quorum, a device uses
+   * its local ledgers where they are newer than the cached group ledger.
+   */
   async function appsIn(
     group: string,
     listed: readonly MemberSnapshot[],
@@ -152,7 +156,8 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
       const { release, layer } = body
       const isUndeploy = release?.undeploy !== undefined
       const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
-      // A host does not report a layer that was undeployed, and may still have its data.
+      // An undeploy involves every host that may run releases, because a host stops reporting an undeployed layer but
+      // may still have its data.
       const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && mayRunReleases(member)))
@@ -196,8 +201,9 @@ export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof t
 }
 
 /**
- * A host that has just died still counts as alive, and must not stop a deploy. An intermittent one counts as alive for
- * minutes, so the rollout does not wait for it either.
+ * Builds the verdict for a host whose preflight request failed. An unreachable host does not block the deploy, because
+ * it may have just died while still listed as alive. `mayLeaveOut` also excludes the host from the rollout; this is for
+ * intermittent hosts, which stay listed as alive for minutes.
  */
 function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omit<Verdict, 'hasLayer'> {
   if (code !== 'unavailable' && code !== 'timeout') return { problem: `it could not be checked: ${message}`, notes: [] }
@@ -207,11 +213,14 @@ function withoutAnswer({ code, message }: FleetError, mayLeaveOut: boolean): Omi
   return { problem: null, notes, ...(mayLeaveOut ? { leftOut: 'out-of-range' } : {}) }
 }
 
-/** fleetd 0.2 does not announce whether it accepts releases. */
+/** Whether a member may accept releases. Assumed for fleetd 0.2, which does not announce this. */
 const mayRunReleases = (member: MemberSnapshot): boolean =>
   canBeAsked(member) && (member.features.includes(RUNS_RELEASES) || !readsAppLedger(member))
 
-/** Hosts that run the same images nearly always have the same users, so a large group need not be asked in full. */
+/**
+ * Samples up to `MAX_ALIKE` members for each combination of group and images. Such hosts nearly always run their apps
+ * as the same Unix users, so there is no need to ask them all.
+ */
 function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
   const counts = new Map<string, number>()
   return members.filter(({ group, layers }) => {

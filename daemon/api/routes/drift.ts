@@ -21,7 +21,10 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
 
-  /** Undefined if nothing is known of the group. Without a quorum, a device goes by its own newer local ledgers. */
+  /**
+   * Compares each layer of a group with its target, or returns undefined if nothing is known of the group. Without a
+   * quorum, a device uses its local ledgers where they are newer than the cached group ledger.
+   */
   async function layersOf(name: string, signal: AbortSignal): Promise<LayerDivergence[] | undefined> {
     const read = await rollouts.groups.read(name, signal).catch(() => null)
     const value = read ?? rollouts.groups.known(name)

@@ -6,7 +6,7 @@ import { hostsOf } from '../../host/services/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
-/** A leave is answered within fleetctl's time limit for a request, even if the votes take longer. */
+/** How long a leave request waits for voter roles to be transferred. Must be below fleetctl's request timeout. */
 const HAND_OFF_WAIT_MS = 8_000
 
 interface Deps {
@@ -47,7 +47,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     'GET /v1/version': () => ({ version: node.version, api: 1, node: process.version }),
     'GET /readyz': () => ({ ready: true, reason: trust.authority() === undefined ? 'it belongs to no fleet yet' : '' }),
     async 'GET /v1/checkup'(_, signal) {
-      // A node is in DNS once it is a member with an IP address.
+      // Test DNS by resolving this node's own name, which exists only once the node is a member with an IP address.
       const { v4, v6 } = hostsOf(cluster.members()?.find(network.self)?.addresses ?? [])
       const names = (v4 ?? v6) === undefined ? undefined : checkNames(`${network.self}.node.fleet`)
       return { ...(await cluster.checkup.run(signal)), names: await names }

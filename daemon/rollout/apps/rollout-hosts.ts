@@ -14,7 +14,7 @@ import { awaitedOffline, isOffline } from './devices.ts'
 import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import type { LayerProgressReport } from './progress-feed.ts'
 
-/** Hosts whose stages are followed at a time: those with a permit, those that failed, and the next in line. */
+/** The maximum number of hosts whose progress is fetched. Permit holders come first, then failed and pending hosts. */
 const MAX_FOLLOWED = 32
 const BY_URGENCY: readonly RolloutHost['outcome'][] = ['failed', 'pending', 'ok', 'written-off']
 const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
@@ -25,7 +25,7 @@ interface Lookup {
   now(): Millis
 }
 
-/** Each host of a rollout's roster, with its outcome and its stage. */
+/** Lists each host in a rollout's roster, with its outcome and its current stage. */
 export async function rolloutHosts(
   value: AppState,
   plan: Statement<Plan>,
@@ -51,9 +51,9 @@ export async function rolloutHosts(
   const withProgress = async (host: RolloutHost): Promise<RolloutHost> => {
     const member = find(host.node)
     if (member === undefined || !canBeAsked(member)) return host
-    // Each host may have to be dialled.
+    // Yield to the event loop between hosts, because each may need a new connection.
     await nextTurn()
-    // Only a request shows whether a device is online.
+    // Use pushed progress where supported, but poll intermittent devices: only a request shows whether they are online.
     const pushes = member.features.includes('deltas') && member.class !== 'intermittent'
     const report = await (pushes
       ? peers.progress.read(member, plan.body.layer, last => occasionToAsk(value, plan, host, last))
@@ -68,7 +68,10 @@ export async function rolloutHosts(
   return asked.map(host => (awaited.has(host.node) ? { ...host, awaitedOffline: true } : host))
 }
 
-/** Under a local plan a host asks nobody for a permit, and a device may report an update that it finished long ago. */
+/**
+ * Selects the progress steps to display. For a plan with `coordination: local`, hides past waiting steps, since the
+ * host asks no voter for a permit, and all steps of a finished update, which a device may report long afterwards.
+ */
 function stepsToShow(
   { coordination, image }: Plan,
   report: LayerProgressReport & Partial<Pick<LayerReport, 'status'>>,
@@ -76,13 +79,14 @@ function stepsToShow(
   const { steps } = report.progress
   if (coordination !== 'local') return steps
   if (report.status?.digest === image && report.status.state === 'running') return []
-  // A wait that still lasts has a reason worth showing.
+  // Keep a waiting step only if the host is still waiting, because the reason is then useful.
   return steps.filter(step => step.stage !== 'waiting' || step === steps.at(-1))
 }
 
 /**
- * A push may arrive after the ledger shows its result, and a client that sees the result reads no more. So a host is asked
- * once if its last report does not explain its outcome. Empty if there is no such occasion.
+ * Returns a key that triggers one direct request to a host whose last pushed report does not explain its outcome, or an
+ * empty string if no request is needed. The next push may come too late: clients stop polling once the ledger shows the
+ * result.
  */
 function occasionToAsk(
   { phase }: AppState,

@@ -2,10 +2,10 @@ import { distinctLosses, obstaclesOf, quorumLoss, quorumRemedy } from '../../../
 import type { GroupVoters, RolloutStatusView } from '../../../../protocol/index.ts'
 import { useAnswer } from './live.ts'
 
-/** The daemon may take this long to ask voters that are silent. */
+/** The poll interval and request timeout for voter status. Unresponsive voters can delay the answer this long. */
 const VOTERS_POLL_MS = 10_000
 
-/** Shown above every view, because no other remedy works without a quorum. */
+/** Renders a banner for each lost quorum. It appears above every view, because no other fix works without a quorum. */
 export function LostQuorums() {
   const answer = useAnswer<{ groups: GroupVoters[] }>('v1/voters?lost=true', VOTERS_POLL_MS)
   if (answer.state !== 'answered') return null
