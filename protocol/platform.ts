@@ -1,5 +1,5 @@
-// Which image of a multi-platform container image suits a processor. fleetctl and hosts choose by the same rules, which
-// are those of Docker and containerd.
+// Selects the variant of a multi-platform container image that suits a processor. fleetctl and hosts both use these
+// rules, which follow Docker and containerd.
 
 export interface Platform {
   readonly os: string
@@ -7,7 +7,7 @@ export interface Platform {
   readonly variant?: string | undefined
 }
 
-/** Names that `uname`, Debian and Node have for the image specification's architectures. */
+/** Maps the architecture names of `uname`, Debian and Node to those of the OCI image specification. */
 const ALIASES = new Map<string, readonly [architecture: string, variant?: string]>([
   ['x86_64', ['amd64']],
   ['x86-64', ['amd64']],
@@ -20,7 +20,7 @@ const ALIASES = new Map<string, readonly [architecture: string, variant?: string
   ['ppc64el', ['ppc64le']],
 ])
 
-/** What no variant stands for. */
+/** The variant level to assume for each architecture when a platform names no variant. */
 const DEFAULT_LEVELS = new Map([
   ['amd64', 1],
   ['arm64', 8],
@@ -46,11 +46,11 @@ export function hostPlatform(arch: string, armVersion = '7'): Platform {
   return normalized({ os: 'linux', architecture: arch === 'ppc64' ? 'ppc64le' : arch, variant })
 }
 
-/** `v7`, `7` and `armv7` are all 7. A processor runs the images of its own level and of lower ones. */
+/** Returns a variant's numeric level: 7 for `v7`, `7` or `armv7`. A processor runs images up to its own level. */
 const levelOf = ({ architecture, variant = '' }: Platform): number =>
   Number(/\d+(\.\d+)?/.exec(variant)?.[0] ?? DEFAULT_LEVELS.get(architecture) ?? 0)
 
-/** The offer with the newest variant that `platform` runs, and of equal ones the first. */
+/** Picks the offered image with the newest variant that `platform` can run. The first offer wins a tie. */
 export function bestMatch<T extends { readonly platform: Platform }>(
   offers: readonly T[],
   platform: Platform,
@@ -60,7 +60,7 @@ export function bestMatch<T extends { readonly platform: Platform }>(
     .map(offer => ({ offer, ...normalized(offer.platform) }))
     .filter(({ os, architecture }) => os === wanted.os && architecture === wanted.architecture)
   const fitting = candidates.filter(each => levelOf(each) <= levelOf(wanted))
-  // Where either side names no variant, a newer one may well run, so the oldest is the last resort.
+  // If the offer or the platform names no variant, a newer variant may still run. Use the oldest as a last resort.
   const doubtful = candidates.filter(({ variant }) => variant === undefined || wanted.variant === undefined)
   return (fitting.sort((a, b) => levelOf(b) - levelOf(a))[0] ?? doubtful.sort((a, b) => levelOf(a) - levelOf(b))[0])
     ?.offer

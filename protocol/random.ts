@@ -1,7 +1,7 @@
 import { unsafeUniformIntDistribution } from 'pure-rand/distribution/UnsafeUniformIntDistribution'
 import { xoroshiro128plus } from 'pure-rand/generator/XoroShiro'
 
-/** A seeded generator: the same seed gives the same run. Machines get one and hold no other randomness. */
+/** A seeded generator: the same seed gives the same sequence. It is a state machine's only source of randomness. */
 export interface Random {
   /** A whole number in [0, bound). `bound` is at least 1. */
   int(bound: number): number

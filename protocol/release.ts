@@ -16,7 +16,7 @@ export const releaseSchema = z.strictObject({
   run: recordOf(z.string().max(64), z.unknown(), 64),
   /** The version of each secret that the program gets as an environment variable. */
   secrets: recordOf(secretName, digest, LIMITS.releaseSecrets),
-  /** Tags that a host must have, as regular expressions. It binds hosts that join later too. */
+  /** Tags that a host must have to run the release, as regular expressions. Also applies to hosts that join later. */
   select: recordOf(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern), LIMITS.tagPatterns),
   /** Set on the empty release that `undeploy` rolls out. It says what becomes of FLEET_DATA. */
   undeploy: z.enum(['keep-data', 'purge']).optional(),
@@ -30,7 +30,10 @@ export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } 
 export const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
-/** What a plan calls an image. The ledger knows an undeploy by this, so an ordinary image must not look like one. */
+/**
+ * Returns an image's version label for a plan. The ledger detects an undeploy by this label, so an ordinary image with
+ * an undeploy version gets a suffix.
+ */
 export function planVersionOf(image: {
   readonly name: string
   readonly version: string
@@ -40,7 +43,7 @@ export function planVersionOf(image: {
   return isUndeployment(label) && image.release?.undeploy === undefined ? `${label} (image)` : label
 }
 
-/** Throws `refused` for settings that this version cannot honour in full. */
+/** Parses a release's run settings. Throws `refused` if this version of fleetd does not support all of them. */
 export function runSettingsOf({ run }: Release): RunSettings {
   const parsed = check(runSchema, run)
   if (parsed.success) return parsed.data
@@ -50,7 +53,7 @@ export function runSettingsOf({ run }: Release): RunSettings {
   )
 }
 
-/** What a daemon announces that it can do. One that announces nothing is from before releases existed. */
+/** The features that a daemon announces to its peers. A daemon that announces none predates app releases. */
 export const FEATURES = [
   'releases',
   'converge',
@@ -64,5 +67,7 @@ export const FEATURES = [
 ] as const
 export type Feature = (typeof FEATURES)[number]
 
-/** Announced beside the features by a host whose settings let it run releases, so that it can be given replicas. */
+/**
+ * An extra feature flag, announced by a host whose settings allow releases. It makes the host eligible for replicas.
+ */
 export const RUNS_RELEASES = 'runs-releases'

@@ -1,5 +1,6 @@
-// A session of `fleetctl run`, from fleetctl to the host that runs the command. The daemon in between may be of another
-// group and must learn no secret, so it only relays a TLS connection. Both ends prove their keys inside that.
+// The protocol of a `fleetctl run` session, between fleetctl and the host that runs the command. The daemon in between
+// may belong to another group and must not see secrets, so it only relays a TLS connection. Both ends authenticate with
+// their keys inside that connection.
 import { createHash } from 'node:crypto'
 import * as lengthPrefixed from 'it-length-prefixed'
 import * as z from 'zod'
@@ -12,8 +13,8 @@ import { bytes } from './statements/fields.ts'
 import { runResultSchema } from './statements/run.ts'
 
 /**
- * TLS 1.3 with a well-known pre-shared key is a plain Diffie-Hellman exchange, and needs no certificate. The key proofs
- * sign its exporter, so a relay that ran two exchanges could not pass them on.
+ * The session's TLS options. TLS 1.3 with a public pre-shared key is a plain Diffie-Hellman exchange and needs no
+ * certificate. Each end signs the TLS exporter value, so a man in the middle cannot forward the signatures.
  */
 export const RUN_TLS = {
   minVersion: 'TLSv1.3',
@@ -58,12 +59,12 @@ export type RunReply = z.infer<typeof runReplySchema>
 export const runFrame = (message: RunRequest | RunReply): Uint8Array =>
   lengthPrefixed.encode.single(encode(message), { maxDataLength: MAX_MESSAGE_BYTES }).subarray()
 
-/** Cuts a piece of a stream into the data of messages. */
+/** Splits stream data into pieces that each fit in one message. */
 export function* runData(piece: Uint8Array): Generator<Uint8Array> {
   for (let at = 0; at < piece.byteLength; at += MAX_RUN_DATA_BYTES) yield piece.subarray(at, at + MAX_RUN_DATA_BYTES)
 }
 
-/** Throws `corrupt` at an invalid message. */
+/** Decodes and validates a stream of length-prefixed messages. Throws `corrupt` at an invalid message. */
 export async function* runMessages<T>(source: AsyncIterable<Uint8Array>, schema: z.ZodType<T>): AsyncGenerator<T> {
   for await (const frame of lengthPrefixed.decode(source, { maxDataLength: MAX_MESSAGE_BYTES })) {
     const parsed = check(schema, decode(frame.subarray(), MAX_MESSAGE_BYTES))

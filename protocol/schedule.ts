@@ -8,9 +8,9 @@ export interface Schedule {
   readonly timezone: string
 }
 
-/** Each run takes two writes to the ledger. */
+/** The shortest allowed interval between a job's runs, since each run costs two ledger writes. */
 const MIN_INTERVAL_MS = 5_000
-/** How many times are compared to find the shortest interval. */
+/** The number of scheduled times that are sampled to find a schedule's shortest interval. */
 const SAMPLES = 16
 const MAX_CACHED = 256
 
@@ -18,7 +18,7 @@ const parsed = new Map<string, Cron>()
 
 function cronOf({ schedule, timezone }: Schedule): Cron {
   const key = `${timezone} ${schedule}`
-  // A time zone makes each step some hundred times slower than a fixed offset.
+  // Use a fixed offset for UTC: with a named time zone, computing the next run is about a hundred times slower.
   const zone = timezone === 'UTC' ? { utcOffset: 0 } : { timezone }
   const cron = parsed.get(key) ?? new Cron(schedule, { ...zone, paused: true })
   if (parsed.size >= MAX_CACHED) parsed.clear()
@@ -27,8 +27,8 @@ function cronOf({ schedule, timezone }: Schedule): Cron {
 }
 
 /**
- * The first scheduled time after `after`. A time that daylight saving skips comes when the gap ends, and a repeated one
- * only once. Undefined if there is none, or if this host does not know the zone.
+ * Returns the first scheduled time after `after`. A time that daylight saving skips fires when the gap ends, and a
+ * repeated time fires once. Returns undefined if there is no such time, or if this host does not know the zone.
  */
 export function nextTime(schedule: Schedule, after: number): Millis | undefined {
   try {
@@ -53,10 +53,10 @@ export function isTimeZone(timeZone: string): boolean {
   }
 }
 
-/** What is wrong with a cron expression, if anything. */
+/** Validates a cron expression. Returns an error message, or undefined if it is valid. */
 export function scheduleProblem(schedule: string): string | undefined {
   const expected = 'expected a cron expression such as "0 3 * * *" or @daily'
-  // The library takes a text with a colon for a single date.
+  // Reject colons, because the cron library would parse the text as a single date.
   if (schedule.includes(':')) return expected
   let times: number[]
   try {
@@ -64,8 +64,8 @@ export function scheduleProblem(schedule: string): string | undefined {
   } catch (error) {
     return `${expected}: ${(error as Error).message.replace(/^Cron\w+: /, '').replace(/\.$/, '')}`
   }
-  if (times.length === 0) return 'it names no time that exists'
+  if (times.length === 0) return 'the schedule never matches an existing date'
   return times.some((at, index) => at - (times[index - 1] ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
-    ? `expected times that are at least ${MIN_INTERVAL_MS / 1000} s apart; with six fields, the first is the second`
+    ? `expected times that are at least ${MIN_INTERVAL_MS / 1000} s apart; in a schedule with six fields, the first field is seconds`
     : undefined
 }

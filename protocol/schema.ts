@@ -12,8 +12,8 @@ export type CheckedValue<T> =
   | { readonly success: false; readonly issue: ValidationIssue }
 
 /**
- * Validates an untrusted value. Never throws, though zod can: it compares the `length` of a map given in place of a
- * list, and `{ length: { toString: 1 } }` is not comparable.
+ * Validates an untrusted value and never throws. zod itself can throw: given a map in place of a list, it compares the
+ * map's `length` with a number, which fails for `{ length: { toString: 1 } }`.
  */
 export function check<T>(
   schema: z.ZodType<T>,

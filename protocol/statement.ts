@@ -14,9 +14,9 @@ export interface StatementKind<T> {
   readonly schema: z.ZodType<T>
   /** The largest envelope accepted, in bytes. */
   readonly maxBytes: number
-  /** The form in which a body is signed, if older releases need another. `schema` converts it back. */
+  /** Converts a body to the signed form that older fleetd versions can read. `schema` converts it back. */
   toWire?(body: T): unknown
-  /** Words for the error, if users' input can exceed `maxBytes`. */
+  /** The subject and advice of the `too-large` error. Set it if user input can exceed `maxBytes`. */
   readonly tooLarge?: { readonly subject: string; readonly remedy: string }
 }
 
@@ -76,15 +76,15 @@ export function sign<T>(
 }
 
 /**
- * Marks fields of a body that a reader must understand: `open` refuses the statement in a release whose schema lacks
- * one. A path has `*` for every entry of a list or map, as in `groups.*.protected`. fleetd 0.1 ignores the marks.
+ * Marks fields of a body as critical: a fleetd whose schema lacks such a field refuses the statement in `open`. In a
+ * path, `*` matches every entry of a list or map, as in `groups.*.protected`. fleetd 0.1 ignores the marks.
  */
 export const markCritical = <T extends object>(body: T, ...paths: readonly string[]): T => ({
   ...body,
   critical: [...new Set([...(criticalPaths(body) ?? []), ...paths])],
 })
 
-/** The same statement with one more signature, for what needs a threshold of signers. */
+/** Adds a signature to a statement. Used for statements that need a threshold of signers. */
 export function cosign<T>(kind: StatementKind<T>, statement: Statement<T>, key: KeyPair): Statement<T> {
   const [signed, signatures] = envelopeSchema.parse(decode(statement.bytes, kind.maxBytes))
   const others = signatures
@@ -125,11 +125,11 @@ function tooLarge<T>({ domain, maxBytes, tooLarge: words }: StatementKind<T>, by
 }
 
 /**
- * The most values in a statement. The body is decoded before its signatures are verified, so this bounds how long
- * untrusted input can block the event loop. The largest plan has about 8,500.
+ * The maximum number of encoded values in a statement. The body is decoded before its signatures are verified, so this
+ * bounds how long untrusted input can block the event loop. The largest plan has about 8,500.
  */
 const MAX_VALUES = 16 * 1024
-/** The most values in an envelope: two lists, the signed part, and a pair for each signature. */
+/** The maximum number of encoded values in an envelope: two lists, the signed part, and a pair per signature. */
 const MAX_ENVELOPE = 64
 
 /**
@@ -148,7 +148,8 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   const [domain, statedFleet, clock, rawBody] = head.data
   if (domain !== kind.domain && !isLaterDomain(domain, kind.domain))
     throw new FleetError('corrupt', `expected a statement of kind ${kind.domain}, got ${JSON.stringify(domain)}`)
-  if (statedFleet !== fleet) throw new FleetError('unauthorized', `${kind.domain}: belongs to another fleet`)
+  if (statedFleet !== fleet)
+    throw new FleetError('unauthorized', `${kind.domain}: the statement belongs to another fleet`)
   const body = check(kind.schema, rawBody)
   const critical = criticalPaths(rawBody)
   if (critical === undefined) throw new FleetError('corrupt', `${kind.domain}: "critical" is not a list of fields`)
@@ -173,7 +174,7 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   }
 }
 
-/** Whether `given` is `own` with a higher number, as `fleetd/plan/2` is for `fleetd/plan/1`. */
+/** Whether the domain `given` is a later version of `own`, as `fleetd/plan/2` is of `fleetd/plan/1`. */
 function isLaterDomain(given: string, own: string): boolean {
   const cut = own.lastIndexOf('/') + 1
   const number = given.slice(cut)

@@ -1,6 +1,6 @@
 import { FleetError } from './errors.ts'
 
-/** A larger file cannot be a token file. */
+/** The maximum size of a token file. */
 export const MAX_TOKEN_FILE_BYTES = 1_024
 const MAX_TOKEN_BYTES = 512
 
@@ -9,15 +9,15 @@ const BEARER = /^[A-Za-z0-9._~+/-]{16,512}={0,2}$/
 
 export interface TokenFile {
   readonly path: string
-  /** As stat(2) has it. */
+  /** The file's mode, as stat(2) reports it. */
   readonly mode: number
   /** The content; '' if the file exceeds `MAX_TOKEN_FILE_BYTES`. */
   readonly text: string
 }
 
 /**
- * The token in a file, without the white space around it. `use` says what it is for. Throws `refused` when others can read the file, and
- * `bad-input` when there is no token in it.
+ * Returns the trimmed token from a file. `use` names the token's purpose in errors. Throws `refused` if other users can
+ * read the file, and `bad-input` if it holds no token.
  */
 export function tokenIn({ path, mode, text }: TokenFile, use: string): string {
   if ((mode & 0o077) !== 0)

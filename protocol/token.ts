@@ -12,7 +12,7 @@ import { open, type Statement, sign } from './statement.ts'
 import { CERTIFICATE, type Certificate, INVITE, type Invite } from './statements/admission.ts'
 import { address, bytes } from './statements/fields.ts'
 
-/** What `fleetctl invite` prints: all that a new host needs to make itself a member and find the others. */
+/** The token that `fleetctl invite` prints. It has all that a new host needs to join and to find other members. */
 export interface InviteToken {
   readonly fleet: FleetId
   /** The policy chain, so that the new host can verify its fleet before contacting any member. */
@@ -36,10 +36,10 @@ const tokenSchema = z.tuple([
   z.array(address).max(LIMITS.addresses),
 ])
 
-/** White space and a byte order mark around a token are ignored. */
+/** Whether the text starts like an invite token, ignoring leading white space and a byte order mark. */
 export const isToken = (text: string): boolean => text.trimStart().startsWith(PREFIX)
 
-/** Throws `too-large` where the policy has been changed so often that no token can hold it. */
+/** Encodes an invite token. Throws `too-large` if the policy chain has grown too long to fit. */
 export function formatToken({
   chain,
   invite,
@@ -49,13 +49,13 @@ export function formatToken({
   const content = encode([packChain(chain), invite.bytes, key.seed, bootstrap])
   const isReadable = chainSchema.safeParse(chain).success && encode(chain).byteLength <= MAX_CHAIN_BYTES
   if (content.byteLength > MAX_TOKEN_BYTES || !isReadable)
-    throw new FleetError('too-large', `the ${chain.length} policies of this fleet do not fit an invite token`)
+    throw new FleetError('too-large', `the ${chain.length} policy versions of this fleet do not fit an invite token`)
   return PREFIX + Buffer.from(content).toString('base64url')
 }
 
 export const packChain = (chain: readonly Uint8Array[]): Uint8Array => new Uint8Array(brotliCompressSync(encode(chain)))
 
-/** Undefined if the chain is invalid or too large when decompressed. */
+/** Decompresses a policy chain. Returns undefined if it is invalid or too large. */
 function unpackChain(packed: Uint8Array): readonly Uint8Array[] | undefined {
   try {
     const unpacked = brotliDecompressSync(packed, { maxOutputLength: MAX_CHAIN_BYTES })
@@ -65,7 +65,7 @@ function unpackChain(packed: Uint8Array): readonly Uint8Array[] | undefined {
   }
 }
 
-/** Throws `bad-input` on a malformed token, and `unauthorized` if its chain is invalid or it has expired. */
+/** Parses an invite token. Throws `bad-input` if it is malformed, `unauthorized` if it is untrusted or expired. */
 export function parseToken(text: string, now: Millis): InviteToken {
   if (!isToken(text))
     throw new FleetError(
@@ -92,7 +92,7 @@ export function parseToken(text: string, now: Millis): InviteToken {
   return { fleet: authority.fleet, chain, invite, key, bootstrap }
 }
 
-/** The certificate that a new node gives itself with the key of its invite. */
+/** Signs a new node's certificate with the key from its invite token. */
 export function certify(
   token: Pick<InviteToken, 'fleet' | 'invite' | 'key'>,
   node: NodeId,

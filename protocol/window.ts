@@ -57,7 +57,7 @@ export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): W
   let closes: number | undefined
   for (const window of windows) {
     try {
-      // It is open when it has opened within its duration: strictly after `now - duration`, at or before `now`.
+      // The window is open if it opened strictly after `now - duration`, and at or before `now`.
       const began = opening(window, now - window.duration)
       if (began !== undefined && began <= now) closes = Math.max(closes ?? 0, began + window.duration)
       else if (began !== undefined) opens = Math.min(opens ?? began, began)
@@ -69,7 +69,7 @@ export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): W
   return { open: false, opens: opens === undefined ? null : millis(opens) }
 }
 
-/** The first opening after this time. */
+/** Returns the first time after `after` at which the window opens. */
 function opening({ cron, zone }: MaintenanceWindow, after: number): number | undefined {
   return new Cron(cron, { timezone: zone, paused: true }).nextRun(new Date(after))?.getTime()
 }

@@ -1,12 +1,15 @@
-// Matches what RE2 refuses with JavaScript's engine. That needs a process of its own: V8 can take exponential time
-// even to compile a pattern, and neither a script's timeout nor the end of a thread interrupts that.
+// Uses JavaScript's engine to match the patterns that RE2 rejects. It runs in a child process, because V8 can take
+// exponential time even to compile a pattern, and neither a script timeout nor terminating a thread interrupts it.
 import pLimit from 'p-limit'
 import { FleetError } from '../errors.ts'
 
-/** CPU time, so that a busy machine refuses nothing more. An ordinary pattern needs milliseconds for any fleet. */
+/**
+ * The time limit for matching one pattern. It counts CPU time, so that load on the machine causes no extra timeouts. An
+ * ordinary pattern needs milliseconds for any fleet.
+ */
 const CPU_LIMIT_MS = 1_000
 
-/** The process kills itself, so that it also ends if its parent was killed. */
+/** The child process's script. It enforces the CPU limit itself, so that it also ends if its parent was killed. */
 const SCRIPT = `
 const { Worker } = require('node:worker_threads')
 const workerData = JSON.parse(require('node:fs').readFileSync(0, 'utf8'))
@@ -23,7 +26,7 @@ setInterval(() => {
 
 const oneAtATime = pLimit(1)
 
-/** The values that `pattern` matches in whole. Throws `bad-input` if that takes too long. */
+/** Returns the values that fully match `pattern`. Throws `bad-input` if matching takes too long. */
 export const matchByBacktracking = (
   pattern: string,
   values: readonly string[],

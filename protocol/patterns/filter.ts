@@ -8,20 +8,21 @@ const TURN_MS = 10
 
 type Tags = Readonly<Record<string, string>>
 
-/** A pattern, and the text of an item that it must match in whole. */
+/** A pattern, and a function that returns the item's text to test. The whole text must match. */
 export type Condition<T> = readonly [pattern: string, textOf: (item: T) => string]
 
 export type PatternFilter<T> = (items: readonly T[], signal?: AbortSignal) => Promise<readonly T[]>
 
-/** To a pattern, a missing tag is empty. */
+/** Returns a tag's value for pattern matching. A missing tag counts as the empty string. */
 export const tagOf = (tags: Tags, key: string): string => (Object.hasOwn(tags, key) ? tags[key]! : '')
 
 export const tagConditions = <T extends { readonly tags: Tags }>(patterns: Tags): Condition<T>[] =>
   Object.entries(patterns).map(([key, pattern]) => [pattern, ({ tags }) => tagOf(tags, key)])
 
 /**
- * Compiles a filter for the items that meet every condition. A pattern is read as RE2, as hosts read it. One that RE2
- * refuses, such as a look-ahead, is read as JavaScript, within a time limit. Throws `bad-input` if it is neither.
+ * Compiles a filter that keeps the items that meet every condition. Patterns use RE2, as they do on hosts. A pattern
+ * that RE2 rejects, such as a look-ahead, runs on JavaScript's engine with a time limit. Throws `bad-input` if a
+ * pattern is invalid in both.
  */
 export async function compileFilter<T>(conditions: readonly Condition<T>[]): Promise<PatternFilter<T>> {
   const filters: PatternFilter<T>[] = []
@@ -51,7 +52,7 @@ async function compileCondition<T>([pattern, textOf]: Condition<T>): Promise<Pat
 
 function assertJavaScript(pattern: string, refusal: Error): undefined {
   try {
-    // This only parses it. V8 compiles a pattern when it is first matched.
+    // This syntax check is cheap: V8 only parses the pattern here, and compiles it at the first match.
     new RegExp(`^(?:${pattern})$`)
   } catch (cause) {
     const why = refusal.cause instanceof Error ? refusal.cause : refusal

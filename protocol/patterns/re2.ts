@@ -6,15 +6,15 @@ import { FleetError } from '../errors.ts'
  */
 const MAX_PROGRAM = 500
 
-// Estimated compile cost, in units of about 1.5 µs (re2js 2.10). Compiling cannot be interrupted or limited, and a
-// pattern of 256 characters can take a quarter of a second.
+// The limit on a filter's estimated compile cost, in units of about 1.5 µs (re2js 2.10). Compiling cannot be
+// interrupted, and a pattern of 256 characters can take a quarter of a second.
 const MAX_EFFORT = 10_000
 const BASE_EFFORT = 20
-/** A class such as `\pL` has hundreds of ranges, which are merged once and copied for every repetition. */
+/** The compile cost of a class such as `\pL`. Its hundreds of ranges are merged once and copied per repetition. */
 const UNICODE_CLASS = { once: 200, repeated: 20 } as const
-/** A case-insensitive range is folded character by character. */
+/** The compile cost of a wide case-insensitive range, which RE2 case-folds character by character. */
 const WIDE_RANGE = 3_000
-/** `\x{2019}` is a character, whereas `\\x{2019}` ends in a repeat count. */
+/** Finds repeat counts. It also consumes escapes, since `\x{2019}` is a character but `\\x{2019}` ends in a count. */
 const ESCAPE_OR_COUNT = /\\x\{\d+\}|\\.|\{(\d+)(?:,(\d+))?,?\}/g
 
 /** Tests whether a pattern matches a whole value. */

@@ -6,7 +6,7 @@ import { expand } from './variables.ts'
 
 const threshold = z.number().int().min(1).max(100)
 
-/** Variables get their values on each host. Until then `1` stands in for them: it is valid as a host and as a port. */
+/** Replaces each variable with `1` for validation, as only hosts know the values. `1` is a valid host and port. */
 const withSamples = (template: string): string => expand(template, () => '1')
 
 const isHostAndPort = (template: string): boolean => (splitHostPort(withSamples(template))?.port ?? 0) > 0
@@ -41,7 +41,7 @@ export const checkFields = {
     .optional(),
   /** A shell command, run in the slot. Passes on exit 0. */
   exec: commandLine.optional(),
-  /** From the end of one check to the start of the next. */
+  /** The time from the end of one check to the start of the next. */
   interval: duration.default(1_000),
   timeout: duration.default(1_000),
   /** Consecutive failures after which the check is failing. */
@@ -56,7 +56,7 @@ const checkSchema = z
   .strictObject({ name: z.string().min(1).max(64).optional(), ...checkFields })
   .refine(
     check => KINDS.filter(kind => check[kind] !== undefined).length === 1,
-    'a check has one of http, tcp and exec',
+    'a check must have exactly one of http, tcp and exec',
   )
   .refine(check => check.tls === undefined || /^https:/i.test(check.http ?? ''), {
     path: ['tls'],
@@ -65,7 +65,7 @@ const checkSchema = z
 type GivenCheck = z.infer<typeof checkSchema>
 export type CheckConfig = GivenCheck & { name: string }
 
-/** A check without a name is called after its kind: `http`, then `http-2`. */
+/** Names each unnamed check after its kind: `http`, then `http-2`. */
 function named(checks: GivenCheck[]): CheckConfig[] {
   const taken = new Set(checks.map(({ name }) => name))
   return checks.map(check => {

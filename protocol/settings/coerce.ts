@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { parseBoolean } from '../input/text.ts'
 
-/** A YAML number, boolean or null, with the text that was typed. Only the schema knows which of the two is meant. */
+/** A YAML number, boolean or null, with its source text. The schema decides whether the value or the text is used. */
 export class Literal {
   readonly value: unknown
   readonly source: string
@@ -18,9 +18,9 @@ export const isRecord = (value: unknown): value is Record<string, unknown> =>
 const isEmpty = (value: unknown): boolean => (value instanceof Literal ? value.value : value) === null
 
 /**
- * Converts what a person wrote to the types that `schema` expects: `1.10` stays that text where text is meant, `"80"`
- * is a number, `yes` is true, `INFO` is `info`, one item is a list, and a list of KEY=VALUE is a map. Anything else is
- * left for the schema to refuse.
+ * Converts hand-written values to the types that `schema` expects. `1.10` stays "1.10" in a text field, `"80"` becomes
+ * a number, `yes` becomes true, `INFO` becomes `info`, a single item becomes a list, and a list of KEY=VALUE becomes a
+ * map. Anything else is left for the schema to reject.
  */
 export function coerce(schema: unknown, given: unknown): unknown {
   const expected = variantOf(schema, given)
@@ -49,8 +49,8 @@ function coerceObject(shape: Readonly<Record<string, unknown>>, given: Record<st
   const entries = Object.entries(given).flatMap(([key, value]) => {
     const schema = Object.hasOwn(shape, key) ? shape[key] : undefined
     if (!isEmpty(value)) return [[key, coerce(schema, value)]]
-    // A section whose entries are all commented out gets its default. One without a default, such as a selector, may
-    // be a restriction that must not vanish. An empty scalar is more likely a mistake.
+    // An empty section, as when all its entries are commented out, gets its default. Other empty values stay null for
+    // the schema to judge: a section with no default may be a restriction, and an empty scalar is probably a mistake.
     const isSection = [z.ZodObject, z.ZodRecord, z.ZodArray].some(kind => unwrapped(schema) instanceof kind)
     const hasDefault = schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault
     return isSection && hasDefault ? [] : [[key, null]]

@@ -2,17 +2,17 @@ import * as z from 'zod'
 import { text } from './text.ts'
 import { expand } from './variables.ts'
 
-// `ports` and `volumes` as a Compose file writes them. Both become the short syntax. The parsers return what is wrong
-// as a string, and a host runs them again after it has expanded the variables.
+// Parses `ports` and `volumes` in Compose syntax, and normalizes both to the short form. The validators return an error
+// message, and each host runs them again after it has expanded the variables.
 
-/** Stands for a variable while a template is checked. No setting can hold this character. */
+/** A placeholder for variables while a template is validated. No setting can contain this character. */
 const VARIABLE = '\0'
 const masked = (template: string): string => expand(template, () => VARIABLE)
 
 const PORT = /^(?:(?:(.+):)?([\d\0-]*):)?([\d\0-]+)(?:\/(tcp|udp|sctp|\0))?$/i
 const PORT_SYNTAX = 'expected [[ADDRESS:]HOST_PORT:]CONTAINER_PORT[/udp], such as "8080:80"'
 
-/** How many ports `80` or `80-89` are, 0 if it is neither, and NaN if a variable decides. */
+/** Counts the ports in `80` or `80-89`. Returns 0 for an invalid range, and NaN if the range contains a variable. */
 function countPorts(range: string): number {
   if (range.includes(VARIABLE)) return Number.NaN
   const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(range) ?? []
@@ -31,7 +31,9 @@ export function portProblem(template: string): string | undefined {
   const inside = countPorts(target)
   const outside = published ? countPorts(published) : inside
   if (inside === 0 || outside === 0) return 'expected ports from 1 to 65535, and the lower end of a range first'
-  return inside > 1 && outside > 0 && inside !== outside ? 'expected two ranges of the same length' : undefined
+  return inside > 1 && outside > 0 && inside !== outside
+    ? 'expected host and container port ranges of the same length'
+    : undefined
 }
 
 export interface Volume {
@@ -72,7 +74,7 @@ const longPort = z.strictObject({
   published: numberOrText.optional(),
   host_ip: text.optional(),
   protocol: text.optional(),
-  // These three only describe the port.
+  // These three keys are accepted for compatibility with Compose, and have no effect.
   name: text.optional(),
   app_protocol: text.optional(),
   mode: z.enum(['host', 'ingress']).optional(),

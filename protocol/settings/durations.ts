@@ -3,7 +3,7 @@ import { durationAmbiguity, parseDuration } from '../input/duration.ts'
 
 const DAY_MS = 86_400_000
 
-/** A bare number could mean seconds or milliseconds. */
+/** A duration as text. A bare number is rejected, because it could mean seconds or milliseconds. */
 export const timeText = z.string({
   error: ({ input }) => (typeof input === 'number' ? durationAmbiguity(String(input)) : undefined),
 })
@@ -16,7 +16,7 @@ const between = (leastMs: number, mostMs: number, range: string) =>
     return z.NEVER
   })
 
-/** A length of time in text, `500ms` or `1h30m`, as milliseconds: 10 ms to 24 h. */
+/** Parses a duration such as `500ms` or `1h30m` into milliseconds. Accepts 10 ms to 24 h. */
 export const duration = between(10, DAY_MS, '10ms to 24h, such as 500ms, 10s or 2m')
 
 /** Like `duration`, up to two years. */

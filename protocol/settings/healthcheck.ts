@@ -11,7 +11,10 @@ export const healthcheckSchema = z.object({
 })
 export type Healthcheck = z.infer<typeof healthcheckSchema>
 
-/** The arguments after `CMD`, or the line after `CMD-SHELL`. As in Docker, any other test is no check. */
+/**
+ * Returns a HEALTHCHECK's command: the arguments after `CMD`, or the shell line after `CMD-SHELL`. As in Docker, any
+ * other `Test` value means that there is no check.
+ */
 export function healthcheckCommand(healthcheck: Healthcheck | null | undefined): string[] | string | undefined {
   const [kind, ...words] = healthcheck?.Test ?? []
   if (words.length === 0) return undefined

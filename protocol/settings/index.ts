@@ -1,4 +1,4 @@
-// How a program is run and checked. The same schemas read a host's YAML, deploy.yaml and the manifest of a release.
+// Schemas for running and health-checking a program, shared by a host's YAML, deploy.yaml and release manifests.
 export * from './checks.ts'
 export * from './coerce.ts'
 export * from './container.ts'

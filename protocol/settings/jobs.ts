@@ -8,7 +8,7 @@ import { command } from './text.ts'
 const PRE_DEPLOY_TIMEOUT_MS = 10 * 60_000
 const JOB_TIMEOUT_MS = 60 * 60_000
 
-/** Also the name of a file and of a container. */
+/** A job's name. Its characters are restricted because it is also used in file and container names. */
 export const jobName = z
   .string()
   .regex(/^[A-Za-z0-9][A-Za-z0-9_-]{0,47}$/, 'expected a name of at most 48 letters, digits, "-" and "_"')
@@ -30,7 +30,10 @@ const jobSchema = z.strictObject({
 })
 export type JobSettings = z.infer<typeof jobSchema>
 
-/** A deploy file has these at its top level, and a manifest in `run`, so that an older fleetd refuses the release. */
+/**
+ * The job settings. They are top-level keys in a deploy file. A manifest puts them under `run`, so that a fleetd
+ * without job support refuses the release.
+ */
 export const jobFields = {
   preDeploy: z
     .preprocess(
@@ -41,6 +44,9 @@ export const jobFields = {
   jobs: z
     .record(jobName, jobSchema)
     .refine(jobs => Object.keys(jobs).length <= LIMITS.jobs, `expected at most ${LIMITS.jobs} jobs`)
-    .refine(jobs => !Object.hasOwn(jobs, PRE_DEPLOY), `${PRE_DEPLOY} is no job's name; move it to the top level`)
+    .refine(
+      jobs => !Object.hasOwn(jobs, PRE_DEPLOY),
+      `${PRE_DEPLOY} cannot be the name of a job; move it to the top level`,
+    )
     .optional(),
 }

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { parseSize, sizeAmbiguity } from '../input/size.ts'
 
-/** Docker's minimum. A smaller number is most likely missing its unit. */
+/** The smallest allowed memory limit, as in Docker. A smaller number is most likely missing its unit. */
 const MIN_MEMORY_BYTES = 6 * 1024 * 1024
 
 const memory = z.string().transform((text, context) => {
@@ -13,9 +13,9 @@ const memory = z.string().transform((text, context) => {
 
 /** Limits for a program and all of its child processes. */
 export const resourcesSchema = z.strictObject({
-  /** In bytes after parsing. */
+  /** The memory limit, in bytes after parsing. */
   memory: memory.optional(),
-  /** How many cores' worth of time it may use. */
+  /** The CPU limit, in cores. */
   cpus: z.number().min(0.01).max(4096).optional(),
 })
 export type Resources = z.infer<typeof resourcesSchema>

@@ -16,10 +16,10 @@ export const layerFields = {
   env: z.record(variableName, text).default({}),
   hooks: z
     .strictObject({
-      /** Shell command lines, run inside the current slot. Exit 0: yes; 75: busy, ask later; otherwise no. */
+      /** Hooks are shell commands, run in the current slot. Exit 0 to proceed, 75 to retry later, or else to refuse. */
       ready: commandLine.optional(),
       drain: commandLine.optional(),
-      /** Reverses `drain` when the flip is called off. Without it, fleetd restarts the program if it supervises it. */
+      /** Reverses `drain` if the update is cancelled. Without this hook, fleetd restarts a supervised program. */
       undrain: commandLine.optional(),
       /** The time limit for each hook. */
       timeout: duration.default(60_000),
@@ -68,9 +68,9 @@ export const programFields = {
 export const serviceFields = {
   port,
   protocol: serviceProtocol.default('tcp'),
-  /** This instance's share of the callers. */
+  /** This instance's relative share of the traffic. */
   weight: weight.default(100),
-  /** How long the service is out of discovery before its program stops. Must exceed the time for which callers cache. */
+  /** How long before its program stops the service is removed from discovery. Must exceed the clients' cache time. */
   drain: duration.default(2_000),
   /** Checks that must pass besides those of the layer. */
   checks: checksSchema,
@@ -80,11 +80,14 @@ const template = text.refine(value => parseTemplate(value) !== undefined, 'expec
 
 /** The `run` section of a release. Times are milliseconds after parsing. */
 export const runSchema = z.strictObject({
-  /** Optional for a container, whose image has one. */
+  /** The command to run. Optional for a container, whose image has a default command. */
   command: command.optional(),
   ...programFields,
   ...containerFields,
-  /** Variables made of secrets and inherited values, which the host fills in. A fleetd without this key refuses it. */
+  /**
+   * Variables that the host builds from secrets and inherited values. A fleetd that predates this key refuses the
+   * release.
+   */
   envTemplates: z.record(variableName, template).optional(),
   services: z
     .record(serviceName, z.strictObject(serviceFields))

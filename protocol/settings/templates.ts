@@ -11,12 +11,12 @@ export type TemplatePart = string | Reference
 /** The last alternative matches a `${` that starts no valid reference. */
 const TOKEN = /\$\$|\$([A-Za-z_]\w*)|\$\{([A-Za-z_]\w*)(?::-([^${}]*))?\}|\$\{/g
 
-/** What a program has without `run.env` and its secrets, apart from the FLEET_ variables. */
+/** The variables that a program gets by default, in addition to `run.env`, its secrets and the FLEET_ variables. */
 export const INHERITED_VARIABLES: readonly string[] = ['PATH', 'HOME', 'LANG', 'TZ']
 
 export const isReference = (part: TemplatePart): part is Reference => typeof part !== 'string'
 
-/** Undefined if it has a `${` that starts no reference. */
+/** Splits a template into text and variable references. Returns undefined if a `${` starts no valid reference. */
 export function parseTemplate(template: string): TemplatePart[] | undefined {
   const parts: TemplatePart[] = []
   let end = 0

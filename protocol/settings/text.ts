@@ -8,7 +8,7 @@ export const text = z.string().refine(noNul, 'expected text without NUL characte
 /** A command line for /bin/sh. */
 export const commandLine = text.min(1)
 
-/** A list is run as it is. A string is run by /bin/sh. */
+/** A command: either an argument list, which is executed directly, or a string, which /bin/sh runs. */
 export const command = z.union([z.array(text).min(1), commandLine], {
   error: 'expected a command line, or a list of the program and its arguments',
 })

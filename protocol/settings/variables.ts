@@ -24,6 +24,6 @@ export const isTagVariable = (name: string): boolean => name.startsWith(TAG_PREF
 
 export const variablesIn = (text: string): string[] => [...text.matchAll(REFERENCE)].map(([, name]) => name!)
 
-/** Replaces each reference with its value. One that has no value stays as it is. */
+/** Replaces each variable reference with its value. References to unset variables are left unchanged. */
 export const expand = (text: string, value: (name: string) => string | undefined): string =>
   text.replaceAll(REFERENCE, (reference, name: string) => value(name) ?? reference)

@@ -4,7 +4,7 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from './fields.ts'
 import { joinTags, splitTags } from './tags.ts'
 
-/** An operator's permission for the holder of the invite's key to certify nodes, within these limits, until expiry. */
+/** An operator's invite. Until it expires, the holder of its key may certify new nodes that meet these constraints. */
 export const inviteSchema = z.object({
   key: publicKey,
   expires: time,
@@ -30,7 +30,10 @@ export const certificateSchema = z.object({
   node: nodeId,
   /** The whole INVITE envelope. */
   invite: bytes(LIMITS.invite),
-  /** The node joined with a fleetd that passes orders on with their signature. It cannot pose as one that does not. */
+  /**
+   * Set if the node joined with a fleetd that forwards orders with their signatures. Such a node cannot pose as an
+   * older version in order to send unsigned orders.
+   */
   signsOrders: z.literal(true).optional(),
 })
 export type Certificate = z.infer<typeof certificateSchema>
@@ -51,7 +54,7 @@ export const REVOCATION: StatementKind<Revocation> = {
 
 /** An operator withdraws an invite. The nodes that joined with it stay members. */
 export const inviteRevocationSchema = z.object({
-  /** The whole INVITE envelope, so that a member which has never seen it knows how long to keep this. */
+  /** The whole INVITE envelope. Its expiry tells members that never saw the invite how long to keep the revocation. */
   invite: bytes(LIMITS.invite),
   reason,
 })

@@ -10,7 +10,7 @@ export const eventName = z
   .max(LIMITS.eventName)
   .regex(/^[^\p{Cc}]+$/u, 'expected a name without control characters')
 
-/** Counts the events of one author, from 1. */
+/** An event's sequence number. Each author numbers its own events from 1. */
 const seq = counter.min(1)
 
 /**
@@ -23,7 +23,7 @@ export const eventSchema = z.object({
   ltime: counter,
   name: eventName,
   payload: bytes(LIMITS.eventPayload),
-  /** Consumers that coalesce may skip it if another event of the same name follows soon. */
+  /** If true, consumers that coalesce events may skip this event when another of the same name follows soon. */
   coalesce: z.boolean(),
   /** The event's direct causal predecessors: the latest events that its author had delivered. */
   after: z

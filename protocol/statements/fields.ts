@@ -5,17 +5,17 @@ import { openEnum } from '../newer.ts'
 
 // Field schemas shared by the statements. They turn untrusted text into branded types.
 
-/** Changes only the type. With a transform, a roster takes half as long again to parse. */
+/** Brands a schema's type with a cast. A zod transform would make parsing a roster about 50% slower. */
 const branded = <T>(schema: z.ZodType): z.ZodType<T> => schema as z.ZodType<T>
 
-/** Stops at a mismatch, so that the refinements of an enclosing object see only valid values. */
+/** A string that must match `pattern`. A mismatch aborts, so the parent's refinements see only valid values. */
 const matching = <T>(pattern: RegExp, error: string): z.ZodType<T> =>
   branded(z.string().regex(pattern, { error, abort: true }))
 
 export const digest = matching<Digest>(/^[0-9a-f]{64}$/, 'expected a digest')
 export const publicKey = matching<PublicKey>(/^[0-9a-f]{64}$/, 'expected a public key')
 export const nodeId = matching<NodeId>(/^12D3Koo[1-9A-HJ-NP-Za-km-z]{45}$/, 'expected a node id')
-/** `int` allows only safe integers. */
+/** A non-negative integer. zod's `int` allows only safe integers. */
 export const counter = z.number().int().nonnegative()
 export const time = branded<Millis>(z.number().int({ abort: true }).nonnegative({ abort: true }))
 export const address = z
@@ -26,12 +26,12 @@ export const address = z
   .transform(text => text as Address)
 export const bytes = (max: number) =>
   z.custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= max, `expected at most ${max} bytes`)
-/** Names of nodes, zones, groups and layers: what fits in a DNS label or two and needs no quoting in a shell. */
+/** The name of a node, zone, group or layer. It fits in one or two DNS labels and needs no quoting in a shell. */
 export const label = z
   .string()
   .max(LIMITS.name)
   .regex(/^[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?$/, 'expected letters, digits, dot, dash or underscore')
-/** A repository of a registry as the OCI distribution-spec has it ("Pulling manifests"), and no longer than other names here. */
+/** A repository name per the OCI distribution-spec ("Pulling manifests"), limited to the length of other names. */
 export const repository = z
   .string()
   .max(LIMITS.name)
@@ -65,15 +65,15 @@ export const recordOf = <K extends z.core.$ZodRecordKey, V extends z.ZodType>(ke
 
 /** A node's expected availability. An intermittent node may be offline without counting as failed. */
 export const knownClass = z.enum(['cloud', 'physical', 'intermittent'])
-/** A class in a statement. One from a later release is treated like `cloud`. */
+/** A node class in a statement. An unknown class from a newer fleetd is treated like `cloud`. */
 export const nodeClass = openEnum(knownClass)
 export type NodeClass = z.infer<typeof nodeClass>
 
 const LONG_LIST = 128
 
 /**
- * For a list with an element for each host. A long one is parsed by compiled code, which is several times as fast. A
- * small fleet never compiles it.
+ * Speeds up the schema of a list with one element per host. Long lists use a compiled parser, which is several times as
+ * fast. It is compiled on first use, so a small fleet never pays for it.
  */
 export function fastIfLong<T extends z.ZodArray>(list: T): T {
   let compiled: T | undefined

@@ -2,12 +2,12 @@ import * as z from 'zod'
 import type { StatementKind } from '../statement.ts'
 import { digest, label, nodeId } from './fields.ts'
 
-/** A leaving node passes on its seat as the first voter of groups that do not exist yet. */
+/** A leaving node names its successor as the initial voter of all groups that do not exist yet. */
 const handoverSchema = z.object({
-  /** The handover that gave the seat to the signer. Null for the founder's. */
+  /** The handover that made the signer the initial voter. Null if the signer is the fleet's founder. */
   previous: digest.nullable(),
   heir: nodeId,
-  /** The groups whose ledgers the signer may have begun. They change their voters in the usual way. */
+  /** Groups excluded from the handover, as the signer may have started their ledgers. They change voters as usual. */
   except: z.array(label).max(4096),
 })
 export type Handover = z.infer<typeof handoverSchema>

@@ -4,8 +4,8 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, digest, label, nodeId, publicKey } from './fields.ts'
 
 /**
- * A node's signed request for a host to replace it, so that no host can take its place unasked. The private half of
- * `key` goes only to the new host, through the launch command.
+ * A node's signed request to be replaced by a new host. Without it, no host can take the node's place. The private half
+ * of `key` goes only to the new host, through the launch command.
  */
 export const launchSchema = z.object({
   node: nodeId,
@@ -16,7 +16,7 @@ export const launchSchema = z.object({
   layer: label,
   image: digest,
   previous: digest.nullable(),
-  /** The roster entry that the node stands for, which the new host inherits. */
+  /** The id under which the roster lists this node. The new host inherits that roster entry. */
   seat: nodeId,
 })
 export type Launch = z.infer<typeof launchSchema>

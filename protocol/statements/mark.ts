@@ -6,13 +6,13 @@ import { label, nodeId, reason, time } from './fields.ts'
 /**
  * An operator's command to one node. To prevent replay, it is valid once and only for a few minutes after signing.
  *
- * `drain` takes the host out of service until `undrain`. `consent` lets a rollout replace it in a protected group.
- * `taint` has a slot reinstalled. `hotfix` opens a slot for manual changes and reinstalls it at `until`; `extend`
- * postpones that, and `clear` does it now.
+ * `drain` takes the host out of service until `undrain`. `consent` lets a rollout update a host of a protected group.
+ * `taint` marks a slot for reinstallation. `hotfix` opens a slot for manual changes and reinstalls it at `until`;
+ * `extend` postpones the reinstall, and `clear` starts it now.
  */
 export const markOrderSchema = z.object({
   node: nodeId,
-  /** Null: every layer of the node; for `taint`, `drain`, `undrain` and `consent`. */
+  /** Null means all layers of the node, and is used with `taint`, `drain`, `undrain` and `consent`. */
   layer: label.nullable(),
   act: z.enum(['taint', 'hotfix', 'extend', 'clear', 'drain', 'undrain', 'consent']),
   /** When a `hotfix`, `extend` or `consent` expires. */

@@ -31,7 +31,7 @@ const byName = <T extends z.ZodType<{ name: string }>>(item: T, max: number) =>
 const presence = enumOr(z.enum(['here', 'left']), 'here')
 
 export const MAX_UPGRADE_REASON = 200
-/** A document of a later release that a node has refused. `reason` continues a sentence about the node. */
+/** Reports that a node refused a document that needs a newer fleetd. `reason` is printed after the node's name. */
 export const needsUpgradeSchema = z.object({ kind: z.string().max(32), reason: z.string().max(MAX_UPGRADE_REASON) })
 export type NeedsUpgrade = z.infer<typeof needsUpgradeSchema>
 
@@ -53,9 +53,9 @@ export const recordSchema = z.object({
   tags: hostTags,
   /** fleetd's version. */
   version: z.string().max(64),
-  /** What this fleetd can do (`FEATURES`). Names that the reader does not know are kept. */
+  /** The features that this fleetd supports (`FEATURES`). Parsing keeps unknown names. */
   features: z.array(z.string().max(32)).max(32).optional(),
-  /** The bytes that releases may declare on this host. fleetd 0.1 and 0.2 report none. */
+  /** The memory available to releases on this host, in bytes. fleetd 0.1 and 0.2 do not report it. */
   memory: counter.optional(),
   /** For class intermittent: how long the node may be offline before it is overdue, in milliseconds. */
   contactDeadline: counter.optional(),
@@ -103,7 +103,7 @@ export const layerStatusSchema = z.object({
   layer: label,
   /** The image in the current slot. */
   digest: digest.nullable(),
-  /** Its label, `name:version`. */
+  /** The current image's label, `name:version`. */
   version: z
     .string()
     .max(2 * LIMITS.name)
@@ -113,13 +113,13 @@ export const layerStatusSchema = z.object({
   progress: z.number().min(0).max(1),
   /** The layer is the host itself, and is replaced by launching a new host first, without downtime. */
   surges: z.literal(true).optional(),
-  /** The health of this layer alone. An older daemon reports only that of the whole host. */
+  /** The health of this layer alone. Absent from older daemons, which report only the whole host's health. */
   health: health.optional(),
-  /** The host's configuration has other run settings than those that the program runs with. */
+  /** The run settings in the host's configuration differ from those that the running program was started with. */
   settingsChanged: z.literal(true).optional(),
-  /** Replacing it may take down every app of the host. */
+  /** Replacing this layer may take down every app on the host. */
   wholeHost: z.literal(true).optional(),
-  /** It can go back to the system that the host was installed with. */
+  /** This layer can roll back to the operating system that the host was originally installed with. */
   restorable: z.literal(true).optional(),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
@@ -138,11 +138,11 @@ export type PromiseState = z.infer<typeof promiseState>
 export const promiseVitalsSchema = z.object({
   name: serviceName,
   state: promiseState,
-  /** The share of observed time in the last 24 hours that it was kept, in thousandths; absent without data. */
+  /** The share of observed time in the last 24 hours that the promise held, in thousandths. Absent without data. */
   kept: z.number().int().min(0).max(1000).optional(),
   /** Why the promise is not kept, if it is not. */
   reason: z.string().max(100),
-  /** When it was last broken, and when a repair last began. */
+  /** When the promise was last broken, and when a repair last began. */
   brokenAt: time.optional(),
   repairedAt: time.optional(),
 })

@@ -23,18 +23,18 @@ export const NOTICE: StatementKind<Notice> = {
   maxBytes: LIMITS.ledgerValue + 1024,
 }
 
-/** The largest delta in an announcement, which keeps that below 2,000 bytes. */
+/** The maximum size of the delta in an announcement. It keeps the whole announcement below 2,000 bytes. */
 export const MAX_ANNOUNCED_DELTA_BYTES = 1_400
 
-/** Gossips a notice as its difference from an earlier one. It is signed by the same node as the notice. */
+/** Gossips a ledger notice as a delta against an earlier notice. The new notice's signer also signs this. */
 export const announcementSchema = z.object({
   group: label,
   epoch: counter,
   version: counter,
-  /** `baseIdOf` the notice's envelope, and of the one that the delta applies to. Null stands for no bytes. */
+  /** The ids (`baseIdOf`) of the new notice and of the notice that the delta applies to. A null base is empty. */
   notice: bytes(BASE_ID_BYTES),
   base: bytes(BASE_ID_BYTES).nullable(),
-  /** Null if it is too large. A node then asks the neighbour that passed the announcement on. */
+  /** Null if the delta is too large. The receiver then fetches the notice from the peer that relayed this. */
   delta: bytes(MAX_ANNOUNCED_DELTA_BYTES).nullable(),
 })
 export type Announcement = z.infer<typeof announcementSchema>

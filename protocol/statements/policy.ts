@@ -5,17 +5,20 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
 import { secretName } from './secret.ts'
 
-/** Longer than a host may act on a permit that it has read. */
+/** The minimum for `reclaimAfter`. It exceeds the time for which a host may act on a permit after reading it. */
 export const MIN_RECLAIM_AFTER_MS = 10_000
 
 export const policyGroupSchema = openObject({
-  /** The most members that may be voluntarily down at once, whatever a plan asks: a count or `"25%"` of the group. Absent: the plan alone decides. */
+  /**
+   * The maximum number of members that may be taken down at once, as a count or a share such as `"25%"`. It caps every
+   * plan's budget. If absent, only the plan's budget applies.
+   */
   maxUnavailable: z.union([z.number().int().min(1), z.string().regex(/^(100|[1-9]?[0-9])%$/)]).optional(),
   /** Each host of the group needs an operator's consent before it is replaced. */
   protected: z.boolean().optional(),
   /** Milliseconds after which a failed host loses its permits and stops counting against budgets. Absent: never. */
   reclaimAfter: counter.min(MIN_RECLAIM_AFTER_MS).optional(),
-  /** The voters that the group's ledger starts with. Odd in number; they are replaced and added to through the ledger itself. */
+  /** The initial voters of the group's ledger, odd in number. Later changes of voters go through the ledger. */
   genesisVoters: z
     .array(nodeId)
     .min(1)
@@ -27,10 +30,10 @@ export const policyGroupSchema = openObject({
 /** A key that may deploy some apps to some groups, and do nothing else. */
 export const deployerSchema = openObject({
   key: publicKey,
-  /** The names of the releases that it may sign, and of the layers that they may run in. */
+  /** The apps that the deployer may deploy. Both a release's name and its layer must be in this list. */
   apps: z.array(label).min(1).max(64),
   groups: z.array(label).min(1).max(64),
-  /** The secrets that its releases may use. A deployer can read them through the program that it deploys. */
+  /** The secrets that the deployer's releases may use. It can read their values through the program that it deploys. */
   secrets: z.array(secretName).max(256).default([]),
 })
 export type Deployer = z.infer<typeof deployerSchema>
@@ -44,17 +47,17 @@ export const policySchema = openObject({
   /** The digest of the policy before; null for policy 1. */
   previous: digest.nullable(),
   operators: z.array(publicKey).min(1).max(16),
-  /** How many operators must sign a policy, and a plan. */
+  /** How many operators must sign a policy or a plan. */
   threshold: z.number().int().min(1).max(16),
   /** Keys that may endorse images. */
   publishers: z.array(publicKey).max(64),
-  /** A key may have several entries. Each is a grant of its own: they do not combine. */
+  /** A deployer key may have several entries. Each entry is checked separately, so their rights do not combine. */
   deployers: z.array(deployerSchema).max(64).optional(),
   /** Which nodes' registries (`--oci`) accept pushes: all members (the default), or those with a publisher's key. */
   pushes: z.enum(['members', 'publishers']).optional(),
-  /** Voters refuse orders that come without their signature, as those of fleetd 0.1 do. */
+  /** If true, voters refuse orders that are forwarded without their signature, which is how fleetd 0.1 sends them. */
   signedOrders: z.boolean().optional(),
-  /** Budgets by group; `*` holds for groups that are not named. */
+  /** The settings of each group. The entry `*` applies to groups that are not listed. */
   groups: recordOf(z.union([label, z.literal('*')]), policyGroupSchema, 1024),
   /** Distinguishes fleets that were made from the same keys. */
   nonce: counter,

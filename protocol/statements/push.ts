@@ -7,9 +7,9 @@ import { bytes, digest, nodeId, reference, repository, time } from './fields.ts'
 const pushedSchema = z.object({
   /** The SHA-256 of the OCI manifest or index, which is what registries call its digest. */
   manifest: digest,
-  /** The image of kind `oci` that holds it and all that it refers to. */
+  /** The fleetd image, of kind `oci`, that holds the manifest and everything that it refers to. */
   image: digest,
-  /** The manifest that this one is about (its `subject`), or null. For a sha512 subject, the SHA-256 of that name. */
+  /** The manifest's OCI `subject`, or null. A sha512 subject is stored as the SHA-256 of its digest string. */
   subject: digest.nullable(),
   /** The manifest's SHA-512, if it was pushed under that digest. fleetd 0.1 ignores it. */
   sha512: z
@@ -33,7 +33,7 @@ export const pushSchema = z
     reference,
     /** Null: the reference was deleted. */
     pushed: pushedSchema.nullable(),
-    /** When, by that node's clock; later than the push that it replaces. */
+    /** The time of the push by the receiving node's clock. Always later than the push that it replaces. */
     at: time,
   })
   .refine(

@@ -52,7 +52,7 @@ export const QUERY: StatementKind<Query> = {
   maxBytes: LIMITS.query,
 }
 
-/** A node sends at most one of each: `ack` (received and matched the filters; no payload) and `response`. */
+/** An answer to a query. A node sends at most one `ack` (the filters matched; no payload) and one `response`. */
 export const answerSchema = z.object({
   node: nodeId,
   /** The id of the QUERY statement. */

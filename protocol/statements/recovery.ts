@@ -11,7 +11,10 @@ import { counter, digest, label, nodeId, reason, recordOf, time } from './fields
 export const ERA = 1_000_000
 export const eraOf = (epoch: number): number => Math.floor(epoch / ERA)
 
-/** The id of the all-zero key. fleetd 0.1 accepts no recovery without a lost voter, so this is named if none is lost. */
+/**
+ * A placeholder node id, from the all-zero key. A recovery that lost no voter lists it, because fleetd 0.1 rejects an
+ * empty list of lost voters.
+ */
 export const NO_NODE = '12D3KooW9pNAk8aiBuGVQtWRdbkLmo5qVL3e2h5UxbN2Nz9ttwiw' as NodeId
 
 /** An operator declares a group's voter majority permanently lost, and gives the state that the ledger resumes from. */
@@ -28,18 +31,18 @@ export const recoverySchema = z
      * recovery and is in service.
      */
     members: z.array(z.object({ node: nodeId, zone: label })).max(LIMITS.recoveredMembers),
-    /** Continues from the newest known version. */
+    /** The ledger version to resume from. It continues from the newest known version. */
     version: counter,
     /** Higher than any known generation, so that no earlier plan can start again. */
     generation: z.number().int().min(1),
-    /** Far above any known token. */
+    /** The next permit token, set far above any known token. */
     nextToken: z.number().int().min(1),
     targets: recordOf(label, digest, 256),
     denied: z.array(digest).max(64),
     fenced: z.array(nodeId).max(256),
     /** Fingerprints of older denied images and written-off nodes. fleetd 0.1 ignores them. */
     overflow: z.object({ denied: z.base64(), fenced: z.base64() }).optional(),
-    /** The encoded apps of a ledger that keeps its state per app. */
+    /** The encoded state of all apps. Present only for a ledger in the per-app format. */
     apps: z.base64().optional(),
     at: time,
     reason,

@@ -7,7 +7,7 @@ export const strategy = z.enum(['rolling', 'canary', 'waves', 'surge', 'at-once'
 export type Strategy = z.infer<typeof strategy>
 
 /**
- * What decides when a node updates. `group`: the group's ledger grants a limited number of permits. `local`: each node
+ * How updates are coordinated. `group`: the group's ledger grants a limited number of permits. `local`: each node
  * updates as soon as it has the plan, without voters and with no limit on how many are down.
  */
 export const coordination = z.enum(['group', 'local'])
@@ -36,11 +36,11 @@ const zonesSchema = z.object({
   /** The most nodes of one zone that may be down at once. */
   cap: z.number().int().min(1).max(LIMITS.roster),
   names: z.array(label).min(1).max(LIMITS.zones),
-  /** For each node of the roster, where its zone is in `names`. */
+  /** For each node of the roster, the index of its zone in `names`. */
   of: fastIfLong(z.array(counter).max(LIMITS.roster)),
 })
 
-/** An earlier image of the layer. A barrier may not be skipped on the way to a newer image. */
+/** An earlier image of the layer. If `barrier` is set, a host must install it before any newer image. */
 const pastSchema = z.object({ image: digest, version: z.string().max(2 * LIMITS.name), barrier: z.boolean() })
 
 /** The defaults of a plan's optional gates. They also apply to plans signed before those fields existed. */
@@ -75,7 +75,7 @@ export type Selector = z.infer<typeof selectorSchema>
 
 /** Which hosts of a group run an app. A host must match all of `tags`, and be among `hosts` unless that is empty. */
 export const placementSchema = z.object({
-  /** Null: every host that matches. */
+  /** The number of hosts that run the app. Null means every matching host. */
   replicas: z.number().int().min(1).max(LIMITS.replicas).nullable(),
   tags: selectorSchema,
   hosts: z.array(label).max(LIMITS.replicas),
@@ -106,13 +106,13 @@ export const planSchema = z
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: fastIfLong(z.array(nodeId).min(1).max(LIMITS.roster)),
     /**
-     * The members that must run the image once the plan is done, whether or not the roster names them. Without it, the
-     * plan binds only its roster: so do restarts, and all plans of fleetd 0.1.
+     * Selects the members that must run the image once the plan is done, even if they are not in the roster. If absent,
+     * as in restarts and all plans of fleetd 0.1, the plan applies only to its roster.
      */
     select: selectorSchema.optional(),
     strategy,
     coordination: coordination.default(NO_GATES.coordination),
-    /** How many go first and must all be healthy before any other. 0 with strategy `rolling`. */
+    /** The number of nodes that update first and must all be healthy before the rest start. 0 for `rolling`. */
     canary: counter,
     /** With strategy `waves`: the cumulative node count at the end of each wave. The last is the whole roster. */
     waves: z.array(z.number().int().min(1)).max(LIMITS.waves).default([]),
@@ -130,11 +130,11 @@ export const planSchema = z
     minHealthy: counter,
     /** How long after the flip the node has to pass verification before it flips back, in milliseconds. */
     deadline: z.number().int().min(1),
-    /** The rollout pauses after `deadline` plus this long without a grant or release, in milliseconds. */
+    /** The rollout pauses if no permit is granted or released for `deadline` plus this many milliseconds. */
     progressDeadline: z.number().int().min(1).default(NO_GATES.progressDeadline),
     /** The rollout rolls back when this many nodes have failed, or any canary has. */
     maxFailed: z.number().int().min(1),
-    /** The rollout goes no further after this time. A target that it has completed does not expire. */
+    /** The plan's expiry, after which the rollout stops advancing. The target of a finished rollout stays valid. */
     notAfter: time,
     /** Activates the image even where its digest was denied before. */
     force: z.boolean(),
@@ -143,11 +143,11 @@ export const planSchema = z
      * settings that it had then. Absent on an ordinary rollout.
      */
     purpose: z.enum(['restart', 'rollback']).optional(),
-    /** With no image to go back to, a failed rollout ends and its program is stopped. Without this it pauses. */
+    /** `stop`: a failed rollout with no image to roll back to ends and stops its program. By default it pauses. */
     onFailure: z.enum(['stop']).optional(),
-    /** No host takes the image before one has run the release's pre-deploy command with success. Critical. */
+    /** No host updates until one host has run the release's pre-deploy command successfully. See `markCritical`. */
     preDeploy: z.literal(true).optional(),
-    /** The app's placement once the plan is done; null for none. Absent: it keeps the one that it has. Critical. */
+    /** The app's placement once the plan is done. Null clears it, and absent keeps it. See `markCritical`. */
     placement: placementSchema.nullable().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
     assignment: z.array(nodeId).max(LIMITS.replicas).optional(),
@@ -158,7 +158,7 @@ export const planSchema = z
     ({ placement, assignment }) => (placement?.replicas == null) === (assignment === undefined),
     'a plan has an assignment if and only if it sets a number of replicas',
   )
-  .refine(plan => plan.canary <= plan.roster.length, 'more canaries than nodes')
+  .refine(plan => plan.canary <= plan.roster.length, 'the plan has more canaries than nodes')
   .refine(
     plan => (plan.strategy === 'canary') === plan.canary > 0,
     'strategy canary requires canaries, and other strategies may not have them',
@@ -183,7 +183,7 @@ export const planSchema = z
   )
   .refine(
     plan => plan.coordination === 'group' || plan.preDeploy === undefined,
-    'a pre-deploy command cannot be used with local coordination, because only the voters can have it run once',
+    'a pre-deploy command cannot be used with local coordination, because it takes voters to ensure that it runs only once',
   )
   .refine(
     ({ zones, roster }) =>
@@ -208,5 +208,5 @@ export const orderSchema = z
 export type Order = z.infer<typeof orderSchema>
 export const ORDER: StatementKind<Order> = { domain: 'fleetd/order/1', schema: orderSchema, maxBytes: LIMITS.order }
 
-/** Whether an order is about a node instead of a rollout. Only operators may give it. */
+/** Whether an order applies to a node rather than a rollout. Only operators may sign such orders. */
 export const isNodeVerb = (verb: string): verb is 'write-off' | 'readmit' => verb === 'write-off' || verb === 'readmit'

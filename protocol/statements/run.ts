@@ -10,7 +10,7 @@ export const runResultSchema = z.object({
   code: z.number().int().min(0).max(255).nullable(),
 })
 
-/** Lets one of its signers run a command once, in one release on one host. */
+/** An order that lets one of its signers run a command once, in the given release on the given host. */
 export const runOrderSchema = z.object({
   group: label,
   app: label,

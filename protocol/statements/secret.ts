@@ -11,12 +11,12 @@ export const secretName = z
 /** A secret's payload is a random salt of this length, followed by the value in UTF-8. */
 export const SECRET_SALT_BYTES = 32
 export const MAX_SECRET_PAYLOAD = SECRET_SALT_BYTES + LIMITS.secretValue
-/** A shorter value is not redacted: it would match ordinary text, and the markers would give it away. */
+/** The shortest secret that is redacted. A shorter one would match ordinary text, so redaction would reveal it. */
 export const MIN_REDACTED_LENGTH = 4
 
 /**
- * One version of a secret, or its removal. The version is the statement's id. The statement covers salt and value by their
- * hash, so a member that may not see the value can still verify which version is current and which hosts it names.
+ * One version of a secret, or its removal. The version is the statement's id. Only a hash of the salt and value is
+ * signed, so a member without access to the value can still verify the current version and its list of hosts.
  */
 export const secretSchema = z.object({
   group: label,
@@ -25,7 +25,7 @@ export const secretSchema = z.object({
   payload: digest.nullable(),
   /** Hosts that may hold the value although their invite does not bind them to the group. */
   hosts: z.array(nodeId).max(LIMITS.secretHosts),
-  /** The older versions that stay. A host deletes any other, unless a release in one of its slots uses it. */
+  /** The older versions to keep. A host deletes all others, except those that a release in one of its slots uses. */
   keep: z.array(digest).max(LIMITS.secretVersions),
 })
 export type Secret = z.infer<typeof secretSchema>

@@ -8,14 +8,14 @@ type TagMap = Readonly<Record<string, string>>
 
 const bytesOf = (all: TagMap): number => Buffer.byteLength(Object.entries(all).flat().join(''))
 
-/** Tags that a host may be given. What peers send is limited by the size of a record instead. */
+/** Validates the tags to set on a host. Tags received from peers are bounded by the record's size limit instead. */
 export const hostTags = tags.refine(all => bytesOf(all) <= LIMITS.tagBytes, {
   error: ({ input }) =>
     `keys and values take ${bytesOf(input as TagMap)} bytes together, over the limit of ${LIMITS.tagBytes}; ` +
     'remove or shorten some tags',
 })
 
-/** Throws `bad-input` unless a host may have all these tags at once. */
+/** Validates a host's complete set of tags. Throws `bad-input` if a tag is invalid or the set is too large. */
 export function assertHostTags(all: TagMap): void {
   const issue = hostTags.safeParse(all).error?.issues[0]
   if (issue === undefined) return
@@ -24,7 +24,7 @@ export function assertHostTags(all: TagMap): void {
   throw new FleetError('bad-input', `${subject}: ${why}`)
 }
 
-/** fleetd 0.1 rejects a whole statement for any other key in `tags`, but ignores fields that it does not know. */
+/** The tag keys that fleetd 0.1 accepts. Any other key makes it reject the statement, but it ignores unknown fields. */
 const BASIC_KEY = /^[A-Za-z0-9_.-]+$/
 
 const pick = (all: TagMap, isBasic: boolean): TagMap =>
@@ -34,13 +34,13 @@ export const basicTagsOf = (all: TagMap = {}): TagMap => pick(all, true)
 /** The tags that fleetd 0.1 cannot see, such as `aws:zone`. */
 export const extendedTagsOf = (all: TagMap = {}): TagMap => pick(all, false)
 
-/** A body as it is signed: the tags that 0.1 would reject move to `extendedTags`. */
+/** Prepares a body for signing by moving the tags that fleetd 0.1 would reject to `extendedTags`. */
 export function splitTags<T extends { tags?: TagMap | undefined }>(body: T): T {
   const extendedTags = extendedTagsOf(body.tags)
   return Object.keys(extendedTags).length === 0 ? body : { ...body, tags: basicTagsOf(body.tags), extendedTags }
 }
 
-/** Undoes `splitTags` in a transform. */
+/** A zod transform that undoes `splitTags`, merging `extendedTags` back into `tags`. */
 export function joinTags<T extends { tags?: TagMap | undefined; extendedTags?: TagMap | undefined }>(
   { extendedTags, ...body }: T,
   context: z.RefinementCtx,

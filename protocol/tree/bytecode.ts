@@ -3,7 +3,7 @@ import type { Warnings } from './warnings.ts'
 
 /** `DIR/__pycache__/NAME.TAG[.opt-N].pyc` is compiled from `DIR/NAME.py` (PEP 3147, PEP 488). */
 const CACHED = /^(|.*\/)__pycache__\/([^/]+?)\.[^./]+(?:\.opt-\w+)?\.pyc$/s
-/** Magic number, flags, and the source's mtime and size (PEP 552). */
+/** The size of a .pyc header: magic number, flags, and the source's mtime and size (PEP 552). */
 const HEADER_BYTES = 16
 const HASH_BASED = 0b1
 /** The latest time that tar-stream writes correctly. */
@@ -11,7 +11,7 @@ const MAX_MTIME_SECONDS = 2 ** 31 - 1
 
 const STALE = 'the bytecode does not match its source, so Python will compile it again; run "python3 -m compileall"'
 
-/** The Python sources whose bytecode is valid only as long as they keep their mtime, with that mtime in seconds. */
+/** Returns the mtime, in seconds, of each Python source whose cached bytecode a new mtime would invalidate. */
 export function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Map<string, number> {
   const sources = new Map<string, FileEntry>()
   for (const entry of entries) if (entry.type === 'file' && entry.path.endsWith('.py')) sources.set(entry.path, entry)

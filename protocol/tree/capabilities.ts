@@ -6,11 +6,11 @@ import { extract } from 'tar-stream'
 import { headOf, type SourceEntry } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
-// Node cannot read extended attributes, so getcap is asked, or tar where getcap is not installed.
+// Detects file capabilities. Node cannot read extended attributes, so this runs getcap, or tar as a fallback.
 
 const CAPABILITY_LOST = 'an image does not keep file capabilities, so the program runs without them'
 const UNCHECKED = 'could not check for file capabilities, which an image does not keep; install getcap (libcap)'
-/** How tar records a file's capabilities in its PAX header. */
+/** The PAX header key under which tar records a file's capabilities. */
 const CAPABILITY_KEY = 'SCHILY.xattr.security.capability'
 const FILES_PER_CALL = 200
 
@@ -64,7 +64,7 @@ function askTar(root: string, paths: string[], signal: AbortSignal): Promise<str
   })
 }
 
-/** What `read` makes of a program's output. Undefined if the program is missing or fails. */
+/** Runs a program and parses its output with `read`. Returns undefined if the program is missing or fails. */
 async function run<T>(
   program: string,
   args: string[],
@@ -72,7 +72,7 @@ async function run<T>(
   signal: AbortSignal,
   read: (output: Readable) => Promise<T>,
 ): Promise<T | undefined> {
-  // The fleetctl bundle replaces imports of this module with an empty one, to start faster.
+  // Load child_process at run time: the fleetctl bundle stubs out static imports of it, to start faster.
   const { spawn } = process.getBuiltinModule('node:child_process')
   // Relative entries are dropped: they would find programs in the source directory.
   const PATH = `${process.env.PATH ?? '/usr/bin:/bin'}:/usr/sbin:/sbin`

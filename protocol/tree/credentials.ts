@@ -6,17 +6,20 @@ import { keyPairFromSeed } from '../keys.ts'
 import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
-/** Keys and tokens are small. Larger files are judged by their names, so that a cached build need not read them. */
+/**
+ * The largest file that is scanned for keys and tokens, which are small. Larger files are checked by name only, so that
+ * a cached build need not read them.
+ */
 const MAX_SEARCHED_BYTES = 8 * 1024
 const SEED_BYTES = 32
 const FILES_PER_TURN = 1024
-/** Searched files stay in memory up to this total, since opening them again costs more than reading them. */
+/** The maximum total size of scanned files kept in memory. Reopening a small file costs more than reading it. */
 const MAX_RETAINED_BYTES = 64 * 1024 * 1024
 const NOTHING = Buffer.alloc(0)
 
-/** The two marks of a file from "fleetctl key new", also where it is quoted in another file. */
+/** Two patterns that together identify a key file from "fleetctl key new", even when quoted inside another file. */
 const KEY_FILE = [/fleetKey\\?"\s*:\s*1/, /(seed|ciphertext)\\?"\s*:\s*\\?"[\w-]{43}/]
-/** The same file in base64, as CI systems hold it. */
+/** Matches a base64-encoded key file, the form in which CI systems store it. */
 const ENCODED_KEY_FILE = /ewogICJmbGVldEtleSI6IDEs[\w+/\s]{150}/
 /** An Ed25519 key in PKCS #8 PEM, which ends with its seed. */
 const ED25519_PEM = /MC4CAQAwBQYDK2VwBCIEI[A-Za-z0-9+/]{43}/g
@@ -34,7 +37,7 @@ const CREDENTIAL_NAME = anyOf(
   /(^|\/)(\.env(\.[^/]+)?|([^/]*[._-])?token|credentials(\.json)?|secrets?\.(json|ya?ml|toml))$/,
   /\.(env|key|p12|pfx|jks|keystore|tfstate)$/,
 )
-/** Examples, and the test keys that libraries ship, would drown the warnings that matter. */
+/** Paths that get no credentials warning. Examples and libraries' test keys would drown out the real warnings. */
 const HARMLESS = /\.(example|sample|template|dist)$|(^|\/)(node_modules|site-packages|vendor)\//
 
 const KEY_LEFT_OUT = "left out, because an image never holds a fleet's private key; keep keys outside the source"
@@ -42,11 +45,13 @@ const LIKELY_CREDENTIALS =
   'may hold credentials, and every member of the fleet can read an image; leave it out and use "fleetctl secret set"'
 
 export interface CredentialRules {
-  /** Whether a key is a member's or is in the policy. Asked only about formats that other programs use too. */
+  /** Whether a key belongs to a member or is in the policy. Called only for key formats not specific to fleetd. */
   readonly isFleetKey?: ((key: PublicKey) => Promise<boolean>) | undefined
-  /** Whether the user asked for this file by name, and needs no warning. A fleet's key is left out even so. */
+  /** Whether the user included this file by name, which suppresses the warning. A fleet key is still left out. */
   readonly isWanted?: ((path: string) => boolean) | undefined
-  /** Keeps keys too. Only to learn the digest of what an earlier release packed: such a tree is never stored. */
+  /**
+   * Keeps key files in the tree. Used only to compute the digest that an older fleetd built; the tree is not stored.
+   */
   readonly keepCredentials?: boolean
 }
 
@@ -82,7 +87,7 @@ const inMemory = (file: FileEntry, content: Buffer): FileEntry => ({
   read: (into, position) => void content.copy(into, 0, position),
 })
 
-/** The same for a source that is one file. Throws `refused` if it holds a fleet's private key. */
+/** Like `withoutKeys`, for a single-file source. Throws `refused` if the file holds a fleet's private key. */
 export async function assertNoKey(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<void> {
   if (rules.keepCredentials !== true && (await screen(file, searchedBytesOf(file), rules, warnings)) === 'key')
     throw new FleetError(
@@ -100,7 +105,7 @@ async function screen(
   if (file.size === 0) return 'keep'
   const text = bytes.subarray(0, 4).includes(0) ? decodeText(bytes) : bytes.toString('latin1')
   if (KEY_FILE.every(mark => mark.test(text)) || ENCODED_KEY_FILE.test(text)) return 'key'
-  // A node's key is a bare seed. One of another fleet can be told only by its name.
+  // A node key is a raw seed with no header, so another fleet's node key is recognizable only by its file name.
   if (file.size === SEED_BYTES && /(^|\/)node\.key$/.test(file.path)) return 'key'
   const seeds =
     file.size === SEED_BYTES

@@ -5,7 +5,7 @@ import type { Digest } from '../ids.ts'
 import type { ChunkRef } from '../manifest.ts'
 import type { Tree } from './parts.ts'
 
-/** Small enough to stay in the processor's cache while it is read, cut and hashed. */
+/** The size of the read buffer. It fits in the CPU cache while the data is read, chunked and hashed. */
 const WINDOW_BYTES = 4 * CHUNK.max
 
 export interface CutChunk {
@@ -15,8 +15,8 @@ export interface CutChunk {
 }
 
 /**
- * The chunks of a tree, as `chunks(tree.bytes())` cuts them. `known` may give the chunk that starts at a position, which
- * is then not read. Throws `conflict` at the end if the source has changed.
+ * Splits a tree into the same chunks as `chunks(tree.bytes())`. If `known` returns the chunk that starts at a position,
+ * its bytes are not read. Throws `conflict` at the end if the source has changed.
  */
 export async function* cutTree(
   tree: Tree,
@@ -39,7 +39,10 @@ export async function* cutTree(
   await tree.assertUnchanged()
 }
 
-/** Remembers the last chunk of the maximum size. A hole in a sparse file repeats it, and comparing beats hashing. */
+/**
+ * Creates a function that cuts and hashes the first chunk of a buffer. It caches the last maximum-size chunk, because a
+ * hole in a sparse file repeats that chunk, and comparing is faster than hashing.
+ */
 function createCutter(): (data: Buffer) => CutChunk {
   const longest = Buffer.allocUnsafeSlow(CHUNK.max)
   let longestRef: ChunkRef | undefined
@@ -56,7 +59,7 @@ function createCutter(): (data: Buffer) => CutChunk {
   }
 }
 
-/** A range of a tree in memory. It only moves forward. */
+/** A sliding buffer over the bytes of a tree. It only moves forward. */
 class Window {
   readonly #tree: Tree
   readonly #memory = Buffer.allocUnsafeSlow(WINDOW_BYTES)
@@ -67,14 +70,14 @@ class Window {
     this.#tree = tree
   }
 
-  /** Whether it has all the bytes that decide the chunk at `position`. */
+  /** Whether the buffer has enough bytes to find the end of the chunk that starts at `position`. */
   holds(position: number): boolean {
     return this.#end >= Math.min(position + CHUNK.max, this.#tree.size)
   }
 
   moveTo(position: number): void {
     const kept = position < this.#end ? this.from(position).copy(this.#memory) : 0
-    // After a jump, the changed stretch is often short.
+    // After skipping known chunks, read only one chunk's worth, because the changed range is often short.
     const length = Math.min(kept === 0 ? CHUNK.max : WINDOW_BYTES, this.#tree.size - position)
     this.#tree.read(this.#memory.subarray(kept, length), position + kept)
     this.#start = position

@@ -18,17 +18,17 @@ import { quote, Warnings } from './warnings.ts'
 /** The walk is synchronous, and lets signals and timers run after this many entries. */
 const ENTRIES_PER_TURN = 2048
 
-/** `search` leaves a directory out, except for what is kept below it. */
+/** Decides whether a path goes into the image. `search` excludes a directory but looks inside for paths to keep. */
 export type PathSelection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
 
 interface DirectoryOptions extends CredentialRules {
   readonly select?: PathSelection
-  /** Builds what fleetd 0.1 builds: nothing is private, and every time is zero. */
+  /** Reproduces the tree of fleetd 0.1: every entry is world-readable, and every mtime is zero. */
   readonly dropMetadata?: boolean
 }
 
 interface Walk {
-  /** Ends with a slash. */
+  /** The root directory's path, with a trailing slash. */
   readonly prefix: string
   readonly select: PathSelection
   readonly signal: AbortSignal
@@ -38,7 +38,7 @@ interface Walk {
 
 type OnEntry = (location: string, path: string, info: BigIntStats) => void
 
-/** Lists a directory. Of its files, it reads only the small ones, which may be keys. */
+/** Lists a directory as a tree. Only small files are read up front, to scan them for keys. */
 export async function readDirectory(
   directory: string,
   signal: AbortSignal,
@@ -74,7 +74,7 @@ export async function readDirectory(
   })
 }
 
-/** A directory's times change with files that are left out, too. */
+/** Returns a stamp for change detection. A directory's times are ignored, since excluded files change them too. */
 const entryStampOf = (info: BigIntStats): string => (info.isDirectory() ? String(info.mode) : stampOf(info))
 
 function withoutMetadata(entry: SourceEntry): SourceEntry {
@@ -82,7 +82,7 @@ function withoutMetadata(entry: SourceEntry): SourceEntry {
   return entry.type === 'directory' ? { ...entry, mode: 0o755 } : entry
 }
 
-/** Names are collected first. They are cheap, so a tree with too many is refused before any file is looked up. */
+/** Calls `onEntry` for each selected path. It lists all names first, to refuse an oversized tree before any lstat. */
 async function inspectAll(walk: Walk, onEntry: OnEntry): Promise<void> {
   await visit(walk, '', false)
   for (const path of walk.kept) {
@@ -96,7 +96,7 @@ async function inspectAll(walk: Walk, onEntry: OnEntry): Promise<void> {
   }
 }
 
-/** `below` is empty, or ends with a slash. */
+/** Recursively collects the selected paths under `below`, which is empty or ends with a slash. */
 async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<void> {
   for (const child of childrenOf(walk.prefix + below, isExcluded)) {
     if (walk.seen++ % ENTRIES_PER_TURN === 0) await nextTurn().then(() => walk.signal.throwIfAborted())
@@ -114,7 +114,7 @@ function childrenOf(directory: string, isExcluded: boolean): Dirent[] {
   try {
     return readdirSync(directory, { withFileTypes: true })
   } catch (error) {
-    // Excluding a directory is the remedy for one that cannot be read.
+    // Ignore errors in an excluded directory, since excluding it is how users get past an unreadable one.
     if (isExcluded) return []
     throw cannotRead(resolve(directory), error)
   }

@@ -2,7 +2,7 @@ import { FleetError } from '../errors.ts'
 import { quote } from './warnings.ts'
 
 export const MAX_ENTRIES = 1_000_000
-/** Longer names and paths could not be unpacked (Linux: NAME_MAX, PATH_MAX). */
+/** The maximum lengths of a file name and a path. Linux could not unpack longer ones (NAME_MAX, PATH_MAX). */
 export const MAX_NAME_BYTES = 255
 export const MAX_PATH_BYTES = 4_000
 
@@ -12,7 +12,7 @@ export interface FileEntry {
   readonly mode: number
   readonly size: number
   readonly mtimeSeconds: number
-  /** Equal in two builds only if the content is. Absent if a change to the file could go unnoticed. */
+  /** A build cache key: an equal version implies equal content. Absent if a change to the file could go unnoticed. */
   readonly version?: string | undefined
   /** Fills `into` with the content from `position` on. */
   read(into: Uint8Array, position: number): void
@@ -24,13 +24,13 @@ export type SourceEntry =
   | { readonly type: 'directory'; readonly path: string; readonly mode: number }
   | { readonly type: 'symlink'; readonly path: string; readonly target: string }
 
-/** Whether other users are kept out: from reading a file, or from listing or entering a directory. */
+/** Whether the mode prevents other users from reading a file, or from listing or entering a directory. */
 export function isPrivate(type: 'file' | 'directory', mode: number): boolean {
   const needed = type === 'file' ? 0o004 : 0o005
   return (mode & needed) !== needed
 }
 
-/** Throws `refused` for a path that no host would unpack. `shown` is how the user knows it. */
+/** Throws `refused` for a path that no host would unpack. `shown` is the path to print in the error. */
 export function assertPath(path: string, shown: string): void {
   const refuse = (why: string): never => {
     throw new FleetError('refused', `an image cannot hold ${quote(shown)}: ${why}; rename it or leave it out`)

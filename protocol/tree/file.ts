@@ -21,17 +21,17 @@ export function cannotRead(path: string, error: unknown): FleetError {
   return new FleetError('bad-input', `cannot read ${quote(path)}: ${cause}${remedy}`, { cause: error })
 }
 
-/** The error for a path that was there when its directory was listed. */
+/** Builds the error for a path that was listed but has since been removed or cannot be read. */
 export const lost = (path: string, error: unknown): FleetError =>
   (error as NodeJS.ErrnoException).code === 'ENOENT' ? changed(path, 'was removed') : cannotRead(path, error)
 
-/** Differs whenever a file was written to or replaced. */
+/** Returns a fingerprint of a file's metadata, which changes when the file is written to or replaced. */
 export const stampOf = ({ ino, size, mode, mtimeNs, ctimeNs }: BigIntStats): string =>
   `${ino} ${size} ${mode} ${mtimeNs} ${ctimeNs}`
 
 /**
- * The regular file at `location`, as the entry `path`. Reading throws `conflict` once it differs from `info`.
- * `isSettled` says whether every later change to the file will change its stamp.
+ * Creates the entry `path` for the regular file at `location`. Reading the entry throws `conflict` if the file no
+ * longer matches `info`. `isSettled` says whether every later change to the file will show in its metadata.
  */
 export function readFileEntry(
   location: string,

@@ -2,10 +2,10 @@ import { assertFits } from './size-limit.ts'
 
 const PIECE_BYTES = 256 * 1024
 
-/** A stretch of an image's content, such as one member of a tar with its header and padding. */
+/** A byte range of an image's content, such as one member of a tar with its header and padding. */
 export interface Part {
   readonly size: number
-  /** Equal in two builds only if the bytes are. Undefined if that cannot be known without reading them. */
+  /** A build cache key: an equal identity implies equal bytes. Undefined if only reading the bytes could tell. */
   readonly identity: string | undefined
   /** Fills `into` with the bytes from `position` on. */
   read(into: Uint8Array, position: number): void
@@ -13,7 +13,7 @@ export interface Part {
 
 /** The content of an image: a canonical tar, or one file. Reading throws `conflict` if it meets a changed file. */
 export interface Tree {
-  /** What the image cannot keep, and what will not work on a host. */
+  /** Warnings about anything that the image drops or that will not work on a host. */
   readonly warnings: readonly string[]
   readonly size: number
   readonly parts: readonly Part[]
@@ -21,7 +21,7 @@ export interface Tree {
   read(into: Uint8Array, position: number): void
   /** Throws `conflict`, naming the path, if the source has changed since it was listed. */
   assertUnchanged(): void | Promise<void>
-  /** All bytes, followed by `assertUnchanged`. May be called more than once. */
+  /** Streams all bytes, then calls `assertUnchanged`. May be called more than once. */
   bytes(): AsyncIterable<Uint8Array>
 }
 

@@ -19,7 +19,7 @@ export function warnOfReferences(entries: readonly SourceEntry[], roots: readonl
   }
 }
 
-/** The lines that say what runs a script. pip moves a path that is long or has spaces to a second line. */
+/** Returns a script's #! line, plus the second line if pip moved a long or space-containing interpreter path there. */
 function interpreterOf(head: string): string {
   const [first = '', second = ''] = head.split('\n', 2)
   if (!first.startsWith('#!')) return ''

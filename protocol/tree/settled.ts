@@ -1,8 +1,8 @@
 import { type BigIntStats, statfsSync } from 'node:fs'
 
 /**
- * A file that is written twice within one tick of its file system's clock keeps its times ("racily clean" in git). The
- * coarsest tick is a second.
+ * How old a file's ctime must be before it is trusted. A second write within one tick of the file system's clock leaves
+ * the timestamps unchanged ("racily clean" in git). The coarsest tick is a second.
  */
 const RACY_MS = 2_000
 
@@ -20,7 +20,7 @@ export function settledFiles(): (location: string, info: BigIntStats) => boolean
   const devices = new Map<bigint, boolean>()
   return (location, { dev, ctimeMs, ctimeNs }) => {
     if (ctimeMs >= before) return false
-    // Whole seconds are the sign of a made-up ctime, as in a squashfs image below an overlay.
+    // Distrust a ctime in whole seconds: it is probably synthetic, as in a squashfs image below an overlay.
     if (ctimeNs % 1_000_000_000n === 0n) return false
     if (!devices.has(dev)) devices.set(dev, hasExactCtime(location))
     return devices.get(dev)!
@@ -30,7 +30,7 @@ export function settledFiles(): (location: string, info: BigIntStats) => boolean
 function hasExactCtime(location: string): boolean {
   try {
     const { type } = statfsSync(location)
-    // Other systems have no fixed numbers. There, only the kind of file system that holds the system itself is trusted.
+    // Outside Linux, file system types have no fixed numbers, so trust only the type of the root file system.
     return process.platform === 'linux' ? EXACT_CTIME.has(type >>> 0) : type === statfsSync('/').type
   } catch {
     return false

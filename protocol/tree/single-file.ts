@@ -34,7 +34,7 @@ export async function readPlainFile(
   return joinParts(parts, warnings.lines(), () => void headOf(file, 0))
 }
 
-/** A tree that holds one file under its own name, with `addedMode` on top of its own. */
+/** Creates a tree that holds a single file under its own name, with the bits of `addedMode` added to its mode. */
 export async function readSingleFile(
   location: string,
   info: BigIntStats,

@@ -1,5 +1,6 @@
-// The headers of the canonical tar: POSIX ustar, with a PAX header for a name that does not fit. Digests depend on every
-// byte, so this is frozen. It equals what tar-stream 3 writes, which has no way to encode a header outside a stream.
+// Encodes the headers of the canonical tar: POSIX ustar, with a PAX header for a name that does not fit. Image digests
+// depend on every byte, so the format must not change. The output matches tar-stream 3, which is not used here because
+// it cannot encode a header outside a stream.
 
 export const BLOCK_BYTES = 512
 const NAME_BYTES = 100
@@ -45,7 +46,7 @@ export function encodeHeader(header: TarHeader): Buffer {
   ])
 }
 
-/** Where the name field begins in the name; the rest goes in the prefix field. Undefined if PAX is needed. */
+/** Returns the offset that splits a path into ustar's prefix and name fields, or undefined if it needs PAX. */
 function nameStart({ name, linkname }: TarHeader): number | undefined {
   if (Buffer.byteLength(name) !== name.length || Buffer.byteLength(linkname) > NAME_BYTES) return undefined
   if (name.length <= NAME_BYTES) return 0
@@ -63,7 +64,7 @@ function ustarBlock({ type, name, linkname, mode, size, mtimeSeconds }: TarHeade
   writeOctal(block, OFFSETS.mtime, 11, mtimeSeconds)
   if (size <= MAX_OCTAL_SIZE) writeOctal(block, OFFSETS.size, 11, size)
   else {
-    // GNU tar's base-256 form.
+    // The size is too large for octal, so use GNU tar's base-256 form.
     block[OFFSETS.size] = 0x80
     block.writeBigUInt64BE(BigInt(size), OFFSETS.size + 4)
   }

@@ -8,9 +8,10 @@ import { quote, type Warnings } from './warnings.ts'
 const END_OF_TAR: Part = { size: 2 * BLOCK_BYTES, identity: 'end', read: into => void into.fill(0) }
 
 /**
- * The canonical tar is part of the image format. Entries are in depth-first order, sorted by the bytes of their names.
- * Owners are zero. Modes are 0644 or 0755, or 0600 or 0700 for what others cannot read. Times are zero, except for
- * Python sources with bytecode. Hard links are separate files. `entries` must hold the directories of every entry.
+ * Builds the canonical tar, whose layout is part of the image format. Entries are in depth-first order, sorted by the
+ * bytes of their names. Owners are zero. Modes are 0644 or 0755, or 0600 or 0700 for private entries. Times are zero,
+ * except for Python sources with bytecode. Hard links are separate files. `entries` must include all parent
+ * directories.
  */
 export function openTree(
   entries: readonly SourceEntry[],
@@ -30,7 +31,7 @@ export function openTree(
   return joinParts([...members, END_OF_TAR], warnings.lines(), assertUnchanged)
 }
 
-/** One character for each byte, so that strings compare as the bytes do. */
+/** Returns a sort key with one character per UTF-8 byte, so that string comparison gives byte order. */
 function sortKeyOf(path: string): string {
   const bytes = Buffer.byteLength(path) === path.length ? path : Buffer.from(path).toString('latin1')
   return bytes.replaceAll('/', '\0')

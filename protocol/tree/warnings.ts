@@ -1,7 +1,7 @@
 const NAMED_PER_KIND = 5
 const MAX_SHOWN = 300
 
-/** A path for a message: quoted, of bounded length, and with nothing in it that a terminal would act on. */
+/** Quotes a path for a message, shortening it if it is long and escaping terminal control characters. */
 export function quote(path: string): string {
   const short = path.length > MAX_SHOWN ? `${path.slice(0, MAX_SHOWN / 2)}...${path.slice(-MAX_SHOWN / 2)}` : path
   return JSON.stringify(short).replace(
@@ -14,7 +14,7 @@ export function quote(path: string): string {
 export class Warnings {
   readonly #problems = new Map<string, { named: string[]; count: number }>()
 
-  /** `problem` is a fixed text. */
+  /** Records a warning about `path`. Warnings are grouped by `problem`, so its text must not vary with the path. */
   add(problem: string, path: string): void {
     const paths = this.#problems.get(problem) ?? { named: [], count: 0 }
     this.#problems.set(problem, paths)

@@ -50,7 +50,7 @@ function causeOfLayer(entries: readonly AuditEntry[], layer: string): Cause | un
   return { layer, steps: steps.length === 0 ? [change] : steps }
 }
 
-/** The latest unresolved run of entries for each layer's taints and for each host promise. */
+/** Collects the entries of each unresolved taint (per layer) and each broken host promise, newest first. */
 function causeOfMarks(entries: readonly AuditEntry[]): AuditEntry[][] {
   const open = new Map<string, AuditEntry[]>()
   for (const entry of entries) {

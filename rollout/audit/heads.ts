@@ -8,7 +8,7 @@ export interface StoredHead extends AuditTail {
   readonly bytes: Uint8Array
 }
 
-/** One node's heads: the consistent ones, oldest first, and those that contradict them. */
+/** The stored heads of one node's audit log: the consistent heads, oldest first, and those that contradict them. */
 export interface HeadList {
   readonly heads: readonly StoredHead[]
   /** Each one proves that the node rewrote its log or was restored from an old copy. */
@@ -17,7 +17,7 @@ export interface HeadList {
 
 export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
 
-/** One conflict is proof enough, and a node that signs many must not fill its peers' disks. */
+/** The maximum conflicts stored per node. One is proof enough, and a node must not be able to fill its peers' disks. */
 const MAX_CONFLICTS = 4
 
 /** `news`: the newest head so far. `known`: a duplicate or older head. `conflict`: it contradicts a stored head. */
@@ -36,7 +36,7 @@ export function takeHead(list: HeadList, head: StoredHead): { readonly list: Hea
   return { list: { ...list, heads: thin([...list.heads, head]) }, taken: 'news' }
 }
 
-/** A log cannot have two entries with the same number, and cannot be shorter after a restart. */
+/** Whether two heads conflict: they give one entry different hashes, or the log became shorter after a restart. */
 function contradict(a: Omit<StoredHead, 'bytes'>, b: Omit<StoredHead, 'bytes'>): boolean {
   if (a.seq === b.seq) return a.hash !== b.hash
   const [earlier, later] = a.epoch <= b.epoch ? [a, b] : [b, a]

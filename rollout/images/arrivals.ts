@@ -1,7 +1,7 @@
 import type { ChunkRef, Digest } from '../../protocol/index.ts'
 import type { ChunkReader, StoredImage } from './store.ts'
 
-/** The chunks that one download brings, for an unpacking that runs beside it or right after it. */
+/** Tracks the chunks of one download as they arrive, so that unpacking can run during or right after it. */
 export class Arrivals {
   readonly #store: Pick<ChunkReader, 'has'>
   /** The chunks that the store lacked at the start, with their lengths. */
@@ -20,12 +20,12 @@ export class Arrivals {
     return bytes
   }
 
-  /** Whether a stored chunk was compared with its digest since the download began. The store takes no other. */
+  /** Whether the chunk comes from this download. If so, its digest was just verified, as it is before every write. */
   isFresh(chunk: Digest): boolean {
     return this.#expected.has(chunk)
   }
 
-  /** Resolves when the expected ones of these chunks are stored, the download has ended, or `signal` aborts. */
+  /** Waits until the download has stored these chunks. Also resolves if the download ends or `signal` aborts. */
   until(chunks: readonly ChunkRef[], signal: AbortSignal): Promise<void> {
     const isAwaited = ({ digest }: ChunkRef): boolean => this.#expected.has(digest) && !this.#store.has(digest)
     return new Promise(resolve => {

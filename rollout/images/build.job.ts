@@ -5,7 +5,7 @@ import { cutTree, readDirectory, readPlainFile, type Tree } from '../../protocol
 
 /** Chunks go to the daemon in batches of up to this size, because syncs dominate the cost. */
 const BATCH_BYTES = 2 * 1024 * 1024
-/** Batches in flight: being collected, written or synced. */
+/** The maximum number of batches in flight: being collected, written or synced. */
 const MAX_BATCHES = 3
 
 interface Source {
@@ -16,14 +16,14 @@ interface Source {
 }
 
 interface Daemon {
-  /** Takes the next chunks of the image, which lie back to back in `bytes`. The memory is reused once it resolves. */
+  /** Stores the image's next chunks, concatenated in `bytes`. The buffer is reused once the call resolves. */
   store(refs: readonly ChunkRef[], bytes: Uint8Array): Promise<void>
 }
 
 /** Reads a directory or file, and hands its chunks to the daemon in order. Returns the warnings. */
 export async function run(source: Source, daemon: Daemon, signal: AbortSignal): Promise<readonly string[]> {
   const tree = await openSource(source, signal)
-  /** Oldest first. Each resolves to its memory, for reuse. */
+  /** Pending writes, oldest first. Each resolves to its buffer, for reuse. */
   const storing: Promise<Uint8Array>[] = []
   let batch = { refs: [] as ChunkRef[], memory: sharedMemory(), filled: 0 }
   const flush = (): void => {

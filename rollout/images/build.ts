@@ -42,7 +42,7 @@ export interface BuiltImage {
 
 /** New chunks are written in batches of up to this size, because syncs dominate the cost. */
 const BATCH_BYTES = 1024 * 1024
-/** Batches in flight: being collected, written or synced. */
+/** The maximum number of batches in flight: being collected, written or synced. */
 const MAX_BATCHES = 3
 
 /** Chunks, hashes and stores a directory or file as an image. The same input gives the same digest on any host. */

@@ -11,7 +11,7 @@ export async function openBundleFile(path: string): Promise<BundleSource & { clo
   const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
     throw unreadable(error.code === 'ENOENT' ? "there is no such file on the daemon's host" : error.message)
   })
-  // A pipe cannot seek, and a device has no end.
+  // Require a regular file: a pipe cannot seek, and a device has no known size.
   if (!info.isFile()) throw unreadable('it is not a regular file')
   let file: FileHandle
   try {

@@ -32,7 +32,7 @@ export interface Chunks {
 
 export { checksumBefore, HEAD as HEADROOM } from './packs/format.ts'
 
-/** `refOf` looks a chunk up in the image indexes, which saves a `stat` and a second copy of the digest string. */
+/** Opens the chunk store. `refOf` finds a chunk in the image indexes, saving a `stat` and a copy of its digest. */
 export async function openChunks(
   directory: string,
   refOf: (chunk: Digest) => ChunkRef | undefined,

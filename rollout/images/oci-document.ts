@@ -30,13 +30,13 @@ const common = {
   subject: descriptorSchema.optional(),
   annotations,
 }
-/** image-spec, manifest.md; Docker's schema 2 has the same shape. */
+/** An OCI image manifest (image-spec, manifest.md). Docker's schema 2 has the same shape. */
 const manifestSchema = z.object({
   ...common,
   config: descriptorSchema,
   layers: z.array(descriptorSchema).max(4096),
 })
-/** image-spec, image-index.md; Docker's manifest list has the same shape. */
+/** An OCI image index (image-spec, image-index.md). Docker's manifest list has the same shape. */
 const indexSchema = z.object({ ...common, manifests: z.array(descriptorSchema).max(4096) })
 
 export const MEDIA_TYPE = {
@@ -56,7 +56,7 @@ export interface OciDocument {
   /** The manifests of an index, some of which may be absent. */
   readonly manifests: readonly OciDescriptor[]
   readonly subject: OciDescriptor | undefined
-  /** As shown in the referrers list. For a manifest, it defaults to the config's media type. */
+  /** The artifact type shown in the referrers list. For a manifest, it defaults to the config's media type. */
   readonly artifactType: string | undefined
   readonly annotations: Readonly<Record<string, string>> | undefined
 }
@@ -78,7 +78,7 @@ export function parseDocument(bytes: Uint8Array): OciDocument {
     throw new FleetError('bad-input', 'the manifest is not JSON')
   }
   if (typeof raw !== 'object' || raw === null) throw new FleetError('bad-input', 'the manifest is not a JSON object')
-  // A document with both lists could be taken for either (CVE-2021-41190).
+  // Reject a document that could be read as either a manifest or an index (CVE-2021-41190).
   if ('manifests' in raw && ('layers' in raw || 'config' in raw))
     throw new FleetError('bad-input', 'the manifest is ambiguous: it has "manifests" as well as "layers" or "config"')
   return 'manifests' in raw ? asIndex(raw) : asManifest(raw)
@@ -102,7 +102,7 @@ function assertWithinLimits(bytes: Buffer): void {
     } else if (byte === OPEN_LIST || byte === OPEN_MAP) {
       depth += 1
       values += 1
-      if (depth > MAX_DEPTH) throw new FleetError('bad-input', `the manifest is nested deeper than ${MAX_DEPTH}`)
+      if (depth > MAX_DEPTH) throw new FleetError('bad-input', `the manifest is nested deeper than ${MAX_DEPTH} levels`)
     } else if (byte === CLOSE_LIST || byte === CLOSE_MAP) depth -= 1
     else if (byte === COMMA) values += 1
     if (values > MAX_VALUES) throw new FleetError('bad-input', `the manifest has more than ${MAX_VALUES} values`)

@@ -26,12 +26,12 @@ export interface Span {
   readonly to: number
 }
 
-/** How many blobs of an image may have an alias. With these, the largest number of blobs still fits in its manifest. */
+/** The maximum number of sha512 aliases per image. They must fit in a manifest that has the maximum number of blobs. */
 export const MAX_ALIASES = 128
 
 /**
- * The `sha512:HEX` name of a blob. Blobs are stored by SHA-256, and a label of the image maps that to the alias, so a
- * daemon that knows only SHA-256 stores and replicates the image like any other.
+ * Returns a blob's `sha512:HEX` alias, if any. Blobs are stored by SHA-256 and aliases are ordinary image labels, so a
+ * daemon that knows only SHA-256 can still store and replicate the image.
  */
 export function aliasOf({ labels }: Pick<Manifest, 'labels'>, blob: Digest): string | undefined {
   const alias = labels[blob]

@@ -52,7 +52,7 @@ export interface ChunkReader {
 
 /** Stores verified chunks. A write that has resolved is durable. */
 export interface ChunkWriter {
-  /** Idempotent. The bytes must not change until it settles. Throws `no-space` if the disk or the quota is full. */
+  /** Stores chunks, idempotently. Their bytes must not change meanwhile. Throws `no-space` if disk or quota is full. */
   put(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Like `put`, for chunks that will not be read soon. They may bypass the page cache. */
   putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
@@ -97,9 +97,7 @@ export interface StoreMaintenance {
 /** The whole store: chunks in pack files, and everything else in the metadata. */
 export interface ImageStore extends ChunkReader, ChunkWriter, ImageCatalog, StoreMaintenance {}
 
-/**
- * Rejects to refuse a write of `bytes`. The function that it returns is called when the write ends, even in failure.
- */
+/** Approves a write of `bytes`, or rejects. Resolves to a callback that is run when the write ends, even in failure. */
 export type WriteGuard = (bytes: number) => Promise<() => void>
 
 export interface StoreOptions {
@@ -193,7 +191,7 @@ export async function openStore(
       const image = images.get(digest)
       if (image === undefined) throw imageNotFound(digest)
       await metadata.put(`endorsement/${digest}`, endorsement)
-      // It may have been removed meanwhile.
+      // The image may have been removed during the write.
       if (images.has(digest)) images.set(digest, { ...image, endorsement })
     },
     image: digest => images.get(digest),

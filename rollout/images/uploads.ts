@@ -18,7 +18,7 @@ import { spansOf } from './oci.ts'
 import type { ChunkReader, ChunkWriter, Hold, StoreMaintenance } from './store.ts'
 import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
-/** Chunks that all open uploads together may list: as many as the largest image has. */
+/** The maximum total number of chunks across all open uploads. It equals the limit for one image. */
 const MAX_CHUNKS = Math.floor(LIMITS.chunkIndex / INDEX_ENTRY_BYTES)
 
 type UploadStore = ChunkReader & ChunkWriter & Pick<StoreMaintenance, 'state'>
@@ -47,7 +47,7 @@ export class ImageUpload {
     return this.#missing.size
   }
 
-  /** Keeps these chunks from being collected, and returns the positions of those that have to be sent. */
+  /** Appends index entries and protects their chunks from collection. Returns the positions of the chunks to send. */
   appendIndex(bytes: Uint8Array): number[] {
     const refs = parseIndexPart(bytes)
     if (this.#index.length + refs.length > this.chunks)
@@ -79,7 +79,7 @@ export class ImageUpload {
     await this.#store.put(...chunks.values())
   }
 
-  /** The encoded index. Throws unless the store holds exactly the content that the manifest describes. */
+  /** Verifies that the store holds exactly the content that the manifest describes, and returns the encoded index. */
   async verify(manifest: Manifest, signal: AbortSignal, onProgress?: (bytes: number) => void): Promise<Uint8Array> {
     const index = encodeIndex(this.#index)
     indexBytes(manifest)
@@ -97,7 +97,7 @@ export class ImageUpload {
   }
 }
 
-/** Throws `bad-input` unless the bytes are whole entries of a chunk index. */
+/** Parses part of a chunk index. Throws `bad-input` unless the bytes are complete, valid entries. */
 export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
   const refs = decodeEntries(bytes)
   if (bytes.byteLength % INDEX_ENTRY_BYTES !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
@@ -108,7 +108,7 @@ export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
   return refs
 }
 
-/** The registry serves blobs by their digests, so an image must not claim a digest for other bytes. */
+/** Verifies each OCI blob against its claimed digest, because the registry serves blobs by digest. */
 async function verifyBlobs(
   store: UploadStore,
   manifest: Manifest,
@@ -165,7 +165,7 @@ export class ImageUploads {
     return id
   }
 
-  /** The upload does not expire while `work` runs. */
+  /** Runs `work` on an open upload, and keeps the upload from expiring meanwhile. */
   async with<T>(id: string, work: (upload: ImageUpload) => Promise<T>): Promise<T> {
     const entry = this.#open.get(id)
     if (entry === undefined)

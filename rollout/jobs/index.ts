@@ -1,4 +1,4 @@
-// When an app's pre-deploy command and scheduled jobs run, and on which host. The ledger grants each run once.
+// Decides when and on which host an app's pre-deploy command and scheduled jobs run. The ledger grants each run once.
 export { lostRuns, type RunWatch, watchRuns } from './losses.ts'
 export {
   createJobScheduler,

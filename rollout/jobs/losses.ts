@@ -5,9 +5,9 @@ import { appsOf } from '../ledger/read.ts'
 import type { ActionOf, JobRun, LedgerValue } from '../ledger/value.ts'
 import { majorityOf } from '../ledger/voter-selection.ts'
 
-// How voters end the runs whose hosts cannot report.
+// Lets voters mark a job run as lost when its host cannot report the result.
 
-/** Long enough for a daemon to restart, during which its commands go on. */
+/** The grace period before a run counts as lost. It allows for a daemon restart, which running commands survive. */
 const GRACE_MS = 30_000
 
 const openRunsOf = (value: LedgerValue): { app: string; job: string; run: JobRun }[] =>
@@ -15,10 +15,10 @@ const openRunsOf = (value: LedgerValue): { app: string; job: string; run: JobRun
     jobs.flatMap(job => [openRunOf(job) ?? []].flat().map(run => ({ app, job: job.name, run }))),
   )
 
-/** What one voter has seen of the host of each run in progress, by the run's id, and since when. */
+/** Maps each running job's run id to whether this voter sees its host as gone, and since when. */
 export type RunWatch = ReadonlyMap<number, { readonly isGone: boolean; readonly since: number }>
 
-/** Undefined if no run is in progress. */
+/** Updates the reachability of the hosts that are running jobs. Returns undefined if no run is in progress. */
 export function watchRuns(
   before: RunWatch,
   value: LedgerValue,
@@ -27,7 +27,7 @@ export function watchRuns(
 ): RunWatch | undefined {
   const runs = openRunsOf(value).map(({ run }) => run)
   if (runs.length === 0) return undefined
-  // To a voter that is cut off, every other host looks gone.
+  // Track nothing while this voter cannot reach a majority, because every other host would look gone to it.
   if (value.voters.filter(voter => isReachable(find(voter))).length < majorityOf(value.voters.length)) return new Map()
   return new Map(
     runs.map(({ id, node }) => {
@@ -39,9 +39,9 @@ export function watchRuns(
 }
 
 /**
- * A host that is only cut off goes on with its job, so the next run waits until that has timed out. The same holds for a
- * host that is there and does not report. A deploy does not wait for a host that is gone, since only an operator starts
- * the next one.
+ * Returns the actions that mark runs as lost. A partitioned or silent host may still be running its job, so the job's
+ * timeout must pass first. A pre-deploy run on a gone host skips that timeout, since only an operator can start the
+ * next deploy.
  */
 export function lostRuns(value: LedgerValue, watch: RunWatch, watched: number, now: Millis): ActionOf<'finish'>[] {
   return openRunsOf(value)

@@ -13,12 +13,12 @@ import type { ActionOf, AppState, JobRun } from '../ledger/value.ts'
 import { type Claim, claimFor, type JobHost, nextClaim, nextTurn } from './next-claim.ts'
 
 const RETRY_MS = 2_000
-/** The wall clock may be set while the machine sleeps. */
+/** The longest time between wake-ups of the scheduler, so that it notices changes of the wall clock. */
 const MAX_SLEEP_MS = 30_000
-/** Claims without an answer. A forgotten one that is committed after all is reported as lost. */
+/** The maximum number of unanswered claims to remember. If a dropped claim commits later, it is reported as lost. */
 const MAX_UNANSWERED = 64
 
-/** A run that this host has started. It is on disk from before its start until the ledger has its result. */
+/** A run that this host has started. It is persisted before it starts, and kept until the ledger has its result. */
 export interface LocalRun {
   readonly job: string
   readonly due: number
@@ -27,16 +27,16 @@ export interface LocalRun {
 
 export type JobInput =
   | { readonly type: 'wake' }
-  /** The last known value, which is only a hint. */
+  /** The app's last known ledger state, which may be stale, and this host's state. */
   | { readonly type: 'situation'; readonly app: AppState; readonly host: JobHost }
-  /** The value that a quorum answered a proposal with, whether or not it took the action. Null without a quorum. */
+  /** The result of a proposal: the quorum's state of the app, even if the action was refused. Null without a quorum. */
   | { readonly type: 'answered'; readonly action: ActionOf<'claim' | 'finish'>; readonly app: AppState | null }
   | { readonly type: 'ended'; readonly id: number; readonly result: RunResult }
 
 export type JobEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'propose'; readonly action: ActionOf<'claim' | 'finish'> }
-  /** Record the run on disk, then start it in this image. Reply `ended`, also if either fails. */
+  /** Record the run on disk, then start it in this image. Always reply `ended`, even if one of these steps fails. */
   | { readonly type: 'start'; readonly run: LocalRun; readonly image: Digest }
   | { readonly type: 'forget'; readonly run: LocalRun }
 
@@ -50,16 +50,16 @@ export interface JobScheduler {
 export interface JobSchedulerInit {
   readonly node: NodeId
   readonly layer: string
-  /** The runs on disk. Each gets an `ended` input. */
+  /** The runs found on disk at startup. The caller must send an `ended` input for each. */
   readonly runs: readonly LocalRun[]
   readonly random: Random
 }
 
 /**
- * Runs the jobs of one app on one host: claim -> a quorum shows the claim -> start -> report the result.
+ * Runs the jobs of one app on one host: claim a run -> a quorum confirms the claim -> start -> report the result.
  *
- * A claim has a random id that is only in memory, and is used up by the start. So neither a repeated answer, nor a
- * restart, nor a restored disk starts a run twice (J1). Any other claim in this host's name is reported as lost.
+ * A claim's random id is kept only in memory, and discarded when the run starts. So a repeated answer, a restart or a
+ * restored disk cannot start a run twice (invariant J1). A claim for this host with an unknown id is reported as lost.
  */
 export const createJobScheduler = (init: JobSchedulerInit): JobScheduler => new Scheduler(init)
 
@@ -103,11 +103,11 @@ class Scheduler implements JobScheduler {
     return [...new Set(names)]
   }
 
-  /** Proposes what is next for a job. Returns when to look at it again. */
+  /** Proposes a job's next ledger action, if any. Returns the time at which to check the job again. */
   private advance(now: Millis, job: string): number | undefined {
     if (this.proposing.has(job)) return undefined
     const retryAt = this.retryAt.get(job) ?? 0
-    // A longer wait means that the clock was set back.
+    // Wait for the retry time, unless it is so far ahead that the clock must have been set back.
     if (now < retryAt && retryAt - now <= 2 * RETRY_MS) return retryAt
     this.retryAt.delete(job)
     const action = this.nextAction(now, job)
@@ -128,7 +128,7 @@ class Scheduler implements JobScheduler {
     const known = jobOf(app, job)
     const open = known && openRunOf(known)
     if (open?.node === this.init.node) {
-      // The hint may be old, so only an answer may start the run.
+      // The cached ledger state may be stale, so propose the claim again: only a quorum's answer may start the run.
       const own = this.unanswered.find(({ id }) => id === open.id)
       return own ?? this.finishOf(now, { job, due: open.due, id: open.id }, { outcome: 'lost', code: null })
     }
@@ -168,7 +168,7 @@ class Scheduler implements JobScheduler {
   private start(app: AppState, job: string, { due, id }: JobRun): void {
     this.unanswered = this.unanswered.filter(claim => claim.id !== id)
     const run = { job, due, id }
-    // A pause after the claim does not stop it: the deploy could never go on.
+    // Run a claimed pre-deploy command even if the rollout has since paused, or the deploy could never continue.
     const phase = activePhase(app)
     const isWanted = job !== PRE_DEPLOY || isForward(phase)
     const claim = isWanted && this.situation ? claimFor({ ...app, phase }, this.situation.host, job, due) : undefined

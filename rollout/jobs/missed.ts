@@ -3,13 +3,13 @@ import { jobOf } from '../ledger/apps/runs.ts'
 import type { AppState } from '../ledger/value.ts'
 import { deployedAt, MAX_LATE_MS, scheduleText } from './next-claim.ts'
 
-/** Counting stops here. */
+/** The maximum number of consecutive missed times that are counted. */
 const MAX_COUNT = 100
 
 /** Consecutive scheduled times without a run. */
 export interface MissedTimes {
   readonly from: Millis
-  /** The last of them, and their number. Null if there are too many to count. */
+  /** The last missed time and the number of missed times. Both are null if there are too many to count. */
   readonly to: Millis | null
   readonly count: number | null
 }
@@ -20,7 +20,7 @@ export function missedTimes(app: AppState, name: string, schedule: Schedule, now
   const runs = job?.schedule === scheduleText(schedule) ? job.runs.filter(({ due }) => due >= job.scheduledFrom) : []
   const last = runs.at(-1)
   const starts = last === undefined ? [deployedAt(app, app.target?.image ?? null)] : runs.map(({ due }) => due)
-  // Only the newest time can still be started, unless it came during the last run.
+  // The newest scheduled time is not missed yet if it can still start, which it cannot if it fell within the last run.
   const pending = [...timesBetween(schedule, Math.max(now - MAX_LATE_MS, last?.end?.at ?? 0), now)].at(-1)
   const until = pending === undefined || last?.end === null ? now : pending - 1
   return starts

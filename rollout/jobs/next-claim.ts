@@ -12,22 +12,22 @@ import { jobOf, openRunOf } from '../ledger/apps/runs.ts'
 import { activePhase } from '../ledger/stages.ts'
 import type { AppState } from '../ledger/value.ts'
 
-/** A time at which no host could start the job for this long is missed. */
+/** How late a job may start. After this, its scheduled time counts as missed. */
 export const MAX_LATE_MS = 5 * 60_000
 
-/** What one host could run of an app. Timeouts are in milliseconds, and include the time to stop. */
+/** A host's ability to run an app's jobs. Timeouts are in milliseconds, and include the time to stop the command. */
 export interface JobHost {
-  /** The image that it runs. */
+  /** The app's current image on this host. */
   readonly image: Digest | null
-  /** False while the host is drained or replacing the app, and if the app does not belong on it. */
+  /** False while the host is drained or is updating the app, or if the app is not placed on this host. */
   readonly isInService: boolean
-  /** The jobs of its image. */
+  /** The jobs that the current image defines. */
   readonly jobs: Readonly<Record<string, Schedule & { readonly timeout: number }>>
-  /** Set while the host has unpacked a plan's image, and only the pre-deploy command keeps it from its turn. */
+  /** Set when the host has unpacked a plan's image and is waiting only for the pre-deploy command to run. */
   readonly preDeploy?:
     | { readonly generation: number; readonly image: Digest; readonly timeout: number; readonly seat?: NodeId }
     | undefined
-  /** How long it leaves a scheduled time to the hosts before it. That only saves proposals. */
+  /** How long this host waits so that higher-ranked hosts can claim a run first. This only saves ledger proposals. */
   delayOf(job: string): number
 }
 
@@ -42,7 +42,7 @@ export interface Claim {
 
 export const scheduleText = ({ schedule, timezone }: Schedule): string => `${schedule} ${timezone}`
 
-/** Only the target and the image that is replacing it count. A host that lags may have jobs that were removed. */
+/** Whether `image` is the app's target or is being rolled out. An older image may define jobs since removed. */
 function runsCurrentRelease(app: AppState, image: Digest): boolean {
   const phase = activePhase(app)
   const isReplacing = image === app.terms?.image && phase !== 'reversing' && phase !== 'rolled-back'
@@ -61,7 +61,7 @@ export function claimFor(app: AppState, host: JobHost, job: string, due: number)
   return { job, due, image: host.image, timeout: settings.timeout, schedule: scheduleText(settings) }
 }
 
-/** When the rollout began that brought the image. */
+/** Returns the start time of the image's latest rollout, or 0 if the history has none. */
 export const deployedAt = ({ history }: AppState, image: Digest | null): number =>
   history.findLast(past => past.image === image)?.since ?? 0
 
@@ -69,7 +69,7 @@ export const deployedAt = ({ history }: AppState, image: Digest | null): number 
 function dueTime(app: AppState, host: JobHost, name: string, now: Millis): number | undefined {
   if (!Object.hasOwn(host.jobs, name)) return undefined
   const job = jobOf(app, name)
-  // A time before the deploy is none of the new job's, and one during the last run is skipped.
+  // Skip scheduled times from before a new job was deployed, and those that fell within the job's last run.
   const since = job === undefined ? deployedAt(app, host.image) : (job.runs.at(-1)?.end?.at ?? 0)
   const after = Math.max(now - MAX_LATE_MS, app.jobsAfter ?? 0, since > now ? 0 : since)
   return [...timesBetween(host.jobs[name]!, after, now - host.delayOf(name))].at(-1)
@@ -84,7 +84,7 @@ export function nextClaim(app: AppState, host: JobHost, name: string, now: Milli
   return due === undefined || isUsed(job, due) ? undefined : claimFor(app, host, name, due)
 }
 
-/** When the host's turn for the job's next time comes. */
+/** Returns when this host may claim the job's next run: the scheduled time plus the host's delay. */
 export function nextTurn(host: JobHost, name: string, now: Millis): number | undefined {
   const delay = host.delayOf(name)
   const next = name === PRE_DEPLOY ? undefined : nextTime(host.jobs[name]!, now - delay)

@@ -100,7 +100,7 @@ export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): V
   plan,
 })
 
-/** A voter must not accept a value that it could not load from disk again: it could never vote after a restart. */
+/** Refuses an oversized value. The voter could not load it from disk again, so it could never vote after a restart. */
 function refuseIfTooLarge(value: LedgerValue): VoterReply | undefined {
   const limit = isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES
   if (encodeValue(value).byteLength <= limit) return undefined
@@ -116,7 +116,7 @@ function accept(
   const promised = request.preparesNext === true ? nextBallot(ballot) : ballot
   const reply: VoterReply =
     request.preparesNext === true ? { type: 'accepted', promisesNext: true } : { type: 'accepted' }
-  // A redelivered accept gets the same reply, although the first one has raised the promise.
+  // Give a redelivered accept the same reply, even though its first delivery raised the promised ballot.
   const isRepeat = compareBallots(ballot, state.accepted) === 0 && compareBallots(promised, state.promised) === 0
   if (!isRepeat && compareBallots(ballot, state.promised) < 0)
     return { state, reply: { type: 'rejected', promised: state.promised } }
@@ -148,13 +148,13 @@ function accept(
   return { state: { ...state, promised, accepted: ballot, value, plan: plan ?? null }, reply }
 }
 
-/** Whether a proposed value is this one. A proposer of fleetd 0.1 lacks the optional fields. */
+/** Whether the proposed value matches this voter's result. Omitted fields are ignored, as fleetd 0.1 lacks some. */
 export const agreesWith = (own: LedgerValue, proposed: LedgerValue): boolean =>
   Object.entries(proposed).every(([field, value]) => isDeepStrictEqual(own[field as keyof LedgerValue], value))
 
 /**
- * Checks that depend on this node's policy and clock, so voters may disagree and they cannot be in the reducer. They
- * apply only to changes, never to a rewrite of an existing value, which other voters may already have accepted.
+ * Runs the checks that depend on this node's policy and clock. Voters may disagree on these, so they cannot be in the
+ * reducer. They apply only to changes, never to a rewrite of a value that other voters may already have accepted.
  */
 function localRejection(
   action: LedgerAction,

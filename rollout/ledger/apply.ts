@@ -28,21 +28,21 @@ export function apply(value: LedgerValue, action: LedgerAction, plans: PlanLooku
     : applyToApps(convert(value, action.convert), action, plans)
 }
 
-/** The plans that the result of an action depends on, apart from one that it carries. */
+/** Returns the ids of the plans needed to apply an action, excluding a plan embedded in the action. */
 export function plansNeeded(value: LedgerValue, action: LedgerAction): Digest[] {
   if (action.type === 'start') return []
   return (isPerApp(value) ? plansForApps(value, action) : [value.plan]).filter(id => id !== null)
 }
 
-/** What the reducer cannot know, because it depends on the policy and the member list. */
+/** Rules that depend on the policy and the member list, which the pure reducer cannot read. */
 export interface GroupRules {
-  /** How many hosts of the group may hold permits, if the policy says. */
+  /** The policy's limit on how many hosts of the group may hold permits, if it sets one. */
   cap(group: string): number | undefined
-  /** Whether a plan for this layer may convert a ledger of 0.1 or 0.2. */
+  /** Whether a plan for this layer may convert a ledger of fleetd 0.1 or 0.2 to the per-app format. */
   mayConvert(value: LedgerValue, layer: Plan['layer']): boolean
 }
 
-/** Fills in the fields that the proposing voter decides, whatever the member that asked has put there. */
+/** Sets an action's `cap` and `convert` from the proposing voter's rules, overriding the requester's values. */
 export function withRules(
   value: LedgerValue,
   action: LedgerAction,
@@ -61,7 +61,7 @@ export function withRules(
   return isComplete ? { ...rest, convert: summaries } : rest
 }
 
-/** Fields that this release does not know are carried over, unless the value says that they must be understood. */
+/** Refuses to change a value that requires features which this fleetd lacks. Other unknown fields are preserved. */
 function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
   const unknown = requires.filter(name => !(FEATURES as readonly string[]).includes(name))
   if (unknown.length === 0) return undefined
@@ -72,13 +72,13 @@ function reconfigure(
   value: LedgerValue,
   { voters, of }: Extract<LedgerAction, { type: 'reconfigure' }>,
 ): LedgerValue | Refusal {
-  // A set chosen in an earlier epoch may include a node that has since handed over its vote and left.
+  // Refuse voters chosen in an earlier epoch: one of them may since have handed over its vote and left.
   if (of !== undefined && of !== value.epoch)
     return refuse('stale', `the new voters were chosen in epoch ${of}, but the ledger is in epoch ${value.epoch}`)
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice')
-  // The request may predate the write-off. With too many lost voters, the next epoch could never be opened.
+  // A voter may have been written off since the request. With too many lost voters, the next epoch could never open.
   if (voters.some(voter => isFenced(value, voter))) return refuse('fenced', 'one of the voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')
@@ -87,8 +87,9 @@ function reconfigure(
 
 function closeEpoch(value: LedgerValue, epoch: number): LedgerValue | Refusal {
   if (epoch !== value.epoch) return refuse('stale', `the ledger is in epoch ${value.epoch}, not ${epoch}`)
-  // Any member can ask for this, and must not be able to use up the era.
-  if (epoch % ERA >= ERA / 2) return refuse('phase', 'the remaining epochs are reserved for changes of voters')
+  // Any member can close an epoch, so reserve half of the era's epoch numbers for changes of voters.
+  if (epoch % ERA >= ERA / 2)
+    return refuse('phase', 'cannot close the epoch: the remaining epochs are reserved for changes of voters')
   return { ...value, successors: value.voters, version: value.version + 1 }
 }
 

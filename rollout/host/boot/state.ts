@@ -6,32 +6,32 @@ import { slotMarkSchema } from '../drift/index.ts'
 const slotName = z.enum(['a', 'b'])
 export type SlotName = z.infer<typeof slotName>
 
-/** Null while the partition is empty or being written. */
+/** The content of a root partition. Null while the partition is empty or being written. */
 const contentSchema = openObject({
   image: fields.digest,
-  /** When it was last committed. */
+  /** When this partition was last committed as the default to boot. */
   since: fields.time.optional(),
   marks: z.array(slotMarkSchema),
 }).nullable()
 
 const trialSchema = openObject({
   slot: slotName,
-  /** The permit under which it runs. */
+  /** The token of the permit under which the trial runs. */
   token: z.number(),
   /** `arming` and `committing` are stored before the boot loader is updated, `armed` and `committed` after. */
   stage: z.enum(['arming', 'armed', 'started', 'committing', 'committed', 'abandoned', 'failed']),
-  /** The kernel's ids of the boot that began the trial, and of the one that reached its stage. */
+  /** Kernel boot ids: the boot that set up the trial, and the boot in which the trial reached `stage`. */
   armedIn: z.string(),
   reachedIn: z.string(),
   failure: z.object({ reason: z.string(), isUnproven: z.boolean() }).optional(),
 })
 export type Trial = z.infer<typeof trialSchema>
 
-/** The fleetd of both systems reads this, so a later release may only add to it. */
+/** The stored boot state. The fleetd versions on both partitions read it, so new versions may only add fields. */
 export const bootStateSchema = openObject({
   slots: z.object({ a: contentSchema, b: contentSchema }),
   booted: slotName,
-  /** The slot that every reset returns to. It is never written. */
+  /** The slot that the host boots after any reset. Its partition is never overwritten. */
   good: slotName,
   trial: trialSchema.nullable(),
 })
@@ -41,11 +41,11 @@ export const otherSlot = (slot: SlotName): SlotName => (slot === 'a' ? 'b' : 'a'
 
 export const isOnTrial = ({ booted, good }: BootState): boolean => booted !== good
 
-/** A tainted slot does not count, because it is the one to be replaced. */
+/** Whether a slot holds an untainted copy of the image. A tainted copy must be reinstalled, so it does not count. */
 export const holds = ({ slots }: BootState, slot: SlotName, image: Digest): boolean =>
   slots[slot]?.image === image && slots[slot].marks.length === 0
 
-/** What the replacement machine must know after a start. */
+/** Summarizes the trial boot's outcome for the replacement state machine, which reads it when fleetd starts. */
 export function reportOf({ trial }: BootState): SwitchReport | null {
   if (trial === null) return null
   const { token, stage, failure } = trial

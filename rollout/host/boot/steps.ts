@@ -5,9 +5,11 @@ export type BootStep =
   | { readonly type: 'save'; readonly state: BootState }
   /** Writes the partition and its kernel, and reads them back. */
   | { readonly type: 'write'; readonly slot: SlotName; readonly image: Digest }
-  /** Tells the boot loader to boot the slot once, to boot it from now on, or to boot it and never the other one. */
+  /**
+   * Tells the boot loader to boot the slot once (`try`), by default (`commit`), or always, never the other (`back`).
+   */
   | { readonly type: 'try' | 'commit' | 'back'; readonly slot: SlotName }
-  /** Stops the timer that ends a trial without fleetd. */
+  /** Stops the watchdog timer that ends a trial boot even if fleetd is not running. */
   | { readonly type: 'stop-timer' }
   | { readonly type: 'reboot' }
 
@@ -24,7 +26,9 @@ const withTrial = (state: BootState, change: Partial<Trial>): BootState => ({
   trial: { ...state.trial!, ...change },
 })
 
-/** What has booted outside a trial is the good system, whether the boot loader or a person chose it. */
+/**
+ * Records the booted slot as the good one. Outside a trial, this holds whether the boot loader or a person chose it.
+ */
 const accept = (state: BootState): BootState => ({
   ...withSlot(state, state.booted, state.slots[state.booted] ?? { image: INSTALLED_SYSTEM, marks: [] }),
   good: state.booted,
@@ -35,7 +39,7 @@ const fail = (state: BootState, reason: string, isUnproven: boolean): BootStep[]
   backTo(state.good),
 ]
 
-/** Compares what has booted with what was stored. `boot` is the kernel's id of this boot. */
+/** Returns the steps that reconcile the stored state with the slot that booted. `boot` is the kernel's boot id. */
 export function afterStart(stored: BootState | undefined, booted: SlotName, boot: string, now: Millis): BootStep[] {
   const state: BootState = { slots: { a: null, b: null }, good: booted, trial: null, ...stored, booted }
   const { trial } = state
@@ -49,7 +53,7 @@ function onNewSystem(state: BootState, { stage, reachedIn }: Trial, boot: string
   if (stage === 'arming' || stage === 'armed') return [save(withTrial(state, { stage: 'started', reachedIn: boot }))]
   if (stage === 'committing') return commit(state, now)
   if (reachedIn === boot) return [save(state)]
-  // Another reboot would end here again.
+  // The reboot to the old system came back to the new one. Accept it, since another reboot would do the same.
   if (stage === 'abandoned') return [save(accept(state)), STOP_TIMER]
   return fail(state, 'the machine was reset during the trial, and its boot loader did not fall back', true)
 }
@@ -70,7 +74,9 @@ function onOldSystem(state: BootState, { stage, armedIn }: Trial, boot: string):
   }
 }
 
-/** Fills the idle slot. Call only outside a trial, when that is not the good one. */
+/**
+ * Writes an image to the idle slot. Call it only outside a trial, since during a trial the idle slot is the good one.
+ */
 export function write(state: BootState, image: Digest): BootStep[] {
   const slot = otherSlot(state.good)
   const emptied = withSlot({ ...state, trial: null }, slot, null)
@@ -82,7 +88,7 @@ export function write(state: BootState, image: Digest): BootStep[] {
   ]
 }
 
-/** The steps that lead to the image, which end in a reboot. None if it runs already. */
+/** Returns the steps that switch to the image, ending in a reboot. Returns no steps if the image already runs. */
 export function flipTo(
   state: BootState,
   { image, token, isRollback }: { readonly image: Digest; readonly token: number; readonly isRollback: boolean },
@@ -100,7 +106,7 @@ function arm(state: BootState, token: number, boot: string): BootStep[] {
   const arming: BootState = { ...state, trial: { slot, token, stage: 'arming', armedIn: boot, reachedIn: boot } }
   return [
     save(arming),
-    // After a fallback the boot loader may still prefer the idle slot, and would not stop at one try.
+    // Reset the default first: after a fallback, the boot loader may still prefer the idle slot and keep booting it.
     backTo(state.good),
     { type: 'try', slot },
     save(withTrial(arming, { stage: 'armed' })),
@@ -114,7 +120,7 @@ export const disarm = (state: BootState): BootStep[] =>
     ? [backTo(state.good), save({ ...state, trial: null })]
     : []
 
-/** Makes the system on trial the good one. */
+/** Commits the system on trial, so that it boots by default from now on. */
 export function commit(state: BootState, now: Millis): BootStep[] {
   const slot = state.booted
   if (!isOnTrial(state)) return [STOP_TIMER]
@@ -127,7 +133,7 @@ export function commit(state: BootState, now: Millis): BootStep[] {
   ]
 }
 
-/** Leaves the system on trial for the good one. */
+/** Abandons the trial and reboots into the last good system. */
 const abandon = (state: BootState, boot: string): BootStep[] => [
   backTo(state.good),
   save(withTrial(state, { stage: 'abandoned', reachedIn: boot })),

@@ -66,7 +66,7 @@ export interface Drain {
     readonly asking: boolean
     /** No traffic should be routed to this host. */
     readonly quiet: boolean
-    /** For display; '' if the machine is only waiting for an operator. */
+    /** Describes what the drain is waiting for, for display. Empty if it is only waiting for an operator. */
     readonly waitingFor: string
   }
 }
@@ -77,14 +77,14 @@ export interface Drain {
  */
 export function createDrain(init: {
   readonly node: NodeId
-  /** What was on disk at start. */
+  /** The intent that was on disk when the daemon started. */
   readonly intent: DrainIntent | null
   readonly random: Random
 }): Drain {
   const { node, random } = init
   let { intent } = init
   let ordered: { reason: string; by: string } | null = null
-  /** Writes that are not on disk yet. */
+  /** The number of intent writes still in flight. */
   let saving = 0
   /** The last write failed. */
   let unsaved = false
@@ -122,7 +122,7 @@ export function createDrain(init: {
   /** Starts the next step, unless a step, a write or a backoff is pending. */
   const proceed = (now: Millis): void => {
     if (retryAt !== null && now < retryAt) return
-    // Clear it even if a step is running: a wake time in the past would make the daemon spin until the step ends.
+    // Clear `retryAt` even if a step is running: a wake time in the past would make the daemon spin until it ends.
     retryAt = null
     if (intent === null || saving > 0 || running) return
     if (unsaved) return save()
@@ -150,7 +150,7 @@ export function createDrain(init: {
   const onLedger = (value: LedgerValue): void => {
     const own = value.permits.find(permit => permit.node === node)
     if (own === undefined) return
-    // An orphaned permit, granted before a restart or to a request that timed out.
+    // Release an orphaned drain permit, which was granted before a restart or to a request that timed out.
     if (intent === null && ordered === null && own.kind === 'drain')
       return setIntent({
         act: 'release',
@@ -160,8 +160,8 @@ export function createDrain(init: {
         by: '',
         failure: '',
       })
-    // A ledger recovery replaced the permit, or the host took a new one after it had left the fleet. Tokens only
-    // increase, so a higher token cannot come from a stale value.
+    // Adopt a newer permit, issued by a ledger recovery or taken after the host left the fleet. Tokens only increase,
+    // so a higher token cannot come from a stale value.
     const isForDrain = own.kind === 'recover' || own.kind === 'drain'
     if (intent !== null && intent.act !== 'release' && isForDrain && own.token > intent.token) {
       intent = { ...intent, token: own.token }

@@ -26,7 +26,7 @@ import {
 import type { HostLabels } from '../../placement/index.ts'
 import { type Desired, desiredImage } from '../../replacement/desired.ts'
 
-/** What is known of one layer of one member. */
+/** The inputs for deciding whether one layer of one member is converging on its target image. */
 export interface ConvergenceInput {
   readonly now: Millis
   readonly value: AppState
@@ -38,18 +38,18 @@ export interface ConvergenceInput {
     readonly status: string
     readonly features: readonly string[]
   }
-  /** Undefined if a release is for this member, which has not created the layer yet. */
+  /** The layer's reported status. Undefined if a release selects this member but the layer does not exist yet. */
   readonly status: Pick<LayerStatus, 'digest' | 'state' | 'wholeHost'> | undefined
-  /** The member's own account, if it was asked and answered. */
+  /** The member's own explanation and progress, if it was queried and answered. */
   readonly report?: { readonly explanation: string; readonly progress: HostProgress } | undefined
-  /** The hosts that use up the budget for which it waits. */
+  /** The hosts that use up the disruption budget while this member waits for a permit. */
   readonly blocked?: Blocked | undefined
 }
 
-/** The states in which a layer does nothing to reach another image. */
+/** The states in which a layer has no update in progress. */
 const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
 
-/** Why a member does not run its layer's target, and what to do about it. Undefined if it does, or there is none. */
+/** Explains why a member is not on its layer's target, with a remedy. Undefined if it is, or if there is no target. */
 export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   const { value, member, status } = input
   const target = settled(value).target?.image
@@ -73,7 +73,7 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   return whyHeld(input, target) ?? progressOf(input, status)
 }
 
-/** Each member of a group is looked up in the same permits. */
+/** Indexes the drain permits by node. The index is cached, because it is needed once for every member of the group. */
 function drainsOf({ permits }: AppState): ReadonlyMap<NodeId, Permit> {
   const known =
     drains.get(permits) ?? new Map(permits.filter(({ kind }) => kind === 'drain').map(each => [each.node, each]))
@@ -99,7 +99,7 @@ function positionOf({ value, plans, member }: ConvergenceInput): number {
   return plan === undefined ? -1 : rosterIndex(plan.body, member.id)
 }
 
-/** During a rollout that leaves the member out, the target decides. */
+/** Whether no plan selects the member. If a running rollout leaves it out, the current target's plan decides. */
 function isUnselected(input: ConvergenceInput): boolean {
   const { value, host } = input
   const isRunning = !isOver(value.phase)
@@ -109,17 +109,17 @@ function isUnselected(input: ConvergenceInput): boolean {
   return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(input)
 }
 
-/** Whether the finished plan still has a step for the member, as for one that was drained meanwhile. */
+/** Whether the member must still catch up with the finished plan, as when it was drained during the rollout. */
 function catchesUp(input: ConvergenceInput): boolean {
   const { value, plans } = input
   const index = positionOf(input)
   return index >= 0 && isBehind(value, plans(value.plan!)!.body, index)
 }
 
-/** Undefined unless the member stays on its image until an operator acts. */
+/** Explains why the member stays on its image until an operator acts. Undefined if it will update by itself. */
 function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, plans, member, status } = input
-  // An empty layer installs the target whatever holds the others, unless it is a system.
+  // An empty layer always installs the target, so it is never held. This does not apply to a system layer.
   if ((status?.digest === null && status.wholeHost !== true) || catchesUp(input)) return undefined
   const { command } = remedyForHeld(value, plans, status?.digest ?? undefined, target)
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: command })
@@ -139,7 +139,7 @@ function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state
   if (blocked !== undefined && state === 'waiting')
     return { state: 'stuck', reason: `it waits for a permit, and ${blocked.message}`, remedy }
   const reason = report?.explanation || `its layer is ${state}`
-  // Gossip lags, so only the member's own word shows that it is not about to move.
+  // Gossip may be stale, so report a member as stuck only if it has answered a direct query.
   const isStuck =
     report !== undefined &&
     (IDLE.includes(state) ||
@@ -148,14 +148,14 @@ function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state
   return isStuck ? { state: 'stuck', reason, remedy } : { state: 'converging', reason }
 }
 
-/** Brings the members that are held on `current` and their group's target together. */
+/** Suggests a command that puts the members held on `current` and the rest of their group on the same image. */
 export function remedyForHeld(value: AppState, plans: PlanLookup, current: Digest | undefined, target: Digest): Remedy {
   const { group, layer } = value
   const last = value.history.at(-1)
   const isOnAborted = last !== undefined && (last.end ?? value).phase === 'aborted' && last.image === current
   const isReversible = last !== undefined && plans(last.plan)?.body.reversible === true
   if (isOnAborted && isReversible && last.end === null) return orderRemedy('undo', { group, app: layer })
-  // There is no way back from an irreversible image, so the others have to follow it.
+  // An irreversible image cannot be rolled back, so roll it out to the remaining hosts instead.
   const image = isOnAborted && !isReversible ? last.image : target
   const force = isDenied(value, image) ? ' --force' : ''
   const command = `fleetctl rollout start --group ${group} --layer ${layer} --image ${image}${force}`

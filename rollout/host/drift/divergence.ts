@@ -6,11 +6,11 @@ import type { AppState } from '../../ledger/value.ts'
 export interface LayerHost {
   readonly member: { readonly id: NodeId; readonly name: string }
   readonly layer: Pick<LayerStatus, 'digest' | 'version' | 'settingsChanged' | 'wholeHost'> | undefined
-  /** Why it is off the target. */
+  /** Why the member does not run the target image. */
   readonly standing?: Standing | undefined
 }
 
-/** A member that does not run what its group's ledger says. */
+/** A member whose image differs from its group's target, or whose run settings are out of date. */
 export interface Straggler extends Partial<Standing> {
   readonly node: NodeId
   readonly name: string

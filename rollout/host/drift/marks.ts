@@ -17,7 +17,7 @@ export const slotMarkSchema = z.object({
 })
 export type SlotMark = z.infer<typeof slotMarkSchema>
 
-/** Adds a taint. It replaces any of the same kind but keeps that one's start time. */
+/** Adds a taint. It replaces an existing taint of the same kind, but keeps the original start time. */
 export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[] {
   const before = marks.find(({ why }) => why === mark.why)
   const others = marks.filter(({ why }) => why !== mark.why)

@@ -42,10 +42,10 @@ const outageSchema = z.object({
   since: fields.time,
   /** Repairs started so far. */
   attempts: fields.counter,
-  /** Nothing is left to try. */
+  /** Whether all repair attempts are used up. */
   exhausted: z.boolean(),
 })
-/** What survives a restart. */
+/** The state of a host promise that is persisted across restarts. */
 export const promiseMemorySchema = z.object({
   hours: hoursSchema,
   outage: outageSchema.nullable(),

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { fields } from '../../../protocol/index.ts'
 
 const HOUR_MS = 3_600_000
-/** Full hours counted in addition to the current one. */
+/** The length of the uptime window in full hours, not counting the current hour. */
 const WINDOW_HOURS = 24
 
 /** Milliseconds for which a host promise was kept and broken, per hour since 1970. Hours without data are omitted. */

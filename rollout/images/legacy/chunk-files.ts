@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import pLimit from 'p-limit'
 import { type Digest, toFleetError } from '../../../protocol/index.ts'
 
-/** Concurrent file deletions. */
+/** The maximum number of concurrent file deletions. */
 const MAX_CONCURRENT_REMOVALS = 16
 
 /**

@@ -9,7 +9,7 @@ import {
 import { run as readSource } from '../build.job.ts'
 import type { ImageCatalog } from '../store.ts'
 
-/** The image that an earlier release built from `path` under the manifest's name and version, if the store has it. */
+/** Finds a stored image that an older fleetd built from `path`, with the same name and version as `manifest`. */
 export function builtEarlier(
   store: ImageCatalog,
   { path, wasUpgradedFromFirst = false }: { readonly path: string; readonly wasUpgradedFromFirst?: boolean },

@@ -11,7 +11,7 @@ const COMPACTION_STEP_BYTES = 1024 * 1024
 
 /** Frees the space of removed and damaged chunks. */
 export interface Compactor {
-  /** Compacts the packs that are damaged, or at least this share garbage. Never rejects. */
+  /** Compacts each pack that is damaged or whose fraction of garbage is at least `share`. Never rejects. */
   compact(share: number): Promise<void>
   /** Removes a damaged chunk and schedules its pack for compaction. */
   drop(chunk: Digest): void
@@ -36,8 +36,8 @@ export function createCompactor(
   }
 
   /**
-   * Moves a pack's live records to the current pack, last first, and truncates it on the way. A full disk has no room
-   * for two copies.
+   * Moves a pack's live records to the current pack. It works backwards and truncates the old pack after each step,
+   * because a full disk has no room for two copies.
    */
   const compactPack = async (pack: Pack, needed: [Digest, InPack][]): Promise<void> => {
     needed.sort(([, a], [, b]) => b.offset - a.offset)

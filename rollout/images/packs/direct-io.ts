@@ -1,9 +1,9 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 
-/** O_DIRECT needs offset, length and memory aligned to the disk's block size (open(2)). This suits all usual disks. */
+/** The alignment of offset, length and memory for O_DIRECT (open(2)). It suits the block size of all common disks. */
 export const BLOCK = 4096
-/** The size of the aligned buffer: one writer batch, plus the run that overfills it. */
+/** The size of the aligned buffer: one write batch, plus room for the last append to overshoot the batch size. */
 const BUFFER_BYTES = 5 * 1024 * 1024
 /** The WebAssembly page size (core specification, 4.2.8). */
 const WASM_PAGE_BYTES = 64 * 1024
@@ -26,7 +26,10 @@ export interface DirectEnd {
 /** An idle aligned buffer, kept for reuse until the next full garbage collection. */
 let spare: WeakRef<ArrayBuffer> | undefined
 
-/** WebAssembly memory is the only page-aligned memory in Node.js. Undefined if none is left, as under `ulimit -v`. */
+/**
+ * Returns a page-aligned buffer, or undefined if allocation fails, as under `ulimit -v`. It uses WebAssembly memory,
+ * the only page-aligned memory in Node.js.
+ */
 function takeAligned(): Buffer<ArrayBuffer> | undefined {
   const kept = spare?.deref()
   spare = undefined

@@ -62,7 +62,7 @@ export async function folder(path: string): Promise<Disk> {
   }
 }
 
-/** Uses raw descriptors and callbacks, because a FileHandle doubles the time per chunk. */
+/** Opens a `DiskFile`. It uses raw descriptors and callbacks, because a FileHandle doubles the time per chunk. */
 async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
   const fd = await open(path, flags, 0o600)
   const direct = directEndOf(path)

@@ -43,7 +43,7 @@ export const checksumOf = (bytes: Uint8Array): number => crc32(bytes)
 export const checksumBefore = ({ buffer, byteOffset }: Uint8Array): number =>
   new DataView(buffer).getUint32(byteOffset - HEAD + 44)
 
-/** Uses a DataView, because Buffer's argument checks would dominate the cost. */
+/** Writes a record header. It uses a DataView, because Buffer's argument checks would dominate the cost. */
 export function writeHead(into: Buffer, at: number, { digest, length, synced, checksum }: RecordHead): void {
   const view = new DataView(into.buffer, into.byteOffset + at, HEAD)
   view.setUint32(0, MARK)
@@ -54,7 +54,7 @@ export function writeHead(into: Buffer, at: number, { digest, length, synced, ch
   view.setUint32(48, checksumOfHead(view))
 }
 
-/** Undefined if there is no valid head at `at`. */
+/** Parses the record header at offset `at`. Returns undefined if it is invalid. */
 export function readHead(from: Buffer, at: number): RecordHead | undefined {
   if (from.byteLength - at < HEAD) return undefined
   const view = new DataView(from.buffer, from.byteOffset + at, HEAD)
@@ -95,7 +95,7 @@ export function tableSize(trailer: Buffer, fileSize: number): number | undefined
   return size <= fileSize ? size : undefined
 }
 
-/** Undefined if the checksum is wrong, or an entry does not lie before the table. */
+/** Decodes a pack's table. Returns undefined if the checksum is wrong or an entry points past the record area. */
 export function decodeTable(table: Buffer, fileSize: number): PackEntry[] | undefined {
   const end = table.byteLength - TRAILER
   if (table.readUInt32BE(end + 4) !== crc32(table.subarray(0, end + 4))) return undefined

@@ -6,7 +6,7 @@ import { type ChunkLocations, type InPack, isInPack, type Pack } from './locatio
 import { recover } from './recover.ts'
 import { createWriter, type OpenPack, PACK_SIZE_BYTES, type PackWriter } from './writer.ts'
 
-/** Packs opened concurrently at startup. */
+/** The maximum number of packs opened concurrently at startup. */
 const MAX_CONCURRENT_OPENS = 8
 const NAME = /^\d{8}\.pack$/
 

@@ -10,8 +10,8 @@ import { createPackReader, type PackReader } from './reader.ts'
 export interface Packs extends Pick<PackReader, 'read' | 'readMany'> {
   has(chunk: Digest): boolean
   /**
-   * Idempotent. The bytes must not change until it settles. `cold`: they may bypass the page cache. Rejects if the
-   * write fails.
+   * Stores chunks, idempotently, and rejects if the write fails. The bytes must not change until the call settles. With
+   * `cold`, the write may bypass the page cache.
    */
   put(chunks: readonly VerifiedChunk[], cold?: boolean): Promise<void>
   /** Removes a damaged chunk and schedules its pack for compaction. */
@@ -34,7 +34,7 @@ export interface PacksInit extends PackSetInit {
   readonly onDamaged?: (chunk: Digest) => void
 }
 
-/** Rejects `unavailable`, naming the file, when a pack cannot be read. */
+/** Opens the store's packs. Rejects with `unavailable`, naming the file, if a pack cannot be read. */
 export async function openPacks(init: PacksInit): Promise<Packs> {
   const { disk, places, onDamaged = () => undefined } = init
   const handles = createHandles(disk)

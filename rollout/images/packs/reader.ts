@@ -68,7 +68,7 @@ const isRecordOf = (bytes: Buffer, chunk: Digest, { length }: { readonly length:
     head.checksum === checksumOf(bytes.subarray(HEAD))
   )
 }
-/** Falls back to the digest, because a checksum from a peer may have been wrong from the start. */
+/** Checks a record's CRC-32, and on a mismatch its digest, because a peer may have supplied a wrong CRC-32. */
 export const isIntact = (bytes: Buffer, chunk: Digest, place: InPack): boolean =>
   isRecordOf(bytes, chunk, place) ||
   (readHead(bytes, 0)?.digest === chunk && verifyChunk(chunk, bytes.subarray(HEAD)) !== undefined)

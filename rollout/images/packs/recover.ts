@@ -16,9 +16,9 @@ import {
 /** The content of a pack, as found at startup. */
 export interface RecoveredPack {
   readonly entries: readonly PackEntry[]
-  /** Where its last record ends. */
+  /** The offset at which the pack's last record ends. */
   readonly end: number
-  /** Whether the pack is closed to appends. It has a table, or has damage that a new record would mark as synced. */
+  /** Whether the pack is closed to appends: it is sealed, or a new record would mark its damaged range as synced. */
   readonly full: boolean
 }
 
@@ -53,7 +53,7 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
       unsure = true
       if (!(await isGood(file, offset, head))) continue
     }
-    // A gap may be bit rot rather than a torn write, so the records after it may have been acknowledged.
+    // Keep the records after a gap: it may be bit rot rather than a torn write, so they may have been acknowledged.
     whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
@@ -65,7 +65,7 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
     (await endAt(file, end)
       .then(() => true)
       .catch(() => false))
-  // Records that read correctly may still be only in the page cache.
+  // Sync the recovered records, which may so far exist only in the page cache.
   if (unsure || !isEnded) await file.sync()
   // Seal a pack with gaps, so that the next start need not scan it and an older fleetd does not truncate it at the
   // first gap. Skip this after a read error, which may be transient.
@@ -74,7 +74,7 @@ export async function recover(opened: DiskFile): Promise<RecoveredPack> {
 }
 
 async function tableOf(file: DiskFile, size: number): Promise<{ entries: PackEntry[]; at: number } | undefined> {
-  // After a host crash, a file may end on a block boundary inside a chunk, whose bytes could imitate a table.
+  // Ignore a table that ends on a block boundary: a crash may have cut the file inside a chunk that imitates one.
   if (size < TRAILER || size % BLOCK === 0) return undefined
   const length = tableSize(await read(file, size - TRAILER, TRAILER), size)
   if (length === undefined) return undefined

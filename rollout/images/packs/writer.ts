@@ -30,7 +30,7 @@ export interface PackWriter {
 interface Chunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
-  /** Computed if absent. */
+  /** The chunk's CRC-32. The writer computes it if absent. */
   readonly checksum?: number | undefined
 }
 
@@ -94,7 +94,7 @@ export function createWriter(init: {
     growing = undefined
     return begin()
   }
-  /** Writes the next batch, after `before` if that is not synced yet. Undefined if the write failed. */
+  /** Writes the next batch. `before` is the previous batch, if it is still syncing. Returns undefined on failure. */
   const write = async (before?: Written): Promise<Written | undefined> => {
     const batch = queue.splice(0, countOfBatch(queue, BATCH_SHARE * init.packSize))
     try {

@@ -1,13 +1,13 @@
-// The jobs import this file, and none of `protocol`, so that their threads start quickly.
+// The memory layout for the patch worker threads. It imports nothing from `protocol`, so that they start quickly.
 
-/** Limits on the content of one window. They bound the memory of both ends, whatever the size of the image. */
+/** Size limits for one patch window. They bound the memory of sender and receiver, whatever the image's size. */
 export const WINDOW_BYTES = { targets: 2 * 1024 * 1024, sources: 4 * 1024 * 1024 } as const
-/** Limit on the targets, and on the sources, of one window. */
+/** The maximum number of target chunks in one patch window, and likewise of source chunks. */
 export const MAX_WINDOW_CHUNKS = 1024
 
 /**
- * The memory that a job shares with the daemon: the targets, then the dictionary. A dictionary is one zero byte and
- * then the sources, so that zstd never mistakes their content for a trained dictionary.
+ * Offsets in the memory shared by a worker thread and the daemon: the target chunks, then the zstd dictionary. The
+ * dictionary is the source chunks after one zero byte, so that zstd never mistakes them for a trained dictionary.
  */
 export const SHARED = {
   targetsAt: 0,

@@ -1,7 +1,7 @@
 import { SHARED } from './layout.ts'
 import { loadZstd } from './zstd.ts'
 
-/** A frame whose sources are in the shared memory. */
+/** A zstd frame to decompress. The source chunks that form its dictionary are already in the shared memory. */
 export interface DecodeTask {
   readonly frame: Uint8Array
   readonly sourceBytes: number
@@ -9,7 +9,7 @@ export interface DecodeTask {
 }
 
 export type DecodeCalls = {
-  /** Undefined after the last window. */
+  /** Returns the next window to decode, or undefined after the last one. */
   next(): Promise<DecodeTask | undefined>
   /** Reports that the targets are in the shared memory, or that the frame is invalid. */
   decoded(isValid: boolean): Promise<void>

@@ -3,9 +3,9 @@ import { createSimilarityIndex } from './similarity.ts'
 import type { PatchWindow } from './window.ts'
 import { loadZstd } from './zstd.ts'
 
-/** The lowest level whose hash table covers a whole dictionary. Level 7 gives a fifth more, and is hardly faster. */
+/** The lowest zstd level whose hash table covers a whole dictionary. Level 7 is hardly faster, with 20% more output. */
 const LEVEL = 9
-/** A window counts as similar if this share of its fingerprints is found. Unrelated files share a few by chance. */
+/** The share of a window's fingerprints that must match for it to count as similar. A few can match by chance. */
 const MIN_SIMILARITY = 1 / 32
 
 export interface EncodeInput {
@@ -15,7 +15,7 @@ export interface EncodeInput {
   readonly targets: readonly number[]
   /** The base image's chunks that may serve as sources. */
   readonly candidates: readonly number[]
-  /** Whether to leave out the targets that resemble no source. */
+  /** Whether to skip target chunks that resemble no source chunk. */
   readonly similarOnly: boolean
   readonly shared: SharedArrayBuffer
 }
@@ -23,7 +23,7 @@ export interface EncodeInput {
 export type EncodeCalls = {
   /** Copies chunks into the shared memory, back to back from `offset`. */
   read(positions: readonly number[], offset: number): Promise<void>
-  /** Takes the next window. Resolves to false to end the patch there. */
+  /** Receives the next encoded window. Resolves to false to end the patch early. */
   emit(window: PatchWindow): Promise<boolean>
 }
 
@@ -35,7 +35,7 @@ export async function run(input: EncodeInput, daemon: EncodeCalls, signal: Abort
   const sizeOf = (positions: readonly number[]): number => positions.reduce((sum, at) => sum + lengths[at]!, 0)
   const similar = createSimilarityIndex(sizeOf(input.candidates) + sizeOf(input.targets))
 
-  /** Reads chunks into the place of the targets, and returns the fingerprints of each. */
+  /** Reads chunks into the target area of the shared memory, and returns each chunk's fingerprints. */
   const load = async (positions: readonly number[]): Promise<number[][]> => {
     signal.throwIfAborted()
     await daemon.read(positions, SHARED.targetsAt)
@@ -62,7 +62,7 @@ export async function run(input: EncodeInput, daemon: EncodeCalls, signal: Abort
       LEVEL,
     )
     if (!(await daemon.emit({ targets, sources, frame }))) return
-    // The same change is often made in several files, so later windows may refer to this one.
+    // Offer these chunks as sources for later windows, since the same change is often made in several files.
     for (const [at, each] of fingerprints.entries()) similar.add(targets[at]!, each)
   }
 }

@@ -6,7 +6,7 @@ import { run as decodeWindows } from './patch-decode.job.ts'
 import { run as encodeWindows } from './patch-encode.job.ts'
 import { invalidPatch, type PatchWindow } from './window.ts'
 
-/** The indexes of an image and of the base image that its receiver holds. Without a base, a patch only compresses. */
+/** The chunk indexes of an image and of a base image that the receiver has. With no base, a patch only compresses. */
 export interface PatchPair {
   readonly image: readonly ChunkRef[]
   readonly base: readonly ChunkRef[]
@@ -14,7 +14,7 @@ export interface PatchPair {
 
 type Reader = Pick<ChunkReader, 'has' | 'read'>
 
-/** The position of the first occurrence of each chunk of `index` that `other` does not have. */
+/** Returns the positions of the chunks in `index` that `other` lacks. A repeated chunk is listed once. */
 export function positionsNotIn(index: readonly ChunkRef[], other: readonly ChunkRef[]): number[] {
   const seen = new Set<Digest>(other.map(({ digest }) => digest))
   const positions: number[] = []
@@ -29,7 +29,7 @@ export interface MakePatchOptions {
   /** Whether to leave out the windows that resemble nothing in the base image. */
   readonly similarOnly: boolean
   readonly signal: AbortSignal
-  /** Takes the next window. Resolves to false to end the patch there. */
+  /** Receives the next encoded window. Resolves to false to end the patch early. */
   emit(window: PatchWindow): Promise<boolean>
 }
 
@@ -40,7 +40,7 @@ export interface MakePatchOptions {
 export async function makePatch(store: Reader, pair: PatchPair, options: MakePatchOptions): Promise<void> {
   const refs = pair.image.concat(pair.base)
   const shared = new SharedArrayBuffer(SHARED.bytes)
-  // What a new chunk replaces is among the chunks that the image no longer has.
+  // Use only the base chunks that the new image dropped as sources: they hold the old versions of the changed data.
   const candidates = positionsNotIn(pair.base, pair.image)
     .map(at => pair.image.length + at)
     .filter(at => store.has(refs[at]!.digest))

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto'
 
-/** A random number for each byte value. The chunker's table would bring all of `protocol` into the job. */
+/** The gear hash table: a random number per byte value. Reusing the chunker's would load all of `protocol`. */
 const GEAR = Int32Array.from({ length: 256 }, (_, byte) => hash('sha256', `similar ${byte}`, 'buffer').readInt32BE())
-/** The table has at most 2^20 slots of 8 bytes. More content is sampled more sparsely. */
+/** Limits the fingerprint table to 2^20 slots of 8 bytes. Larger content is sampled more sparsely. */
 const MAX_SLOT_BITS = 20
 /** The densest sampling is one fingerprint in 2^6 bytes. */
 const MIN_SPACING_BITS = 6
@@ -14,7 +14,7 @@ export interface SimilarityIndex {
   fingerprintsOf(bytes: Uint8Array): number[]
   /** Records a chunk's fingerprints. It replaces earlier chunks that had the same ones. */
   add(chunk: number, fingerprints: readonly number[]): void
-  /** The recorded chunks that have any of these fingerprints, the one with the most first, and the share found. */
+  /** Returns the chunks with any of these fingerprints, best match first, and the share of fingerprints matched. */
   matches(fingerprints: readonly number[]): { chunks: number[]; similarity: number }
 }
 
@@ -49,7 +49,7 @@ export function createSimilarityIndex(totalBytes: number): SimilarityIndex {
   }
 }
 
-/** Hashes the bytes before each position at which the gear hash has no bit of `mask`. */
+/** Computes fingerprints: hashes of the SPAN_BYTES before each position where the gear hash AND `mask` is zero. */
 function sample(bytes: Uint8Array, mask: number): number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const [gear, end] = [GEAR, bytes.length]
@@ -61,7 +61,7 @@ function sample(bytes: Uint8Array, mask: number): number[] {
     for (let word = at - SPAN_BYTES; word < at; word += 4)
       fingerprint = Math.imul(fingerprint ^ (fingerprint >>> 15) ^ view.getInt32(word, true), 0x9e37_79b1)
     fingerprints.push(fingerprint)
-    // In a run of one byte, every position could qualify.
+    // Keep samples apart: in a run of identical bytes, every position could otherwise qualify.
     next = at + SPAN_BYTES / 2
   }
   return fingerprints

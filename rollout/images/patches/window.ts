@@ -5,8 +5,8 @@ import { MAX_WINDOW_CHUNKS, WINDOW_BYTES } from './layout.ts'
 export const MAX_ENCODED_WINDOW_BYTES = WINDOW_BYTES.targets + CHUNK.max
 
 /**
- * One step of a patch: some chunks of an image, compressed with other chunks as the dictionary. Chunks are given by
- * position in the image's index, followed by the base image's index.
+ * One step of a patch: some chunks of an image, compressed with other chunks as the dictionary. A chunk is identified
+ * by its position in the concatenated indexes of the image and the base image.
  */
 export interface PatchWindow {
   readonly targets: readonly number[]
@@ -19,7 +19,7 @@ export interface PatchWindow {
 export const encodeWindow = ({ targets, sources, frame }: PatchWindow): Uint8Array =>
   encode([toRuns(targets), toRuns(sources), frame])
 
-/** Throws `corrupt` or `too-large`. The positions are not yet checked against any index. */
+/** Decodes a patch window, without checking its positions against an index. Throws `corrupt` or `too-large`. */
 export function decodeWindow(bytes: Uint8Array): PatchWindow {
   const raw = decode(bytes, MAX_ENCODED_WINDOW_BYTES)
   const [targets, sources, frame] = Array.isArray(raw) ? (raw as unknown[]) : []
@@ -39,7 +39,7 @@ export function toRuns(positions: readonly number[]): number[] {
   return runs
 }
 
-/** Throws `corrupt` unless these are the runs of at most MAX_WINDOW_CHUNKS positions. */
+/** Reverses `toRuns`. Throws `corrupt` if the input is malformed or has more than MAX_WINDOW_CHUNKS positions. */
 export function fromRuns(runs: unknown): number[] {
   if (!Array.isArray(runs) || runs.length % 2 > 0 || !runs.every(each => Number.isSafeInteger(each) && each >= 0))
     throw invalidPatch('a list of chunks is malformed')
@@ -54,5 +54,8 @@ export function fromRuns(runs: unknown): number[] {
 
 export const invalidPatch = (why: string): FleetError =>
   new FleetError('corrupt', `invalid image patch: ${why}`, { detail: { invalidPatch: true } })
-/** Tells a bad patch from a damaged chunk in the store. A subclass would not survive the way through a job's thread. */
+/**
+ * Whether an error means a bad patch rather than a damaged stored chunk. It tests a flag, because an error's class is
+ * lost when it crosses threads.
+ */
 export const isInvalidPatch = ({ detail }: FleetError): boolean => detail?.invalidPatch === true

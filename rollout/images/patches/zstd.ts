@@ -2,11 +2,11 @@ import { compressUsingDict, createCCtx, createDCtx, decompressUsingDict, init } 
 
 /**
  * Zstandard (RFC 8878) with a dictionary of raw content. It is WebAssembly, because Node.js 20 has no zstd. Its memory
- * is freed only when the thread ends, so only jobs may load it.
+ * is freed only when the thread ends, so only worker threads may load it.
  */
 export interface Zstd {
   compress(content: Uint8Array, dictionary: Uint8Array, level: number): Uint8Array
-  /** Undefined unless the frame is valid and holds exactly `length` bytes. */
+  /** Decompresses a frame. Returns undefined unless it is valid and holds exactly `length` bytes. */
   decompress(frame: Uint8Array, dictionary: Uint8Array, length: number): Uint8Array | undefined
 }
 
@@ -18,7 +18,7 @@ export function loadZstd(): Promise<Zstd> {
     return {
       compress: (content, dictionary, level) => compressUsingDict(compressor, content, dictionary, level),
       decompress(frame, dictionary, length) {
-        // The library allocates whatever size the frame declares.
+        // Check the declared size first, because the library allocates whatever the frame declares.
         if (declaredLength(frame) !== length) return undefined
         try {
           const content = decompressUsingDict(decompressor, frame, dictionary)
@@ -34,7 +34,7 @@ export function loadZstd(): Promise<Zstd> {
 
 const FRAME_MAGIC = 0xfd2f_b528
 
-/** The Frame_Content_Size of a single-segment frame without a dictionary ID, which is all that `compress` writes. */
+/** Reads Frame_Content_Size. It accepts only what `compress` writes: single-segment frames with no dictionary ID. */
 function declaredLength(frame: Uint8Array): number | undefined {
   const view = Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength)
   if (view.byteLength < 9 || view.readUInt32LE(0) !== FRAME_MAGIC) return undefined

@@ -13,7 +13,7 @@ export interface ImageDifference {
   /** The first MAX_CHANGES changes, sorted by path. */
   readonly changes: readonly ImageChange[]
   readonly total: number
-  /** The chunks of the second image that the first does not have, at their full size. A transfer takes less. */
+  /** The count and uncompressed size of the chunks that only the second image has. An actual transfer is smaller. */
   readonly lacking: { readonly chunks: number; readonly bytes: number }
 }
 

@@ -3,10 +3,10 @@ import { isPrivate } from '../../../protocol/tree/index.ts'
 import { type FileEntry, hasContent, isBelowAny, parentOf } from './entries.ts'
 import type { ContentReader } from './reader.ts'
 
-/** Another slot, whose unchanged files need not be written again. */
+/** An existing slot whose unchanged files can be reused when a new slot is unpacked. */
 export interface Donor {
   readonly directory: string
-  /** `link`: both slots have the file afterwards, and it stays sealed. `move`: the donor is about to be deleted. */
+  /** `link` hard-links the files, which stay read-only. `move` renames them, for a donor about to be deleted. */
   readonly how: 'link' | 'move'
   /** Paths to leave alone, with everything below them. */
   readonly except: readonly string[]
@@ -38,7 +38,7 @@ export class DonorFiles {
       else renameSync(source, target)
       return true
     } catch {
-      // Writing the file either works or reports the cause.
+      // On any error, let the caller write the file from the image. If that fails too, it reports the cause.
       return false
     }
   }
@@ -46,12 +46,12 @@ export class DonorFiles {
   #fits(info: Stats, { size, mode, mtimeSeconds }: FileEntry): boolean {
     if (!info.isFile() || info.size !== size || info.uid !== this.#uid) return false
     if (this.donor.how === 'move') return info.nlink === 1
-    // Private files are handed to the program's user, who can then write to them.
+    // Never share a private file: it is later chowned to the program's user, who can then write to it.
     if (isPrivate('file', mode) || (info.mode & 0o7777) !== ((mode & 0o555) | 0o400)) return false
     return mtimeSeconds === 0 || info.mtimeMs === mtimeSeconds * 1000
   }
 
-  /** Whether the path is a directory in which no other user can have put a link in place of an entry. */
+  /** Whether the path is a directory whose entries no other user could have replaced with links. */
   #isUsable(path: string): boolean {
     let usable = this.#usable.get(path)
     if (usable === undefined) {

@@ -55,7 +55,7 @@ export async function findDrift(scan: Scan, store: ChunkCalls, signal: AbortSign
   } finally {
     parents.close()
   }
-  // A directory that cannot be listed is reported by its mode.
+  // Skip directories that cannot be listed. The pass above reports their wrong mode.
   const enters = ([handle, path]: WalkEntry): boolean => !isBelowAny(path, ignore) && canList(handle)
   for (const [, path] of walk(PathHandle.open(directory), enters))
     if (path !== '' && !expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore))
@@ -87,7 +87,7 @@ class ParentCache {
   }
 }
 
-/** The program can create entries in the directory above an ignored path, and that directory may not be in the image. */
+/** Whether `path` is an ancestor of an ignored path. The program may write there, and the image may lack it. */
 const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
   ignore.some(each => each.startsWith(`${path}/`))
 
@@ -123,7 +123,7 @@ async function compareContent(
   try {
     return (await hasContent(file, reader, entry)) ? undefined : 'content'
   } catch (error) {
-    // Only a failure to read the slot is a finding.
+    // Only a read error on the slot's file counts as drift. Rethrow other errors, such as the store's.
     if (error instanceof FleetError || (error as NodeJS.ErrnoException).syscall !== 'read') throw error
     return 'unreadable'
   } finally {
@@ -134,7 +134,7 @@ async function compareContent(
 const canList = ({ path }: PathHandle): boolean =>
   unlessDenied(() => accessSync(path, constants.R_OK | constants.X_OK) ?? true) === true
 
-/** Undefined if the slot's state makes the call fail. A daemon that is out of descriptors has found no drift. */
+/** Runs `call`, returning undefined if it fails. Running out of descriptors or memory is not drift, so it throws. */
 function unlessDenied<T>(call: () => T): T | undefined {
   try {
     return call()

@@ -9,9 +9,9 @@ export interface FileEntry extends Range {
   readonly type: 'file'
   readonly path: string
   readonly mode: number
-  /** Zero: the file has no time of its own. */
+  /** The modification time, or zero if the image records none. */
   readonly mtimeSeconds: number
-  /** The content, if it is not part of the image. */
+  /** The content of a generated file, which is not stored in the image. */
   readonly inline?: Uint8Array
 }
 
@@ -46,7 +46,7 @@ export const readContent = (
 
 let scratch = Buffer.alloc(0)
 
-/** Whether an open file, which has the entry's size, also has its content. */
+/** Compares an open file's content with the entry's. The caller must have checked the size. */
 export const hasContent = (file: number, reader: ContentReader, entry: FileEntry): Promise<boolean> =>
   readContent(reader, entry, (piece, position) => {
     if (scratch.byteLength < piece.byteLength) scratch = Buffer.allocUnsafeSlow(2 * piece.byteLength)

@@ -3,16 +3,16 @@ import { FleetError } from '../../../protocol/errors.ts'
 import { entriesOf, type FileEntry, hasContent, type ImageLayout, readContent } from './entries.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 
-/** Enough for the headers of a kernel or a file system. */
+/** How many leading bytes of each file are returned: enough for the header of a kernel or a file system. */
 const HEAD_BYTES = 4096
 const MAX_FILES = 256
 
-/** A file at the top of an image. */
+/** A file in an image's root directory, with its first bytes. */
 export interface TopFile extends FileEntry {
   readonly head: Uint8Array
 }
 
-/** `target` is a partition or a file. What lies beyond the entry's size is left as it is. */
+/** An entry to copy to `target`, a partition or a file. Bytes of the target beyond the entry's size are untouched. */
 export interface Copy {
   readonly entry: FileEntry
   readonly target: string
@@ -46,7 +46,7 @@ async function list(reader: ContentReader, { entries }: ImageLayout): Promise<To
   return files
 }
 
-/** Closing a device drops its cached pages, so the comparison that follows reads from the disk. */
+/** Writes an entry to its target. Closing a device drops its cached pages, so a later comparison reads the disk. */
 async function write(reader: ContentReader, { entry, target }: Copy): Promise<void> {
   // With O_EXCL, Linux refuses a partition that is mounted.
   const isDevice = statSync(target, { throwIfNoEntry: false })?.isBlockDevice() === true

@@ -1,5 +1,5 @@
-// Images as files: unpacking one into a slot, sealing the slot, and comparing it with its image. Unless it is small,
-// the work is done by jobs, which run in threads of their own and may not import the store.
+// Unpacks an image into a slot, seals the slot, and compares it with its image. Except for small images, this work runs
+// in worker threads (*.job.ts), which may not import the store.
 
 export type { ImageChange, ImageDifference } from './difference.job.ts'
 export type { Donor } from './donor.ts'

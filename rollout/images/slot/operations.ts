@@ -27,7 +27,7 @@ export async function unpackImage(
   directory: string,
   { signal, donor, arrivals }: UnpackOptions,
 ): Promise<void> {
-  // The layout of a container image follows from its first blob.
+  // Wait for the first chunk, because a container image's layout is read from its first blob.
   await arrivals?.until(store.image(digest)?.index.slice(0, 1) ?? [], signal)
   const image = await layoutOf(store, digest)
   const calls = chunkCalls(store, { arrivals, before: chunks => arrivals?.until(chunks, signal) })
@@ -52,7 +52,7 @@ export async function driftOf(
   directory: string,
   { signal, ignore, pace }: DriftOptions,
 ): Promise<Drift> {
-  // Each byte of the image is compared with one of the slot.
+  // Count each chunk twice for rate limiting, since the same bytes are also read from the slot.
   const calls = chunkCalls(store, { before: chunks => pace(2 * chunks.reduce((sum, { length }) => sum + length, 0)) })
   const image = await layoutOf(store, digest)
   const scan = isSmall(image) && hasFewEntries(directory) ? findDrift : runDrift

@@ -1,7 +1,7 @@
-// Access to directories in which an app can replace any entry with a link at any moment.
+// Race-free access to directories in which an app can replace any entry with a link at any moment.
 //
-// A check by path followed by a use of that path can be raced, and Node has no openat(2). So each step of a path is
-// opened without following links, and is then reached as /proc/self/fd/N, which names that inode whatever happens.
+// Checking a path and then using it is a race, and Node has no openat(2). So each path component is opened without
+// following links, and is then accessed as /proc/self/fd/N, which always refers to the same inode.
 import { closeSync, constants, fstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { MAX_PATH_BYTES } from '../../../protocol/tree/index.ts'
 
@@ -10,9 +10,9 @@ export const O_PATH = 0o10000000
 
 /** An open file, directory or symbolic link. */
 export class PathHandle {
-  /** As it was when it was opened. */
+  /** The file's metadata at the time it was opened. */
   readonly info: Stats
-  /** For chmod, chown, open and readdir. For a symbolic link, it names the link itself. */
+  /** The /proc path to pass to chmod, chown, open and readdir. For a symbolic link, it names the link itself. */
   readonly path: string
 
   private constructor(private readonly descriptor: number) {
@@ -20,7 +20,7 @@ export class PathHandle {
     this.path = `/proc/self/fd/${descriptor}`
   }
 
-  /** Undefined if it is missing. The directories above it must be ones that no app can change. */
+  /** Opens a path, or returns undefined if it is missing. No app may be able to change its parent directories. */
   static open(path: string | Buffer): PathHandle | undefined {
     try {
       return new PathHandle(openSync(path, O_PATH | constants.O_NOFOLLOW))
@@ -36,7 +36,7 @@ export class PathHandle {
     return Buffer.concat([Buffer.from(`${this.path}/`), Buffer.from(name)])
   }
 
-  /** Undefined if it is missing, or if this is not a directory. */
+  /** Opens an entry of this directory. Returns undefined if it is missing, or if this handle is not a directory. */
   child(name: string | Buffer): PathHandle | undefined {
     return this.info.isDirectory() ? PathHandle.open(this.entry(name)) : undefined
   }
@@ -75,12 +75,12 @@ export function openBeneath(
   return handle
 }
 
-/** The handle is open until the walk has left the entry. `path` is relative to the start, and empty for that. */
+/** An entry of a walk. The handle stays open until the walk leaves it. `path` is relative, and '' for the root. */
 export type WalkEntry = readonly [handle: PathHandle, path: string]
 
 /**
- * Yields a tree, and closes `start`. A directory is listed after it was yielded, and only if `enters` accepts it. What
- * lies deeper than any path of an image is left out, which bounds the number of open descriptors.
+ * Yields every entry under `start`, then closes `start`. A directory is listed after it is yielded, and only if
+ * `enters` accepts it. Paths longer than MAX_PATH_BYTES are skipped, which bounds the number of open descriptors.
  */
 export function* walk(
   start: PathHandle | undefined,

@@ -3,35 +3,35 @@ import { FleetError } from '../../../protocol/errors.ts'
 import type { Digest } from '../../../protocol/index.ts'
 
 const WINDOW_BYTES = 2 * 1024 * 1024
-/** Room for the record heads of an image that fits one window. */
+/** Extra buffer space for pack record headers, so that a small image still loads in one read. */
 const HEADS_BYTES = 4096
 
-/** A chunk that starts at `offset` in its image. `at` is its place in the memory, or null if it is all zeros. */
+/** A chunk that starts at `offset` in its image. `at` is its offset in the buffer, or null if it is all zeros. */
 export interface LoadedChunk {
   readonly digest: Digest
   readonly offset: number
   readonly length: number
   readonly at: number | null
-  /** It was hashed when it was downloaded for this job, and has matched its CRC-32 since. */
+  /** The chunk needs no rehashing: it was just downloaded and verified, and its CRC-32 still matches. */
   readonly isFresh?: boolean
 }
 
-/** What a job asks of the store. */
+/** The calls that a worker thread makes to the image store. */
 export interface ChunkCalls {
-  /** Loads consecutive chunks, from the one that holds `offset` on. Throws `not-found` if that one is missing. */
+  /** Loads consecutive chunks, starting with the chunk at `offset`. Throws `not-found` if the first is missing. */
   load(image: Digest, offset: number, memory: SharedArrayBuffer): Promise<readonly LoadedChunk[]>
   /** Lets the store drop a chunk that does not match its digest. Always throws. */
   reject(chunk: Digest): Promise<never>
 }
 
-/** Reads any range of some content. */
+/** Random access to the bytes of an image or a buffer. */
 export interface ContentReader {
   readonly size: number
-  /** At least one byte from `offset` on, and none from `end` on. It is valid until the next call. */
+  /** Returns a non-empty prefix of the range [offset, end). The buffer is valid until the next call. */
   piece(offset: number, end: number): Promise<Buffer>
 }
 
-/** A part of an image's content. If it has a `sha256`, reading it to the end checks that. */
+/** A byte range of an image. If `sha256` is set, the digest is verified once the whole range has been read. */
 export interface Range {
   readonly offset: number
   readonly size: number
@@ -43,7 +43,7 @@ interface Window {
   readonly chunks: readonly LoadedChunk[]
 }
 
-/** Reads an image's verified content, and loads the next window meanwhile. */
+/** Reads an image's verified content, prefetching the next window of chunks in the background. */
 export class ImageReader implements ContentReader {
   #window: Window
   #spare: SharedArrayBuffer
@@ -88,7 +88,7 @@ export class ImageReader implements ContentReader {
     this.#spare = this.#window.memory
     this.#window = { memory, chunks }
     const end = chunks.at(-1)!.offset + chunks.at(-1)!.length
-    // A failure shows when that window is needed, and is loaded again.
+    // Ignore prefetch errors: the window is loaded again when it is needed, and any error surfaces then.
     this.#next = end < this.size ? this.store.load(this.image, end, this.#spare).catch(() => []) : Promise.resolve([])
     return holding(chunks, offset)!
   }
@@ -98,8 +98,8 @@ const holding = (chunks: readonly LoadedChunk[], offset: number): LoadedChunk | 
   chunks.find(chunk => chunk.offset <= offset && offset < chunk.offset + chunk.length)
 
 /**
- * Passes a range to `take` in pieces, until that returns false. Returns whether it took all. Throws `corrupt` if the
- * range does not match its digest.
+ * Passes a range to `take` in pieces, stopping if `take` returns false. Returns whether the whole range was read.
+ * Throws `corrupt` if the range does not match its digest.
  */
 export async function readRange(
   reader: ContentReader,

@@ -23,20 +23,20 @@ export async function seal(root: string, signal: AbortSignal): Promise<{ readonl
   return { hasPrivateFiles: await start({ action: 'seal', root }, signal) }
 }
 
-/** Makes a sealed tree removable, and keeps other users from changing it, as far as this user may. */
+/** Makes a sealed tree removable, and revokes other users' access where the daemon has permission to. */
 export const unseal = async (root: string): Promise<void> => void (await start({ action: 'unseal', root }))
 
 /** Deletes as much of a sealed tree as it can, and throws if anything is left. */
 export async function erase(root: string): Promise<void> {
-  // GNU's rm is not misled by a directory that another user replaces with a link meanwhile. BusyBox's is, and since it
-  // rejects this flag, it gets the tree only after other users have lost their access.
+  // GNU rm is safe if another user swaps a directory for a link during the delete, but BusyBox rm is not. BusyBox
+  // rejects --preserve-root, so it deletes only on the second attempt, after `unseal` has locked other users out.
   if ((await isMissing(root)) || (await remove(root, '--preserve-root')) === undefined) return
   await unseal(root).catch(() => undefined)
   const failure = await remove(root)
   if (failure !== undefined) throw new Error(`cannot delete ${root}: ${failure}`)
 }
 
-/** Resolves to the first complaint, if it fails. */
+/** Runs `rm -rf`. Resolves to its first error line if it fails, or else to undefined. */
 function remove(root: string, ...flags: string[]): Promise<string | undefined> {
   return new Promise(resolve => {
     const child = spawn('/bin/rm', ['-rf', ...flags, '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })
@@ -53,13 +53,13 @@ function remove(root: string, ...flags: string[]): Promise<string | undefined> {
 /** Replaces each file that the tree shares with another slot by a copy. */
 export const unshare = async (root: string): Promise<void> => void (await start({ action: 'unshare', root }))
 
-/** Makes a sealed tree writable by its owner, for a hotfix. It shares no file afterwards. */
+/** Makes a sealed tree writable by its owner, for a hotfix. Files shared with another slot become copies. */
 export const makeWritable = async (root: string): Promise<void> => void (await start({ action: 'open', root }))
 
-/** Hands the files that only their owner may read, such as keys, to the program's user. The rest stays the daemon's. */
+/** Chowns private files, such as keys, to the program's user. The daemon keeps ownership of all other files. */
 export const handOverPrivateFiles = async (root: string, { uid, gid }: { uid: number; gid: number }): Promise<void> =>
   void (await start({ action: 'hand-over', root, uid, gid }))
 
-/** Whether a sealed file was made writable, given away while it is shared, or written to after `sinceMs`. */
+/** Whether any sealed file was made writable, chowned while shared with another slot, or modified after `sinceMs`. */
 export const isEditedSince = (root: string, sinceMs: number): Promise<boolean> =>
   start({ action: 'find-edit', root, sinceMs })

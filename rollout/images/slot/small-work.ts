@@ -4,13 +4,13 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ImageLayout } from './entries.ts'
 
 const MAX_IMAGE_BYTES = 4 * 1024 * 1024
-/** A walk of this many entries takes a few milliseconds. */
+/** The maximum number of entries in a tree that counts as small. Walking that many takes a few milliseconds. */
 export const FEW_ENTRIES = 100
 const SLICE_MS = 10
 
 export const isSmall = ({ size }: ImageLayout): boolean => size <= MAX_IMAGE_BYTES
 
-/** Whether a tree has at most FEW_ENTRIES, itself included. It reads no more than that, and is false in doubt. */
+/** Whether a tree has at most FEW_ENTRIES, counting its root. Stops reading at the limit; false on any error. */
 export function hasFewEntries(root: string): boolean {
   const directories = [root]
   let count = 1
@@ -31,7 +31,7 @@ export function hasFewEntries(root: string): boolean {
   return true
 }
 
-/** Lets the event loop turn between the steps of synchronous work. */
+/** Splits synchronous work into time slices, and yields to the event loop between them. */
 export class TimeSlices {
   #endsAt = performance.now() + SLICE_MS
 

@@ -6,19 +6,19 @@ import { type ChunkReader, type ImageCatalog, imageNotFound, type StoredImage } 
 import type { Entry, ImageLayout } from './entries.ts'
 import type { ChunkCalls, LoadedChunk } from './reader.ts'
 
-// The store's side of a job that reads images.
+// Serves image layouts and chunks from the store to the worker threads that read images.
 
 export type ImageSource = ChunkReader & Pick<ImageCatalog, 'image'>
 
 const MAX_WINDOW_CHUNKS = 64
-/** What the holes of a sparse file are cut into. */
+/** The digest of a maximum-size chunk of zeros. Holes in sparse files consist of these chunks. */
 const ZERO_CHUNK = sha256(Buffer.alloc(CHUNK.max))
 
-/** About how much room an image takes once it is unpacked. */
+/** Estimates the disk space that an image takes once it is unpacked. */
 export const bytesOnDisk = ({ index }: StoredImage): number =>
   index.reduce((sum, { digest, length }) => sum + (digest === ZERO_CHUNK ? 0 : length), 0)
 
-/** Describes an image to a job. Throws `not-found`, or `corrupt` for a container image with an invalid layout. */
+/** Builds an image's layout for a worker thread. Throws `not-found`, or `corrupt` for an invalid container image. */
 export async function layoutOf(store: ImageSource, digest: Digest): Promise<ImageLayout> {
   const image = store.image(digest)
   if (image === undefined) throw imageNotFound(digest)
@@ -61,13 +61,13 @@ function aliasEntries({ manifest }: StoredImage): Entry[] {
 }
 
 export interface ReadOptions {
-  /** Awaited with the chunks of each read. */
+  /** A hook that is awaited before each read, with the chunks about to be read. */
   readonly before?: ((chunks: readonly ChunkRef[]) => Promise<void> | undefined) | undefined
   readonly arrivals?: Pick<Arrivals, 'isFresh'> | undefined
 }
 
 export function chunkCalls(store: ImageSource, { before, arrivals }: ReadOptions = {}): ChunkCalls {
-  /** Each image's chunk that was loaded last. Reads are close to each other, so the search starts there. */
+  /** The position of the last load in each image. Reads are close together, so the next search starts there. */
   const cursors = new Map<Digest, { position: number; offset: number }>()
   return {
     async load(digest, offset, memory) {
@@ -92,7 +92,7 @@ export function chunkCalls(store: ImageSource, { before, arrivals }: ReadOptions
   }
 }
 
-/** Lays out as many chunks as fit, as `readMany` does. */
+/** Assigns buffer offsets to as many chunks as fit in `roomBytes`, in the layout that `readMany` uses. */
 function placeChunks(refs: readonly ChunkRef[], firstOffset: number, roomBytes: number): LoadedChunk[] {
   const chunks: LoadedChunk[] = []
   let offset = firstOffset

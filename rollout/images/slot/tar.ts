@@ -1,8 +1,8 @@
 import { FleetError } from '../../../protocol/errors.ts'
 import { type ContentReader, readRange } from './reader.ts'
 
-// Reads the headers of a tar (POSIX.1-2017 ustar and pax, and GNU long names) and skips the content between them. The
-// tar libraries only stream, while unpacking must go back to a file that turns out to differ from its old version.
+// Reads the headers of a tar (POSIX.1-2017 ustar and pax, and GNU long names) and skips the content between them. Tar
+// libraries cannot seek, but unpacking must reread a file that turns out to differ from its old version.
 
 const BLOCK = 512
 /** Size limit for a pax header or GNU long name, far above the longest valid path. */
@@ -28,7 +28,7 @@ const TYPES = {
 export interface TarHeader {
   readonly type: (typeof TYPES)[keyof typeof TYPES]
   readonly name: string
-  /** Of a link. */
+  /** The target path, if the entry is a link. */
   readonly target: string
   readonly mode: number
   readonly mtimeSeconds: number
@@ -77,7 +77,7 @@ function headerOf(block: Buffer, offset: number): TarHeader {
   const type = flagged === 'file' && base.endsWith('/') ? 'directory' : flagged
   if (type !== flagged && size > 0) throw refused('a directory has content')
   if (isExtension(type) && size > MAX_EXTENSION_BYTES)
-    throw refused(`it has a name or an extended header of ${size} bytes`)
+    throw refused(`it has a name or an extended header of ${size} bytes, over the limit of ${MAX_EXTENSION_BYTES}`)
   if (size > 0 && !isExtension(type) && !type.endsWith('file')) throw refused('an entry that is not a file has content')
   if (checksumOf(block) !== numberIn(block, 148, 156, 'checksum')) throw refused('a header has a wrong checksum')
   // GNU's format has other fields in the place of the prefix.
@@ -106,7 +106,7 @@ function textIn(bytes: Buffer, from: number, to: number): string {
   return end === from ? '' : bytes.toString('utf8', from, end < 0 ? to : Math.min(end, to))
 }
 
-/** Octal digits, or base 256 if the high bit is set (GNU). */
+/** Parses a numeric header field: octal digits, or base 256 if the high bit is set (GNU). */
 function numberIn(block: Buffer, from: number, to: number, what: string): number {
   if (block[from] === 0x80) {
     const value = block.subarray(from + 1, to).reduce((sum, byte) => sum * 256 + byte, 0)

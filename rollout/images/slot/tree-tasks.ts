@@ -11,7 +11,7 @@ import { openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
 import { FEW_ENTRIES } from './small-work.ts'
 import { SparseWriter } from './sparse.ts'
 
-/** seal.ts says what each action does. */
+/** An operation on a directory tree. Each action is documented in seal.ts. */
 export type Task = { readonly root: string } & (
   | { readonly action: 'seal' | 'unseal' | 'unshare' | 'open' }
   | { readonly action: 'hand-over'; readonly uid: number; readonly gid: number }
@@ -32,27 +32,30 @@ export async function runTask(task: Task, _daemon: object, signal: AbortSignal):
   return undefined
 }
 
-/** Returns whether the tree has anything that `handOver` would take. */
+/** Makes a tree read-only and durable. Returns whether it has private files for `handOver` to chown. */
 async function seal(root: string): Promise<boolean> {
   let count = 0
   let hasPrivateFiles = false
   let earlySync: Promise<boolean> | undefined
   for (const [{ path, info }] of walk(PathHandle.open(root))) {
     if (info.isSymbolicLink()) continue
-    // The disk writes the content during the walk, which leaves only the modes for the last sync.
+    // In a large tree, start syncing the content during the walk, so that the final sync only has to write modes.
     if (count === FEW_ENTRIES) earlySync = syncFileSystem(root)
-    // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
+    // Keep the owner's access, needed to run, scan and sync. Clear a directory's setgid bit, which would count as
+    // drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
     if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
     count += 1
     hasPrivateFiles ||= isUnreadable(info)
   }
-  // A write error is reported only once, so a second sync of the file system would hide it.
+  // If the early sync failed, sync each entry: a second syncfs would not report the same write error again.
   await ((await earlySync) === false ? syncEntries(root) : makeDurable(root, count))
   return hasPrivateFiles
 }
 
-/** Node has no syncfs(2), so `sync -f` calls it. Before Linux 5.8 it reports no write errors. */
+/**
+ * Calls syncfs(2) through `sync -f`, as Node lacks it. False on failure, or before Linux 5.8, where it hides errors.
+ */
 async function syncFileSystem(path: string): Promise<boolean> {
   const [major = 0, minor = 0] = release().split('.').map(Number)
   if (process.platform !== 'linux' || major < 5 || (major === 5 && minor < 8)) return false
@@ -64,7 +67,7 @@ async function syncFileSystem(path: string): Promise<boolean> {
   }
 }
 
-/** Few entries are synced one by one, since syncing the file system also waits for other programs' writes. */
+/** Syncs a tree to disk. A small tree is synced entry by entry, since syncfs also waits for other programs' writes. */
 async function makeDurable(root: string, changedEntries: number): Promise<void> {
   if (changedEntries <= FEW_ENTRIES || !(await syncFileSystem(root))) await syncEntries(root)
 }
@@ -95,13 +98,16 @@ const isUnreadable = ({ mode }: fs.Stats): boolean => (mode & 0o004) === 0
 
 const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
 
-/** Private files are never shared. A link to one was planted, and its copy would be handed to the app. */
+/**
+ * Whether a file is hard-linked with another slot. Slots never share private files, so such a link was planted, and
+ * copying it would leak the content to the app.
+ */
 const isShared = (info: fs.Stats): boolean =>
   info.isFile() && info.nlink > 1 && isOurs(info) && !isPrivate('file', info.mode)
 
-/** The copies are durable before they replace anything, so a power cut leaves every file whole. */
+/** Replaces shared files with copies. The copies are synced first, so a power cut leaves every file intact. */
 async function unshare(root: string): Promise<void> {
-  // Beside the slots, where the next start deletes what a crash has left.
+  // Stage the copies next to the slots, where startup cleans up after a crash.
   const copies = `${dirname(root)}/copies-${randomUUID()}`
   const shared: string[] = []
   try {

@@ -45,7 +45,7 @@ export async function unpack(
   await disk.finish()
 }
 
-/** The directory started empty, so `made` tells what each part of the path is. */
+/** Rejects a duplicate path, or one whose parent is not a directory. `made` lists every entry unpacked so far. */
 function assertPlace(path: string, made: ReadonlyMap<string, Entry['type']>): void {
   if (made.has(path)) throw new FleetError('refused', `the image holds the path ${JSON.stringify(path)} twice`)
   let above = parentOf(path)
@@ -55,7 +55,7 @@ function assertPlace(path: string, made: ReadonlyMap<string, Entry['type']>): vo
   throw refusedPath(path, isLink ? 'leads through a symbolic link' : 'has no parent directory in the image')
 }
 
-// Modes are set apart from creation, so that the umask does not apply.
+// Sets the mode with a separate chmod, so that the umask does not apply.
 
 function makeDirectory(path: string, mode: number): void {
   mkdirSync(path, 0o700)
@@ -75,7 +75,10 @@ async function writeFile(path: string, entry: FileEntry, reader: ContentReader, 
   }
 }
 
-/** Makes a moved file look new. Caches would take an old time to mean that it equals the version in between. */
+/**
+ * Resets the mode and mtime of a file reused from an old slot. With its old mtime, caches would assume that the file
+ * has not changed since the release that ran in between.
+ */
 function renew(path: string, { mode, mtimeSeconds }: FileEntry): void {
   const time = mtimeSeconds > 0 ? mtimeSeconds : Date.now() / 1000
   chmodSync(path, mode & 0o755)

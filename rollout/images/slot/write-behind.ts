@@ -1,7 +1,7 @@
 import { closeSync, fdatasync } from 'node:fs'
 
 const MIN_BYTES = 1024 * 1024
-/** Half of libuv's thread pool, which the daemon needs too. */
+/** The maximum number of concurrent flushes: half of libuv's thread pool, which the daemon needs too. */
 const MAX_FLUSHING = 2
 
 /** Flushes large files while others are being written, so that the sync that seals a slot has little left to do. */
@@ -9,7 +9,7 @@ export class WriteBehind {
   readonly #flushing = new Set<Promise<void>>()
   #failure: Error | undefined
 
-  /** Closes a file that is complete, now or later. */
+  /** Closes a fully written file. A large file may be flushed in the background first. */
   close(file: number, bytes: number): void {
     if (bytes < MIN_BYTES || this.#flushing.size >= MAX_FLUSHING) closeSync(file)
     else {
@@ -22,7 +22,7 @@ export class WriteBehind {
     }
   }
 
-  /** Throws if a flush has failed. The kernel reports a write error only once. */
+  /** Waits for all flushes and throws the first error, because the kernel would not report it to a later sync. */
   async finish(): Promise<void> {
     await Promise.all(this.#flushing)
     if (this.#failure !== undefined) throw this.#failure

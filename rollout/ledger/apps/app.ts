@@ -35,7 +35,7 @@ export const fingerprintOf = (name: string): number => createHash('sha256').upda
 const seenBy = (layer: string, permit: Permit): Permit =>
   (permit.app ?? layer) === layer ? permit : { ...permit, kind: 'reboot', seat: undefined }
 
-/** The ledger as it concerns one app, which it need not list. */
+/** Returns one app's view of the ledger. An app that the ledger does not list gets an empty initial state. */
 export function stateOf(ledger: AppLedger, layer: string): AppState {
   const { group, version, denied, fenced, overflow, removed } = ledger
   const listed = ledger.apps.find(each => each.layer === layer)
@@ -47,7 +47,7 @@ export function stateOf(ledger: AppLedger, layer: string): AppState {
   return { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
 }
 
-/** Stores an app's state, with the images that it has denied. Permits and write-offs are changed on the ledger itself. */
+/** Writes an app's state and denied images back to the ledger. Changes to permits and write-offs are not copied. */
 export function withState(ledger: AppLedger, state: AppState): AppLedger {
   const {
     group: _g,

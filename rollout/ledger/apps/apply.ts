@@ -33,38 +33,41 @@ import {
 import { encodedBytes } from './size.ts'
 import { APPS_BYTES, start } from './start.ts'
 
-// The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
+// The reducer of the per-app ledger format. It stores reason codes instead of sentences, so messages can be reworded
+// without making voters of different versions disagree.
 
-/** The actions that concern one rollout, which they name by its generation. */
+/** The actions that apply to one rollout, identified by its generation. */
 type RolloutAction = Exclude<
   FormatAction,
   { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'claim' | 'finish' }
 >
 
 /**
- * Permits are refused beyond the first size. The rest is room for what must never be refused: results, orders and
- * changes of voters. Plans are refused sooner, so that a rollout that has started still gets permits.
+ * The ledger sizes above which new permits and new plans are refused. The remaining space is reserved for results,
+ * orders and changes of voters. The limit for plans is lower, so that a running rollout still gets permits.
  */
 const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 24 * 1024
 const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
-/** Undeploying is how room is made. */
+/**
+ * The ledger size above which an undeploy is refused. It is higher than for other plans, as undeploying frees space.
+ */
 const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 
 export function applyToApps(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
-    return refuse('turn', 'a plan has not reached this node yet')
+    return refuse('turn', 'a required plan has not reached this node yet')
   const result = transition(ledger, action, plans)
   if (isRefusal(result)) return result
-  // A job that runs every minute must not hide that the group's rollouts stand still.
+  // Job actions do not count as progress, or a frequent job would hide that the group's rollouts have stalled.
   const progressAt = 'now' in action && !('job' in action) ? action.now : ledger.progressAt
   return refuseIfFull(result, action) ?? { ...result, version: ledger.version + 1, progressAt }
 }
 
-/** Stopping a rollout needs no plan, so that one whose plan is lost can be ended. */
+/** Returns the plans that an action needs. Abort and pause need none, so they work even if the plan is lost. */
 export const plansForApps = (ledger: AppLedger, action: LedgerAction): (Digest | null)[] =>
   action.type === 'abort' || action.type === 'pause' ? [] : rolloutsOf(ledger, action).map(({ plan }) => plan)
 
-/** The apps whose rollouts an action may move. */
+/** Returns the apps whose rollouts an action may affect. */
 function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   const rollouts = ledger.apps.filter(({ plan }) => plan !== null)
   switch (action.type) {
@@ -81,7 +84,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
       return rollouts.filter(({ layer, phase }) => (isForHost(action) ? !isOver(phase) : layer === action.app))
     case 'release': {
       const permit = ledger.permits.find(({ token }) => token === action.token) ?? { app: undefined }
-      // The other rollouts may have been waiting for the host, so its return is progress for them too.
+      // Releasing a whole-host permit also counts as progress for other rollouts, which may be waiting for the host.
       return rollouts.filter(({ layer, phase }) => layer === permit.app || (coversHost(permit) && !isOver(phase)))
     }
     case 'reclaim':
@@ -142,7 +145,7 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     case 'reclaim': {
       const held = ledger.permits.filter(({ node }) => node === action.node)
       if (held.map(({ token }) => token).join() !== action.tokens.join())
-        return refuse('stale', "the node's permits have changed meanwhile")
+        return refuse('stale', "the node's permits have changed since the request to reclaim them")
       const freed = { ...ledger, permits: ledger.permits.filter(each => !held.includes(each)) }
       return moveAll(freed, action.now, (app, plan) => reclaimed(app, plan, held, action.node))
     }
@@ -191,11 +194,11 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
 function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
   const app = stateOf(ledger, layer)
   if (!isDeepStrictEqual(app.placement, placement) || app.assignment?.join() !== from.join())
-    return refuse('stale', `the replicas of ${layer} have changed meanwhile`)
+    return refuse('stale', `the replicas of ${layer} have changed since this assignment was computed`)
   const isUnfit = (node: (typeof to)[number]): boolean =>
     isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && coversHost(permit))
   if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
-    return refuse('conflict', 'a new host is named twice, is out of service or was written off')
+    return refuse('conflict', 'a newly assigned host is named twice, is out of service or was written off')
   return withState(ledger, { ...app, assignment: to })
 }
 

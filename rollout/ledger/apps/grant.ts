@@ -16,14 +16,14 @@ import { settled } from './target.ts'
 type Request = ActionOf<'grant'>
 type Grant = Pick<Permit, 'kind' | 'generation' | 'holder' | 'seat' | 'app' | 'apps'>
 
-/** Further permits go without their holder's name, to keep the value small. */
+/** The maximum number of permits that record their holder's name. The limit keeps the ledger value small. */
 const MAX_NAMED_PERMITS = 64
 
 export const isForHost = ({ drain, reboot }: Request): boolean => drain === true || reboot !== undefined
 
 /**
- * The permit for a request, or why there is none. Each request is checked on its own: releasing a permit never picks
- * the next holder. `plan` is that of the requested app's rollout.
+ * Returns the permit for a request, or a refusal. There is no queue: releasing a permit never picks the next holder.
+ * `plan` is the plan of the requested app's rollout.
  */
 export function permitFor(ledger: AppLedger, request: Request, plan: Plan | undefined): Permit | Refusal {
   const { node, name, zone, app, apps, cap, now } = request
@@ -35,13 +35,14 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
     each => each.node === node && (isWhole || coversHost(request) || coversHost(each) || each.app === app),
   )
   if (held !== undefined) return withHeld(held, request)
-  // A layer that has had no rollout may be reinstalled too, but made-up names must not fill the ledger.
+  // Allow each host only one permit for a layer that the ledger does not list, so made-up names cannot fill it.
   const isUnlisted = (name: string | undefined): boolean => !ledger.apps.some(({ layer }) => layer === name)
   if (isUnlisted(app) && ledger.permits.some(each => each.node === node && isUnlisted(each.app)))
     return refuse('turn', 'the host is reinstalling another layer that has had no rollout')
   const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
   if (isRefusal(grant)) return grant
-  // With `at-once` the operator has ordered all hosts down together, and they may need each other to start.
+  // `at-once` skips the other apps' budgets: the operator ordered all hosts down, and they may need each other to
+  // start.
   const isAtOnce = plan?.strategy === 'at-once' && (grant.kind === 'replace' || grant.kind === 'revert')
   const over = isAtOnce ? undefined : overOthersBudget(ledger, request, grant)
   if (over !== undefined) return over
@@ -56,7 +57,7 @@ export function permitFor(ledger: AppLedger, request: Request, plan: Plan | unde
 
 function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): Permit | Refusal {
   const { token, kind, holder } = held
-  // The host was drained when the ledger was recovered. Rollouts must skip it again.
+  // Turn the recovery permit of a drained host back into a drain permit, so that rollouts skip the host again.
   if (kind === 'recover' && drain === true && renew === true) return { ...held, kind: 'drain', apps }
   const isSame = reboot !== undefined ? holder === reboot : drain === true ? kind === 'drain' : held.app === app
   if (isSame) return refuse('unchanged', 'the node already holds a permit')
@@ -64,7 +65,7 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
   return refuse('turn', `the host holds permit ${token} for another operation (${kind}${client}) until it finishes`)
 }
 
-/** Whatever takes the host down needs room in the budget of every app on it. */
+/** Refuses a permit that takes the whole host down if that would exceed the budget of any other app on the host. */
 function overOthersBudget(ledger: AppLedger, request: Request, grant: Grant): Refusal | undefined {
   for (const layer of grant.apps ?? []) {
     const app = stateOf(ledger, layer)
@@ -75,7 +76,7 @@ function overOthersBudget(ledger: AppLedger, request: Request, grant: Grant): Re
   return undefined
 }
 
-/** A reboot waits for the rollouts of the host's apps. A drain need not: rollouts skip drained hosts. */
+/** Decides on a reboot or drain permit. Only a reboot waits for the host's rollouts, as they skip drained hosts. */
 function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
   const { reboot } = request
   const active = ledger.apps.find(app => apps.includes(app.layer) && !isOver(settled(app).phase))
@@ -86,7 +87,7 @@ function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): 
   return over ?? { ...kind, generation: ledger.generation, apps }
 }
 
-/** A host without apps may serve something that fleetd does not know of, so it has the budget of the newest plan. */
+/** Applies the newest plan's budget to a host without apps, since it may run services that fleetd does not manage. */
 function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefined {
   const budget = ledger.apps.find(({ generation }) => generation === ledger.generation)?.budget
   return overBudget(ledger, undefined, request, budget?.hosts ?? 1, budget?.perZone ?? null)
@@ -110,7 +111,7 @@ function forApp(state: AppState, request: Request, plan: Plan | undefined): Gran
   )
 }
 
-/** Any member may converge or reinstall. The host itself checks the target, its selector and its windows. */
+/** Decides whether a member may converge or reinstall now. The host itself checks target, selector and windows. */
 function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal {
   const { generation, phase } = settled(app)
   if (phase === 'paused') return refuse('phase', 'the rollout is paused')
@@ -131,7 +132,8 @@ function stepKind(app: AppState, request: Request, plan: Plan | undefined): Perm
   const kind = permitKindFor(app, plan, index, request.failing === true)
   if (kind !== 'replace') return kind
   if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))
-  if (isForward(app.phase) && awaitsPreDeploy(app, plan)) return refuse('turn', 'the pre-deploy command goes first')
+  if (isForward(app.phase) && awaitsPreDeploy(app, plan))
+    return refuse('turn', 'waiting for the pre-deploy command to succeed')
   return request.now > plan.notAfter
     ? refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
     : kind
