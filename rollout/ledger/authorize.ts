@@ -5,23 +5,24 @@ import { genesis } from './apply.ts'
 import type { VoterReply, VoterRequest } from './messages.ts'
 import type { LedgerAction, LedgerValue } from './value.ts'
 
-// Only voters write to the register. Any other member asks one of them, and may act only for itself or by a signed order.
+// Authorizes ledger requests. Only voters write to the ledger. Other members send their actions to a voter, and may act
+// only for themselves or with a signed order.
 
-/** What a voter knows about the member that asks, and about the fleet. */
+/** The facts about the requesting member and the fleet that a voter needs to authorize a request. */
 export interface Asker {
   readonly node: NodeId
   readonly isInGroup: boolean
-  /** It runs fleetd 0.1, which checks an order's signature and does not pass it on, and the policy allows that. */
+  /** True if the member runs fleetd 0.1, which forwards orders without their signature, and the policy allows this. */
   readonly mayOmitSignature: boolean
-  /** Verifies that the order's signer may give it for this ledger. Returns the reason if not. */
+  /** Parses an order and verifies that its signer has authority over this ledger. Returns an error text if not. */
   openOrder(bytes: Uint8Array): Statement<Order> | string
   /** Whether a node is neither alive nor suspect, so that another may take its roster position. */
   isAbsent(node: NodeId): boolean
-  /** The roster position that writing off this successor host leaves empty. */
+  /** For a replacement host, returns the inherited roster entry that writing the host off would leave empty. */
   vacatedBy(node: NodeId): NodeId | undefined
 }
 
-/** Why a voter will not propose this action for another member. A plan proves itself, and every voter checks it. */
+/** Returns why a member may not request this action, if so. Anyone may submit a plan, as all voters verify it. */
 export function forbidden(group: string, action: LedgerAction, asker: Asker): string | undefined {
   switch (action.type) {
     case 'start':
@@ -84,9 +85,9 @@ const MAX_ROUND_JUMP = 1_000_000
 
 export interface Sender {
   readonly node: NodeId
-  /** It votes in the newest epoch that this node has verified. */
+  /** Whether the sender is a voter in the newest epoch that this node has verified. */
   readonly isKnownVoter: boolean
-  /** It or one of the voters runs fleetd 0.1, in which every member is a proposer. */
+  /** Whether the sender or any voter runs fleetd 0.1, in which every member may propose. */
   readonly mayPropose: boolean
 }
 
@@ -110,9 +111,9 @@ export function admit(
     const changesNothing = state !== null && state.first.epoch >= first.epoch
     return changesNothing || isVoter || sender.isKnownVoter || isGenesis(first) ? 'vote' : 'verify'
   }
-  // Answered here, since the epoch could be installed before the request reaches the acceptor.
+  // Reply now: if the epoch were installed before the acceptor ran, the request would bypass the checks below.
   if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
-  // The acceptor changes nothing for an earlier epoch.
+  // Anyone may send a request for an earlier epoch, because it cannot change the acceptor's state.
   if (isVoter || state.first.epoch > request.epoch) return 'vote'
   if (!sender.mayPropose) return { type: 'illegal', reason: 'only voters write to the ledger' }
   if (request.type === 'accept') return 'proxy'
@@ -121,5 +122,5 @@ export function admit(
     : 'vote'
 }
 
-/** The acceptor compares its voters with the policy's. */
+/** Whether this is a ledger's initial value. The acceptor separately checks its voters against the policy. */
 const isGenesis = (first: LedgerValue): boolean => isDeepStrictEqual(first, genesis(first.group, first.voters))

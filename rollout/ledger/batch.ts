@@ -1,7 +1,7 @@
 import { LIMITS } from '../../protocol/index.ts'
 import { isPerApp, type LedgerAction, type LedgerValue, type Permit } from './value.ts'
 
-// How many hosts' requests share one write, and how long they wait for each other.
+// Batches hosts' requests into one ledger write: which requests go together, and how long a batch waits to fill.
 
 /** Actions that are applied in order, in one write. Each is committed or refused by itself. */
 export interface Batch {
@@ -14,19 +14,23 @@ export type Change = LedgerAction | Batch
 export const actionsOf = (change: Change): readonly LedgerAction[] =>
   change.type === 'batch' ? change.actions : [change]
 
-/** Every voter applies a batch without yielding, in a time that grows with the permits. */
+/**
+ * The maximum number of actions in a batch. Applying a batch blocks each voter's event loop, more so with many permits.
+ */
 export const MAX_BATCH = 32
 
-/** What every host of a rollout asks of a voter. Null is a read, which any later commit answers. */
+/** Whether this is a routine per-host request, which can be batched. Null is a read, which any later commit answers. */
 export const isRoutine = (action: LedgerAction | null): boolean =>
   action === null || ['grant', 'release', 'already', 'unwell'].includes(action.type)
 
-/** Voters of 0.1 and 0.2 would store a batch unchecked. A ledger that keeps its state per app has none. */
+/**
+ * Whether batching is safe. Only the per-app format rules out voters of fleetd 0.1 and 0.2, which cannot check batches.
+ */
 export const takesBatches = (value: LedgerValue | undefined): boolean => value !== undefined && isPerApp(value)
 
 export interface Waiting {
   readonly action: LedgerAction | null
-  /** It was in a batch that failed, which may have been its fault. */
+  /** The request was in a failed batch and may have caused the failure, so it is retried alone. */
   readonly isSuspect?: boolean
 }
 
@@ -40,7 +44,7 @@ export function nextWrite<T extends Waiting>(waiting: readonly T[], value: Ledge
   if (alone !== undefined) return [alone]
   const isGrant = ({ action }: T): boolean => action?.type === 'grant'
   const batch: T[] = []
-  // Each request for a permit lists the hosts that are down, and the write must fit in one message.
+  // Limit the total of unavailable hosts that the permit requests list, so that the write fits in one message.
   let listed = 0
   for (const each of [...waiting.filter(each => !isGrant(each)), ...waiting.filter(isGrant)]) {
     if (each.action?.type === 'grant')
@@ -51,17 +55,17 @@ export function nextWrite<T extends Waiting>(waiting: readonly T[], value: Ledge
   return batch
 }
 
-/** What to propose for the requests of one write. */
+/** Combines requests into one change: a batch, a single action, or null if all are reads. */
 export function changeFor(requests: readonly Waiting[]): Change | null {
   const actions = requests.flatMap(({ action }) => action ?? [])
   return actions.length > 1 ? { type: 'batch', actions } : (actions[0] ?? null)
 }
 
 const LINGER_MS = { perPermit: 60, most: 1_200 }
-/** A write is worth making once it has this many requests for each permit that is held. */
+/** A batch counts as full, and stops waiting, once its size reaches this fraction of the permits held. */
 const FULL_SHARE = 1 / 3
 
-/** How many permits each app's hosts hold. Those for a whole host, such as drains, are left out. */
+/** Counts the held permits per app. Whole-host permits, such as drains, are not counted. */
 export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
   const counts = new Map<string, number>()
   for (const { app } of permits) if (app !== undefined) counts.set(app, (counts.get(app) ?? 0) + 1)
@@ -69,8 +73,8 @@ export function permitsByApp(permits: readonly Permit[]): Map<string, number> {
 }
 
 /**
- * The permits in `counted` of the least busy app that asks for one or releases one. Without such a request, of the busiest
- * app.
+ * Returns the lowest permit count (in `counted`) among the apps for which this write requests or releases a permit. If
+ * there is no such app, returns the highest count of any app.
  */
 function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, counted = permits): number {
   const counts = permitsByApp(counted)
@@ -82,8 +86,8 @@ function permitsBeside(write: readonly Waiting[], { permits }: LedgerValue, coun
 }
 
 /**
- * How long the oldest request of a write waits for more. The more of an app's hosts are at work, the less one of them
- * matters, so that grows with its permits. Up to three permits cause no wait, and a backlog is worked off at once.
+ * Returns how long a batch's oldest request waits for more requests. The wait grows with the app's permits, because
+ * delaying one of many updating hosts matters less. There is no wait with up to three permits, or with a backlog.
  */
 export function lingerMs(write: readonly Waiting[], waiting: number, value: LedgerValue | undefined): number {
   const permits = takesBatches(value) ? permitsBeside(write, value!) : 0
@@ -92,9 +96,11 @@ export function lingerMs(write: readonly Waiting[], waiting: number, value: Ledg
   return mayWait && !isFull ? Math.min(LINGER_MS.most, LINGER_MS.perPermit * permits) : 0
 }
 
-/** An app with more permits than this has further writes coming, which bring every voter up to date. */
+/**
+ * Above this many permits for an app, writes may go to just a majority, as later writes will update the other voters.
+ */
 const THRIFTY_PERMITS = 3
-/** One write in so many goes to all voters, which also finds out whether others now answer sooner. */
+/** Every Nth write goes to all voters, which also detects whether other voters have become faster. */
 const FULL_WRITE_EVERY = 8
 
 /**

@@ -68,14 +68,14 @@ export const budgetAfter = (plan: Plan): Budget => ({
 export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
   const { layer, assignment, incoming } = state
   if (app === layer || !coversHost({ app, apps })) return app === layer
-  // A drain or a new system can outlast the rollout that gives its host a replica. The failure of such a host does not
-  // count: failover cannot replace it yet, so it would hold up the rollout.
+  // A drain or system update also counts if the rollout is moving a replica to that host, since it can outlast the
+  // rollout. A failure of that host does not count: failover cannot replace it yet, so it would block the rollout.
   const isIncoming =
     (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
   return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))
 }
 
-/** `overBudget`, counting only what disrupts this app. */
+/** Like `overBudget`, but counts only the permits and unavailable members that affect this app. */
 export function overAppBudget(
   state: AppState,
   plan: Plan | undefined,

@@ -4,20 +4,20 @@ import { type Ballot, compareBallots, type VoterReply } from './messages.ts'
 import { isNewer, type Position } from './position.ts'
 import { majorityOf } from './voter-selection.ts'
 
-// A voter cannot tell from its disk whether that was restored from a snapshot. So before it votes in an epoch, after
-// every start, it takes over what the other voters have promised and accepted.
+// A voter cannot tell whether its disk was restored from a snapshot. So after every start, before it votes in an epoch,
+// it adopts the promises and accepted values of the other voters.
 
 export interface CatchUpInput {
   readonly self: NodeId
-  /** If its file was lost, a committed value of the epoch at ballot zero. */
+  /** The voter's stored state. If the state file was lost, this is a committed value of the epoch at ballot zero. */
   readonly state: VoterState
   /** It is certain that this voter has lost state. */
   readonly hasForgotten: boolean
-  /** What the other voters answered to a `peek`. One that has itself forgotten gives no answer. */
+  /** The other voters' replies to a `peek` read. A voter that has lost its own state does not reply. */
   readonly answers: ReadonlyMap<NodeId, VoterReply>
   /** The newest value that is known to be committed, from a voter's signed notice. */
   readonly witnessed: Position | undefined
-  /** More answers or notices are not to be expected soon. */
+  /** Whether the voter has waited long enough that no more replies or notices are expected. */
   readonly hasWaited: boolean
 }
 
@@ -25,13 +25,13 @@ export type CatchUp =
   /** Store this state, and vote. */
   | { readonly type: 'vote'; readonly state: VoterState }
   | { readonly type: 'wait' }
-  /** It must not vote until more voters answer, or the ledger is recovered. */
+  /** The voter must not vote until more voters answer, or the ledger is recovered. */
   | { readonly type: 'abstain'; readonly reason: string }
 
 /**
- * With answers from enough others to meet every majority that this voter was part of, it is as good as one that never
- * forgot. With fewer it trusts its disk, or a dead voter would keep a restarted one out for ever, unless there is
- * evidence of a loss.
+ * Decides whether a restarted voter may vote. That is safe once the replies intersect every majority that included this
+ * voter. With fewer replies it trusts its disk, unless there is evidence of lost state. Otherwise a dead voter could
+ * keep a restarted one from ever voting.
  */
 export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWaited }: CatchUpInput): CatchUp {
   const { voters, epoch } = state.first
@@ -48,7 +48,7 @@ export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWait
     if (hasForgotten || isBehind) return { type: 'abstain', reason: lossText(hasForgotten, voters.length === 1) }
     if (!hasWaited) return { type: 'wait' }
   }
-  // This is what a late accept and a late prepare would do, so it is safe for a voter that forgot nothing.
+  // Adopt the newest value and promise as a delayed accept and prepare would, which is safe even if no state was lost.
   const accepts =
     compareBallots(newest.ballot, state.accepted) > 0 && compareBallots(newest.ballot, state.promised) >= 0
   const promised = states.map(reply => reply.promised ?? reply.ballot).reduce(higher, state.promised)

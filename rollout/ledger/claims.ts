@@ -3,7 +3,7 @@ import { isNewer } from './position.ts'
 import type { LedgerValue } from './value.ts'
 import { majorityOf } from './voter-selection.ts'
 
-/** A member's answer to the question who a group's voters are. */
+/** A member's report of who a group's voters are, in the form of a ledger value. */
 export interface Claim {
   readonly from: NodeId
   readonly value: LedgerValue
@@ -13,7 +13,7 @@ export interface ClaimContext {
   /** The voters of the newest epoch that the asker knows. */
   readonly voters: readonly NodeId[]
   readonly epoch: number
-  /** The asker is none of those voters, and has had no value of the ledger since it started. */
+  /** This node is not in `voters`, and has seen no ledger value since it started. */
   readonly isNew: boolean
   isAlive(node: NodeId): boolean
   /** Every member that was asked, including the voters that the claims name, has answered or timed out. */
@@ -21,9 +21,9 @@ export interface ClaimContext {
 }
 
 /**
- * The newest value whose voters can be believed, if any. One member must not be able to name itself the voter, even to a
- * host that is cut off. So a claim needs a known voter behind it, or a second member if the known voters have no live
- * majority. A new host may know only voters that are long gone, and then takes one member's word if nobody contradicts it.
+ * Returns the newest reported value whose voters can be trusted, if any. A single member must not be able to declare
+ * itself the voter, even to a partitioned host. So a claim must come from a known voter or, if the known voters have no
+ * live majority, from two members. A new host whose known voters are gone accepts a single uncontradicted claim.
  */
 export function credibleClaim(claims: readonly Claim[], context: ClaimContext): LedgerValue | undefined {
   const { voters, epoch, isNew, isAlive, isComplete } = context
@@ -54,8 +54,8 @@ export interface NoticeContext extends Pick<ClaimContext, 'voters' | 'epoch'> {
 }
 
 /**
- * Hosts install a target and ask voters on the strength of a cached value, so only a voter's notice is cached. While a
- * voter runs fleetd 0.1, any member may have written a value of the known epoch.
+ * Whether a gossiped ledger value may be cached. Hosts install images and choose voters from the cache, so it must come
+ * from a voter. While a voter runs fleetd 0.1, any member may write, so its notices for the known epoch count too.
  */
 export function isTrustedNotice({ from, value }: Claim, context: NoticeContext): boolean {
   const { voters, epoch, cached = value, isOldRelease } = context

@@ -6,8 +6,8 @@ import type { LedgerAction, LedgerValue } from './value.ts'
 
 export interface LedgerClient {
   /**
-   * Proposes one action, or reads in turn with the proposals if it is null. A client makes one write at a time, because
-   * concurrent ones would preempt each other. `signal` also cancels the wait.
+   * Proposes one action. A null action is a read that is queued with the proposals. A client makes one write at a time,
+   * because concurrent writes would preempt each other. `signal` also cancels the wait in the queue.
    */
   propose(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read: returns a committed value at least as new as the start of the call. */
@@ -48,7 +48,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
     running = { requests, cancel }
     for (const request of requests) waiting.delete(request)
     const isWithdrawn = (action: LedgerAction): boolean => {
-      // The proposer's own preparing action has no caller.
+      // An action that the proposer inserted itself (see `withoutDenial`) has no caller, and is never withdrawn.
       const callers = requests.filter(request => request.action === action)
       return callers.length > 0 && callers.every(({ signal }) => signal.aborted)
     }
@@ -64,7 +64,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
       } else if (request.action !== null) request.finish(result.outcomes[writers.indexOf(request)]!)
       else request.finish(first!.type === 'refused' ? { type: 'committed', value: first!.value } : first!)
     }
-    // After the callers have learned the new value.
+    // Defer the next write until the callers have seen the new value.
     setImmediate(advance)
   }
 
@@ -74,7 +74,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
         if (signal.aborted) return resolve({ type: 'no-quorum', reason: CANCELLED })
         const giveUp = (): void => {
           const isLast = running?.requests.includes(request) && running.requests.every(each => each.signal.aborted)
-          // The proposer's outcome says which voters failed.
+          // If all callers have given up, cancel the write and return its outcome, which names the voters that failed.
           if (isLast === true) return running!.cancel.abort()
           waiting.delete(request)
           request.finish({ type: 'no-quorum', reason: CANCELLED })

@@ -4,12 +4,12 @@ import type { ProposerOutcome } from './messages.ts'
 import { isRefusal } from './refusal.ts'
 import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from './value.ts'
 
-/** What a change makes of a value. */
+/** The result of applying a change to a ledger value. */
 export interface Decision {
   readonly value: LedgerValue
   /** The actions that were not refused, as the voters must apply them. Null if the value stays as it is. */
   readonly applied: Change | null
-  /** By the position of their actions. */
+  /** One entry per action, in order: its refusal, or undefined if it was not refused. */
   readonly refusals: readonly (Refusal | undefined)[]
 }
 
@@ -18,11 +18,11 @@ export const unchanged = (value: LedgerValue): Decision => ({ value, applied: nu
 export interface DecisionContext {
   readonly plan: PlanLookup
   readonly rules?: GroupRules | undefined
-  /** Its caller has given up and may have asked another voter, so it is skipped. Its outcome means nothing. */
+  /** Whether an action's caller has given up, and may have asked another voter. If so, the action is skipped. */
   readonly isWithdrawn?: ((action: LedgerAction) => boolean) | undefined
 }
 
-/** Runs the reducer on each action. Undefined if this node lacks a plan that one needs. */
+/** Runs the reducer on each action. Returns undefined if this node lacks a plan that an action needs. */
 export function decide(
   from: LedgerValue,
   change: Change,

@@ -6,8 +6,8 @@ import { activePhase, isOver } from './stages.ts'
 import { awaited } from './stall.ts'
 import type { RolloutState } from './value.ts'
 
-// A roster member that is gone must not hold up a rollout. It is skipped, or, while no host has tried the image, another
-// host stands in for it: otherwise a canary that left would let an untested image through.
+// Keeps departed roster members from blocking a rollout. They are normally skipped. If no host has tried the image yet,
+// another host stands in instead, because skipping a departed canary would let an untested image through.
 
 /** The roster entries that the rollout waits for and for which no permit is held. */
 function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
@@ -23,16 +23,16 @@ const isUntested = (value: RolloutState, plan: Plan): boolean =>
 export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
   isUntested(value, plan) ? [] : pending(value, plan)
 
-/** How one node sees the others. */
+/** This node's view of the other members' availability. */
 export interface Presence {
   isGone(node: NodeId): boolean
-  /** The node is in service, and its fleetd knows how to stand in. */
+  /** Whether the node is in service and its fleetd supports taking over another host's roster entry. */
   canStandIn(node: NodeId): boolean
 }
 
 /**
- * The roster entry that `self` should take over because every host of the current stage is gone. That falls to the next
- * host of the roster, or, if there is none, to any host that the plan selects. The reducer lets one at a time try.
+ * Returns the roster entry that `self` should take over if every host of the current stage is gone. The stand-in is the
+ * next host of the roster, or else any host that the plan selects. The reducer admits one stand-in at a time.
  */
 export function vacantSeat(
   value: RolloutState,
@@ -41,7 +41,8 @@ export function vacantSeat(
   { isGone, canStandIn }: Presence,
 ): NodeId | undefined {
   const held = value.permits.find(({ node }) => node === self.node)
-  // Voters refuse requests for the entry of a host that is back, so a permit whose answer was lost could not be claimed.
+  // Keep standing in only while the original host is gone. Once it is back, voters refuse requests for its entry, so
+  // this node could not claim a permit whose reply was lost.
   if (held !== undefined) return held.seat !== undefined && isGone(held.seat) ? held.seat : undefined
   if (!isUntested(value, plan)) return undefined
   const waiting = pending(value, plan)

@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto'
 import type { Digest, NodeId, Recovery } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-// The images that a group has denied and the nodes that it has written off. None is ever forgotten: fleetd 0.1 decodes
-// only lists of a fixed length, so older entries move to `overflow`, as fingerprints that fit the value for years.
+// Tracks a group's denied images and written-off nodes. Entries never expire. fleetd 0.1 limits the length of both
+// lists, so older entries move to `overflow`, as fingerprints so short that years of them fit in the ledger.
 
-/** How many entries are listed in full. */
+/** The maximum number of entries stored in full in each list. Older entries are stored as fingerprints. */
 export const MAX_LISTED = { denied: 64, fenced: 256 } as const
 /**
- * After ten years of one entry a day, a new image matches by chance once in a million, and `--force` overrides that. A
- * new node matches once in 300 million.
+ * The fingerprint length for each list. After ten years of one entry a day, the false-positive rate is one in a million
+ * for an image, which `--force` overrides, and one in 300 million for a node.
  */
 const FINGERPRINT_BYTES = { denied: 4, fenced: 5 } as const
 
@@ -41,7 +41,7 @@ export const isDenied = (value: Pick<Exclusions, 'denied' | 'overflow'>, image: 
 export const isFenced = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
   value.fenced.includes(node) || hasOverflowed(value, 'fenced', node)
 
-/** Adds the entries of `all` that are too old to be listed to the overflow. A value gets no overflow before that. */
+/** Moves the oldest entries of `all`, beyond MAX_LISTED, to `overflow`. That field stays absent until it is needed. */
 function spill(value: Exclusions, list: List, all: readonly string[]): Pick<Exclusions, 'overflow'> {
   const dropped = all.slice(0, -MAX_LISTED[list]).filter(id => !hasOverflowed(value, list, id))
   if (dropped.length === 0) return value.overflow === undefined ? {} : { overflow: value.overflow }
@@ -71,7 +71,7 @@ export function unfence(value: Exclusions, node: NodeId): Pick<Exclusions, 'fenc
   return { fenced, overflow: { ...value.overflow!, fenced: others } }
 }
 
-/** `value` with the denials and write-offs that `other` lists. */
+/** Merges the denied images and written-off nodes that `other` lists into `value`. */
 export function withExclusionsOf(value: LedgerValue, other: Exclusions): LedgerValue {
   let denied = value
   for (const image of other.denied) if (!isDenied(denied, image)) denied = { ...denied, ...deny(denied, image) }
@@ -84,7 +84,7 @@ export const countOverflow = ({ overflow = NO_OVERFLOW }: Exclusions): Record<Li
   fenced: Math.floor(overflow.fenced.byteLength / FINGERPRINT_BYTES.fenced),
 })
 
-/** The overflow for a recovery, whose draft travels as JSON. */
+/** Encodes the overflow as base64 for a recovery, because a recovery's draft is sent as JSON. */
 export function packOverflow({ overflow }: Pick<Exclusions, 'overflow'>): Pick<Recovery, 'overflow'> {
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
   return overflow === undefined ? {} : { overflow: { denied: text(overflow.denied), fenced: text(overflow.fenced) } }

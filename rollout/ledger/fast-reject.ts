@@ -8,9 +8,9 @@ import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
 const FRESH_MS = 2_000
 
 /**
- * Refuses a permit request using a recently committed value; most requests lose to a node that just took the permit. A
- * refusal needs no quorum, because the host only retries. That does not hold for a drain or a reboot, whose refusal is
- * the answer to a command. Returns undefined if a quorum must decide.
+ * Refuses a permit request using a recently committed value, since most requests lose to a node that just took the
+ * permit. A stale refusal is harmless, because the host retries. Drains and reboots are excluded, since their refusal
+ * is returned to a user. Returns undefined if a quorum must decide.
  */
 export function fastReject(
   known: { readonly value: LedgerValue; readonly at: Millis } | undefined,
@@ -21,7 +21,8 @@ export function fastReject(
   if (action.type !== 'grant' || known === undefined || now - known.at > FRESH_MS) return undefined
   if (action.drain === true || action.reboot !== undefined) return undefined
   const { value } = known
-  // The host would treat its permit in the returned value as granted, though it may have been released since.
+  // Ask a quorum if the cached value lists a permit for this host: it would use the permit, which may be released by
+  // now.
   if (value.permits.some(({ node }) => node === action.node)) return undefined
   const result = apply(value, action, plans)
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : undefined

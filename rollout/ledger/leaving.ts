@@ -1,8 +1,9 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { LedgerValue } from './value.ts'
 
-// A proposal to change the voters can be delayed for any time, but commits only in the epoch in which they were chosen.
-// So a member that accepted an offer to vote is free to leave once that epoch has closed, and no sooner.
+// The steps by which a member leaves without costing a ledger its quorum. A proposal to change the voters can be
+// delayed indefinitely, but commits only in the epoch in which they were chosen. So a member that agreed to become a
+// voter may leave only after that epoch has closed.
 
 /**
  * What a leaving member does next. `value` is from a quorum read that began after it stopped accepting offers, and
@@ -16,10 +17,13 @@ export function nextLeaveStep(value: LedgerValue, self: NodeId, offeredIn: numbe
   return value.epoch <= offeredIn ? 'withdraw' : 'leave'
 }
 
-/** Only the proposer knows of an offer, so any member may withdraw. This leaves each epoch time for other changes. */
+/**
+ * The minimum age of an epoch before a leaving member may have it closed. Voters cannot verify that the member was
+ * offered a vote, so any member can ask. The delay leaves time for other changes to commit.
+ */
 const MIN_EPOCH_AGE_MS = 5_000
 
-/** A voter's newest epoch, and since when it has known it. */
+/** The newest epoch that a voter knows, and the time at which it first saw that epoch. */
 export interface SeenEpoch {
   readonly epoch: number
   readonly since: Millis
@@ -28,6 +32,6 @@ export interface SeenEpoch {
 export const seeEpoch = (seen: SeenEpoch | undefined, epoch: number, now: Millis): SeenEpoch =>
   seen?.epoch === epoch ? seen : { epoch, since: now }
 
-/** Whether a voter proposes to close `epoch` for a member that withdraws. */
+/** Whether a voter may close `epoch` at the request of a leaving member. */
 export const mayCloseEpoch = (seen: SeenEpoch, epoch: number, now: Millis): boolean =>
   seen.epoch === epoch && now - seen.since >= MIN_EPOCH_AGE_MS

@@ -30,7 +30,7 @@ export const nextBallot = ({ round, node }: Ballot): Ballot => ({ round: round +
 
 /** What a proposer asks of a voter. */
 export type VoterRequest =
-  /** `peek` is set by a voter that is catching up, and is answered at once, even by one that is catching up too. */
+  /** A voter that is catching up sets `peek`. The receiver then answers at once, even if it is catching up too. */
   | { readonly type: 'read'; readonly group: string; readonly epoch: number; readonly peek?: true | undefined }
   | { readonly type: 'prepare'; readonly group: string; readonly epoch: number; readonly ballot: Ballot }
   | {
@@ -50,7 +50,7 @@ export type VoterRequest =
   | { readonly type: 'install'; readonly group: string; readonly first: LedgerValue }
 
 export type VoterReply =
-  /** fleetd 0.1 does not send `promised`. */
+  /** The reply to a read. fleetd 0.1 does not send `promised`. */
   | {
       readonly type: 'state'
       readonly ballot: Ballot
@@ -58,7 +58,7 @@ export type VoterReply =
       readonly promised?: Ballot | undefined
     }
   | { readonly type: 'promised'; readonly accepted: Ballot; readonly value: LedgerValue }
-  /** fleetd 0.1 and 0.2 never promise the next ballot. */
+  /** `promisesNext`: the voter also promised the next ballot. fleetd 0.1 and 0.2 never set it. */
   | { readonly type: 'accepted'; readonly promisesNext?: true | undefined }
   | { readonly type: 'installed' }
   /** The voter has promised a higher ballot. */
@@ -71,7 +71,7 @@ export type VoterReply =
   /** The reducer refuses the action or computes a different value. */
   | { readonly type: 'illegal'; readonly reason: string }
 
-/** The result of a proposal or read. Also sent to a host whose proposal a voter made for it. */
+/** The result of a proposal or read. A voter also returns it to the host on whose behalf it proposed. */
 export type ProposerOutcome =
   | { readonly type: 'committed'; readonly value: LedgerValue }
   | { readonly type: 'refused'; readonly refusal: Refusal; readonly value: LedgerValue }
@@ -85,7 +85,7 @@ const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.op
 const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
 const inconclusive = z.literal(true).optional()
 const ofRun = { app: label, job: settings.jobName, due: count, node, id: count, now: time }
-/** The longest timeout, and the longest time to stop. */
+/** The maximum duration of a job run: the longest job timeout plus the longest stop timeout. */
 const MAX_RUN_MS = 2 * 86_400_000
 
 const grantSchema = z
@@ -111,7 +111,7 @@ const grantSchema = z
   .refine(({ app, failing, seat, converge, reboot, drain }) => {
     const purposes = [app ?? failing ?? seat ?? converge, reboot, drain].filter(each => each !== undefined)
     return purposes.length <= 1 && (seat === undefined || converge === undefined)
-  }, 'a permit has one purpose')
+  }, 'a permit request must have a single purpose: an update, a reboot or a drain')
 const actionSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('start'),
@@ -210,7 +210,7 @@ const packAction = (action: LedgerAction): object =>
 const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
   action.type === 'start' ? { ...action, plan: open(action.plan) } : (action as LedgerAction)
 
-/** The field of an `accept` that carries this action. fleetd 0.2 reads `extended`, and rejects an unknown action in it. */
+/** Picks the `accept` field for an action. Newer actions use `closing`, since fleetd 0.2 rejects them in `extended`. */
 function fieldOf(action: LedgerAction): 'change' | 'extended' | 'closing' {
   if (action.type === 'close-epoch' || action.type === 'readmit') return 'closing'
   return isExtended(action) ? 'extended' : 'change'
@@ -248,7 +248,9 @@ export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
 export interface Proposal {
   readonly group: string
   readonly action: LedgerAction | null
-  /** The id of a notice that the host has. fleetd 0.1 and 0.2 ignore it. */
+  /**
+   * The id of a notice that the host has, so that the reply can be a delta against it. fleetd 0.1 and 0.2 ignore it.
+   */
   readonly base?: Uint8Array | undefined
 }
 
@@ -272,7 +274,7 @@ export const encodeReply = (reply: VoterReply): Uint8Array => encode(reply)
 export const decodeReply = (bytes: Uint8Array): VoterReply => parse(replySchema, bytes, LIMITS.rpcMessage)
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T {
-  // Compiling each of a value's many small object schemas would take half of the first parse.
+  // Turn off zod's JIT: compiling the many small object schemas would double the time of the first parse.
   const parsed = check(schema, decode(bytes, maxBytes), { jitless: true })
   if (parsed.success) return parsed.data
   const hint = 'if a newer fleetd sent it, upgrade this daemon'

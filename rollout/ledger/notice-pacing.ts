@@ -3,7 +3,7 @@ import { permitsByApp, takesBatches } from './batch.ts'
 import { appsOf } from './read.ts'
 import type { LedgerValue } from './value.ts'
 
-/** What hosts must hear of at once: everything that changes whether or what they may update. */
+/** Serializes the fields that decide whether and what hosts may update. A change to any is gossiped at once. */
 const stagesIn = (value: LedgerValue): string =>
   JSON.stringify([
     [value.epoch, value.successors, value.generation, value.fenced.length],
@@ -13,14 +13,16 @@ const stagesIn = (value: LedgerValue): string =>
 const SPACING_MS = { perPermit: 300, most: 8_000 }
 /** Waiting hosts are woken at once when this share of their app's permits has become free. */
 const FREED_SHARE = 1 / 4
-/** A notice of this many grants and releases costs little for each host, so it waits a third as long. */
+/** With this many grants and releases pending, a notice waits only a third as long, as its cost per change is low. */
 const MANY_CHANGES = 48
 
-/** The longest time for which a write stays unannounced while so many permits are held. */
+/** Returns the longest delay before a write is gossiped, given the number of permits held. */
 export const noticeSpacingMs = (permits: number): number =>
   Math.min(SPACING_MS.most, SPACING_MS.perPermit * Math.max(0, permits - 1))
 
-/** How many permits each app's rollout can use at once. While it has far fewer, no host waits for one to become free. */
+/**
+ * Returns each active rollout's permit budget. A rollout far below its budget has no host waiting for a free permit.
+ */
 const budgetsIn = (value: LedgerValue): Map<string, number> =>
   new Map(
     appsOf(value)
@@ -28,7 +30,7 @@ const budgetsIn = (value: LedgerValue): Map<string, number> =>
       .map(({ layer, budget }) => [layer, Math.min(budget.hosts, budget.perZone ?? budget.hosts)]),
   )
 
-/** The time between a ledger's notices, which its busiest app decides. */
+/** Returns the interval between a ledger's notices, based on the app with the most permits or the largest budget. */
 export const spacingOf = (value: LedgerValue): number =>
   noticeSpacingMs(Math.max(0, ...permitsByApp(value.permits).values(), ...budgetsIn(value).values()))
 
@@ -37,7 +39,7 @@ export function noticeDelayMs(last: LedgerValue, value: LedgerValue): number {
   if (!takesBatches(value) || stagesIn(last) !== stagesIn(value)) return 0
   const tokens = new Set(value.permits.map(({ token }) => token))
   const [held, freed] = [permitsByApp(value.permits), last.permits.filter(({ token }) => !tokens.has(token))]
-  // These were granted and released since the last notice, so their app is not known.
+  // Count the permits that were both granted and released since the last notice. Their app is not known.
   const unseen = last.permits.length + value.nextToken - last.nextToken - tokens.size - freed.length
   const budgets = budgetsIn(value)
   const isMuch = ([app, count]: [string, number]): boolean =>

@@ -10,12 +10,12 @@ type AcceptRequest = Extract<VoterRequest, { type: 'accept' }>
 export interface Prepared {
   readonly ballot: Ballot
   readonly value: LedgerValue
-  /** The voters that promised it, which are those that answered first. */
+  /** The voters that promised the ballot: the first majority to answer. */
   readonly majority: readonly NodeId[]
 }
 
 export type PhaseResult =
-  /** Ask the voter that replied again. */
+  /** Send this request to the voter that just replied. */
   | { readonly type: 'resend'; readonly request: VoterRequest }
   | { readonly type: 'preempted'; readonly round: number }
   /** Too few voters are left for a majority, and retrying will not change their answers. */
@@ -33,7 +33,7 @@ export type PhaseResult =
 export interface Phase {
   readonly voters: readonly NodeId[]
   readonly request: VoterRequest
-  /** Undefined while there is nothing to act on. */
+  /** Records a reply. Returns undefined until the replies call for an action. */
   onReply(from: NodeId, reply: VoterReply): PhaseResult | undefined
 }
 

@@ -11,7 +11,7 @@ const THRIFTY_TIMEOUT_MS = 500
 const BACKOFF_MS = { first: 10, last: 1_000 }
 const MAX_ROUNDS = 24
 
-/** When a proposer times out, tries again and gives up. */
+/** Tracks a proposer's phase timeouts, retry backoff and limit on rounds. */
 export class ProposerTimer {
   #deadline: Millis | null = null
   #rounds = 0
@@ -22,7 +22,7 @@ export class ProposerTimer {
     return this.#deadline
   }
 
-  /** False if no round is left. */
+  /** Starts a round. Returns false if MAX_ROUNDS is used up. */
   startRound(now: Millis): boolean {
     if (this.#rounds >= MAX_ROUNDS) return false
     this.#rounds += 1

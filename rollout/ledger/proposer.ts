@@ -20,15 +20,17 @@ export interface ProposerInit {
   readonly self: NodeId
   /** The first value of the newest known epoch, which names its voters. Initially the genesis value. */
   readonly first: LedgerValue
-  /** `first` is only what other members say: its voters are asked, but it is never installed. */
+  /** `first` comes from an unverified report. Its voters are queried, but it is never installed at a voter. */
   readonly isUnverified?: boolean
-  /** Whether this node may write to the epoch of these voters. If not, it gives up where it would have to. */
+  /**
+   * Whether this node may write in an epoch with these voters. If not, the proposer gives up when it needs to write.
+   */
   readonly mayWrite?: (voters: readonly NodeId[]) => boolean
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
   readonly round: number
-  /** null: a read. */
+  /** The change to propose, or null for a read. */
   readonly action: Change | null
-  /** What this node's last proposal ended with. It must be given to one proposer only. */
+  /** The ballot that this node's last write prepared. Never pass the same ballot to two proposers. */
   readonly prepared?: Prepared | undefined
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
@@ -45,7 +47,7 @@ export type ProposerEffect =
   /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
   | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: VoterRequest }
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** `first` is the newest epoch that it reached. For a batch, `outcomes` has the outcome of each action. */
+  /** The proposal has ended. `first` starts the newest epoch reached, and `outcomes` has one entry per action. */
   | {
       readonly type: 'done'
       readonly outcome: ProposerOutcome
@@ -59,14 +61,14 @@ export type ProposerEffect =
 /** How often a read retries during concurrent writes before it settles the value with a write of its own. */
 const READ_TRIES = 6
 
-/** What the proposer has done in one epoch. */
+/** The proposer's state within one epoch. */
 interface Epoch {
   first: LedgerValue
   isUnverified: boolean
   /** The highest round seen. */
   round: number
   reads: number
-  /** Unset as soon as a value is sent under it. */
+  /** A ballot that is already promised. Cleared as soon as a value is sent with it. */
   prepared?: Prepared | undefined
 }
 
@@ -74,15 +76,15 @@ interface State {
   readonly init: ProposerInit
   readonly timer: ProposerTimer
   epoch: Epoch
-  /** The epoch after a closed one, while its voters do not answer. They may be gone, and the ledger further on. */
+  /** The first value of a next epoch whose voters did not answer. They may be gone, and the ledger in a later epoch. */
   unopened?: LedgerValue
-  /** Undefined during a backoff, and once it is done. */
+  /** The current phase. Undefined during a backoff, and after the proposer has finished. */
   phase: Phase | undefined
   /** The voters that get the current phase's request only if the others are late. */
   unasked: readonly NodeId[]
   /** A majority has answered the current phase, which is a read. */
   hasReadMajority: boolean
-  /** The value that is being written only prepares for the action. */
+  /** The current write is a preliminary action from `withoutDenial`. The requested action follows it. */
   isPreparing: boolean
   serial: number
   lastError: string
@@ -90,7 +92,7 @@ interface State {
 
 export interface Proposer {
   step(now: Millis, input: ProposerInput): ProposerEffect[]
-  /** The newest epoch that it has reached, for a caller that gives up before `done`. */
+  /** Returns the newest epoch that the proposer has reached, for a caller that gives up before `done`. */
   reached(): { readonly first: LedgerValue; readonly isUnverified: boolean }
 }
 
@@ -153,20 +155,20 @@ function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffec
 function begin(state: State, now: Millis): ProposerEffect[] {
   const { init, epoch } = state
   const { prepared } = epoch
-  // In the old format an action may need two writes.
+  // Skip the prepare phase only in the per-app format: in the legacy format, an action may need two writes.
   if (prepared === undefined || !takesBatches(prepared.value)) return startRound(state, now)
   const { value, ballot } = prepared
   const decision = init.action === null ? unchanged(value) : decide(value, init.action, init)
   if (decision === undefined) return startRound(state, now)
   const thrifty = isThrifty(decision.applied ?? init.action, value, decision.value, ballot.round)
   const first = thrifty ? cheapestMajority(init.self, prepared) : undefined
-  // Others may have written since, so only a read can justify a refusal.
+  // Confirm a refusal with a quorum read, since other proposers may have written after the cached value.
   if (decision.applied === null) return startRound(state, now, first)
   state.timer.startRound(now)
   return write(state, now, prepared, decision, first)
 }
 
-/** The proposer's own vote costs no request, so it replaces the slowest. Any majority may accept a prepared ballot. */
+/** Returns the last majority, with this node's free vote replacing the slowest. Any majority may accept the ballot. */
 function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly NodeId[] {
   return majority.includes(self) || !value.voters.includes(self) ? majority : [self, ...majority.slice(0, -1)]
 }
@@ -174,7 +176,7 @@ function cheapestMajority(self: NodeId, { majority, value }: Prepared): readonly
 function onTimeout(state: State, now: Millis, { request, voters }: Phase): ProposerEffect[] {
   if (state.unasked.length > 0) return askVoters(state, now, request, state.unasked, [])
   if (request.type === 'install') state.unopened = request.first
-  // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
+  // The voters that answered disagree, and the rest timed out. Another read would not help, so fall back to a write.
   if (state.hasReadMajority) state.epoch.reads = READ_TRIES
   state.lastError = `no quorum: too few of the ${request.type === 'install' ? 'new' : voters.length} voters answered`
   return backOff(state, now)
@@ -190,7 +192,7 @@ function onReply(state: State, now: Millis, from: NodeId, reply: VoterReply): Pr
   }
   if (reply.type === 'not-installed') {
     state.lastError = 'a voter has not joined the current epoch yet'
-    // The proposer that opened the epoch did not reach this voter, so install it now. The voter verifies that.
+    // This voter was missed when the epoch was opened, so install the epoch now. The voter verifies the request.
     if (!isUnverified && phase?.request.type !== 'install') return ask({ type: 'install', group: first.group, first })
   }
   if (reply.type === 'illegal') state.lastError = reply.reason
@@ -245,8 +247,8 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   state.isPreparing = action?.type !== wanted?.type
   const decision = action === null ? unchanged(value) : decide(value, action, init)
   if (decision === undefined) {
-    state.lastError = 'a plan has not reached this node yet'
-    // The other actions of a batch must not wait for it.
+    state.lastError = 'a required plan has not reached this node yet'
+    // Fail a batch at once, so that its other actions do not wait for the missing plan.
     return action?.type === 'batch' ? giveUp(state) : backOff(state, now)
   }
   return write(state, now, { ballot, value }, decision)
@@ -315,7 +317,7 @@ function startRound(state: State, now: Millis, first?: readonly NodeId[]): Propo
   return startPhase(state, now, preparePhase(epoch.first, { round: epoch.round, node: init.self }))
 }
 
-/** `first`: the voters to ask at once. */
+/** Starts a phase by asking the voters in `first`. The other voters are asked only if those are slow. */
 function startPhase(state: State, now: Millis, phase: Phase, first = phase.voters): ProposerEffect[] {
   setPhase(state, phase)
   const unasked = phase.voters.filter(voter => !first.includes(voter))
@@ -349,7 +351,7 @@ function finish(state: State, decision: Decision | undefined): ProposerEffect[] 
   const { epoch } = state
   state.phase = undefined
   state.timer.stop()
-  // Any committed value of the epoch will do to install a voter that was missed.
+  // A committed value verifies the epoch, and can then be used to install voters that missed it.
   const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === epoch.first.epoch ? outcome.value : undefined
   if (epoch.isUnverified && proof?.successors === null) {
     epoch.first = proof

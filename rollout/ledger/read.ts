@@ -6,13 +6,13 @@ import { generationsOf } from './legacy/history.ts'
 import { isOver } from './stages.ts'
 import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
 
-// Everything outside the reducer reads a ledger through these functions, which convert a value of 0.1 or 0.2. For that
-// they need its plans. Without them images, phases and histories are right, but not which hosts a target is for.
+// The read API for ledger values, used everywhere outside the reducer. It converts values of fleetd 0.1 and 0.2, which
+// requires their plans. Without the plans, images, phases and histories are still right, but a target's hosts are not.
 
 const NO_PLANS: PlanLookup = () => undefined
 const converted = new WeakMap<LedgerValue, AppLedger>()
 const convertedWithoutPlans = new WeakMap<LedgerValue, AppLedger>()
-/** Every layer of a host reads its state from each value, and values are repeated. */
+/** Caches app states per ledger value, since every layer of a host reads the same value repeatedly. */
 const states = new WeakMap<AppLedger, Map<string, AppState>>()
 const MAX_CACHED_STATES = 1024
 
@@ -24,7 +24,7 @@ function read(value: LedgerValue, plans: PlanLookup): AppLedger {
   if (known !== undefined && (isBare || generationsOf(value).every(({ plan }) => plans(plan) !== undefined)))
     return known
   const { summaries, isComplete } = summariesOf(value, plans)
-  // Until the format changes, a permit counts for every layer.
+  // Keep the original permits: in the legacy format, each permit counts against every layer.
   const ledger = { ...convert(value, summaries), permits: value.permits }
   if (isComplete || isBare) cache.set(value, ledger)
   return ledger
@@ -36,19 +36,22 @@ export function appState(value: LedgerValue, layer: string, plans: PlanLookup = 
   const ledger = read(value, plans)
   const known = states.get(ledger) ?? new Map<string, AppState>()
   const state = known.get(layer) ?? (isPerApp(value) ? stateOf(ledger, layer) : legacyStateOf(value, ledger, layer))
-  // Clients choose the names.
+  // Bound the cache, because clients can ask for arbitrary layer names.
   if (known.size < MAX_CACHED_STATES) states.set(ledger, known.set(layer, state))
   return state
 }
 
-/** The rollouts that orders can still reach, oldest first. */
+/** Returns the rollouts that operator orders can still change, oldest first. */
 export const rolloutsIn = (value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState[] =>
   appsOf(value, plans)
     .filter(({ plan }) => plan !== null)
     .sort((a, b) => a.generation - b.generation)
     .map(({ layer }) => appState(value, layer, plans))
 
-/** The group's newest rollout. Its `layer` is empty before the first, and after a recovery, which counts as aborted. */
+/**
+ * Returns the group's newest rollout. Without one, `layer` is '' and the phase is `idle`, or `aborted` after a
+ * recovery.
+ */
 export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState {
   const ledger = read(value, plans)
   const { generation, permits, progressAt, recovery } = ledger
@@ -58,11 +61,13 @@ export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS):
   return { ...stateOf(ledger, ''), generation, permits, progressAt, phase, reason: operatorReason(recovery) }
 }
 
-/** The rollout that must end before the layer's next can start. In a ledger that is not `perApp` by then, that is any. */
+/** Returns the active rollout that blocks a new plan for `layer`. Unless `perApp`, a rollout of any layer blocks it. */
 export const rolloutBefore = (value: LedgerValue, layer: string, perApp: boolean, plans: PlanLookup): App | undefined =>
   appsOf(value, plans).find(app => !isOver(settled(app).phase) && (app.layer === layer || !perApp))
 
-/** A local rollout may wait for devices for months, so its image is shown as the target once a later plan has started. */
+/**
+ * Returns the app for display. A local rollout can wait months for devices, so it shows as done after any later plan.
+ */
 export const asShown = <T extends App>(value: LedgerValue, app: T): T => (app.plan === value.plan ? app : settled(app))
 
 export const targetsOf = (value: LedgerValue): Record<string, Digest> =>
@@ -101,7 +106,7 @@ export const refersTo = (value: LedgerValue, id: Digest): boolean => value.plan 
 export const isActive = (value: LedgerValue): boolean =>
   appsOf(value).some(({ phase, local, assignment }) => assignment !== null || !(local || isOver(phase)))
 
-/** The hosts that the newest rollout and the active ones name. */
+/** Returns the hosts in the rosters of the newest rollout and of all active rollouts. */
 export const rostersOf = (value: LedgerValue, plans: PlanLookup): Plan['roster'] =>
   rolloutsIn(value, plans)
     .filter(({ phase, plan }) => !isOver(phase) || plan === value.plan)

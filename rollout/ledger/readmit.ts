@@ -2,9 +2,11 @@ import { isFenced, unfence } from './exclusions.ts'
 import { refuse } from './refusal.ts'
 import type { ActionOf, LedgerValue, Refusal } from './value.ts'
 
-// Undoes a write-off. Members may keep both signed orders, and must not be able to use either again.
+// Readmits a written-off node. Members can keep copies of signed write-offs and readmissions, so replays are refused.
 
-/** How many readmissions are recorded. Any order that was signed before all of those counts as superseded. */
+/**
+ * The maximum number of recorded readmissions. Once the list is full, orders older than all its entries are refused.
+ */
 export const MAX_READMITTED = 32
 
 export const WRITTEN_OFF = 'this host was written off, and gets no update until "fleetctl node readmit" is run for it'
@@ -20,14 +22,14 @@ export function refuseIfSuperseded(
     : undefined
 }
 
-/** Rollouts go on not waiting for the node. It catches up like one that they skipped. */
+/** Undoes a node's write-off. Current rollouts still do not wait for it, and it catches up like a skipped node. */
 export function readmit(value: LedgerValue, action: ActionOf<'readmit'>): LedgerValue | Refusal {
   const { node, signedAt } = action
   if (signedAt === undefined) return refuse('phase', 'a readmission needs a signed order')
   const superseded = refuseIfSuperseded(value, action)
   if (superseded !== undefined)
     return isFenced(value, node) ? superseded : refuse('unchanged', 'this node is not written off')
-  // Recorded even if the node is not written off, or the order could undo a later write-off.
+  // Record the order even if the node is not written off, so that a replay cannot undo a later write-off.
   const readmitted = [...(value.readmitted ?? []).filter(entry => entry.node !== node), { node, signedAt }]
     .sort((a, b) => a.signedAt - b.signedAt)
     .slice(-MAX_READMITTED)

@@ -3,7 +3,7 @@ import { withFailedHost } from './legacy/convert.ts'
 import { cannotRollBack, isLastStage, rollbackImage, soakOf } from './stages.ts'
 import type { AppState, Reason } from './value.ts'
 
-// Puts the ledger's reasons into words.
+// Formats the ledger's reason codes as text for operators.
 
 type NameOf = (node: NodeId) => string
 const UNNAMED: NameOf = () => 'a host'
@@ -21,7 +21,7 @@ export function describeReason({ code, node, detail, result }: Reason, nameOf: N
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }
 
-/** Like `describeReason` for a current rollout, with what its plan adds. */
+/** Like `describeReason` for a current rollout, but adds details from its plan, such as the wave and the soak time. */
 export function describePhase(app: AppState, plan: Plan | undefined, nameOf: NameOf = UNNAMED): string {
   const cause = causeOf(app, plan)
   const text = describeReason(cause, nameOf)

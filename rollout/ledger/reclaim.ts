@@ -2,7 +2,7 @@ import { isReachable, type NodeId } from '../../protocol/index.ts'
 import type { Register } from './value.ts'
 import { majorityOf } from './voter-selection.ts'
 
-/** Since when one voter has seen each host gone, on its monotonic clock. */
+/** Maps each absent host to the time at which this voter first saw it gone, on the voter's monotonic clock. */
 export type Absences = ReadonlyMap<NodeId, number>
 
 interface ListedMember {
@@ -11,7 +11,7 @@ interface ListedMember {
   readonly status: string
 }
 
-/** The hosts that use up a group's budgets without being there: its failed members, and unreachable permit holders. */
+/** Updates the set of absent hosts that use up a group's budgets: failed members and unreachable permit holders. */
 export function trackAbsences(
   before: Absences,
   { group, voters, permits }: Pick<Register, 'group' | 'voters' | 'permits'>,
@@ -19,7 +19,7 @@ export function trackAbsences(
   now: number,
 ): Absences {
   const reachable = new Set(members.filter(isReachable).map(({ id }) => id))
-  // To a voter that is cut off, every other host looks gone.
+  // Track nothing while this voter cannot reach a majority, because every other host would look gone to it.
   if (voters.filter(voter => reachable.has(voter)).length < majorityOf(voters.length)) return new Map()
   const gone = [
     ...members.filter(member => member.group === group && member.status === 'failed').map(({ id }) => id),

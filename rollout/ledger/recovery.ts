@@ -26,11 +26,14 @@ import { appsSchema } from './value-schema.ts'
 
 /** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
 const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
-/** The histories of a recovery's apps are cut until the apps take no more than this. */
+/** The size limit for the encoded apps in a recovery. Their histories are trimmed to fit. */
 const APPS_BYTES = 96 * 1024
-/** A draft picks one of this many eras, so that a host uses neither of two rival recoveries without its document. */
+/**
+ * The number of eras from which a recovery picks one at random. Competing recoveries then get different eras, so a host
+ * follows neither without its signed document.
+ */
 const ERA_CHOICES = 10_000
-/** The range of `chance`. It also picks the epoch within the era, which decides between rivals that picked one era. */
+/** The range of the random `chance`. It picks the era, and an epoch within it that breaks ties between recoveries. */
 export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
 /**
@@ -62,8 +65,8 @@ export function recovered(recovery: Recovery): LedgerValue {
 }
 
 /**
- * The apps for a recovery, whose draft travels as JSON. Their rollouts end. Their targets may be out of date, so hosts
- * keep what they run until the next plan. Histories are cut to fit.
+ * Encodes the apps as base64 for a recovery's JSON draft. Their rollouts are ended and their histories trimmed to fit.
+ * Their targets may be out of date, so hosts keep their current images until the next plan.
  */
 function packApps({ apps, removed, readmitted }: AppLedger, generation: number, now: Millis): string {
   const ended = apps.map(app => {
@@ -103,7 +106,7 @@ export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
 ): Recovery {
-  // fleetd 0.1 always drafts the next era, so that one is left out.
+  // Skip the next era, to avoid colliding with a recovery from fleetd 0.1, which always picks it.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
   const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations
@@ -128,8 +131,8 @@ export function draftRecovery(
 }
 
 /**
- * What is wrong with a recovery, judged by an earlier value and the members that may be out of service. The operator
- * signed what one daemon drafted, and that daemon may have known too little, or lied.
+ * Checks a recovery against an earlier value and the members that may be out of service, and returns its first defect.
+ * The operator signed a single daemon's draft, and that daemon may have been out of date or compromised.
  */
 export function findRecoveryDefect(
   recovery: Recovery,
@@ -150,6 +153,6 @@ export function findRecoveryDefect(
   return node ? `drops the write-off of node ${node}` : undefined
 }
 
-/** An older fleetctl signs a recovery without its apps. Every host would then install the ones that have a placement. */
+/** Whether a recovery loses the apps' placement, as one from an older fleetctl does. Every host would then run them. */
 export const dropsPlacement = (first: LedgerValue, known: LedgerValue): boolean =>
   !isPerApp(first) && appsOf(known).some(({ placement }) => placement !== null)

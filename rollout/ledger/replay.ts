@@ -2,12 +2,12 @@ import type { Millis } from '../../protocol/index.ts'
 import { refuse } from './refusal.ts'
 import type { LedgerAction, Progress, Refusal } from './value.ts'
 
-// The daemon that an operator uses keeps the signed order. It must not be able to pause, resume or promote with it again.
+// Replay protection for orders. The daemon that submits a signed pause, resume or promote must not be able to reuse it.
 
-/** How many orders of one generation are told apart. Any that was signed before all of those counts as used. */
+/** The maximum number of orders recorded per generation. Once the list is full, any older order is refused. */
 export const MAX_ORDERS = 64
 
-/** A write-off belongs to no generation. readmit.ts keeps it from being replayed. */
+/** Returns the signing time that identifies an order. Write-offs have no generation, so readmit.ts guards those. */
 const signedAtOf = (action: LedgerAction): Millis | undefined =>
   action.type !== 'write-off' && 'signedAt' in action ? action.signedAt : undefined
 
@@ -20,7 +20,7 @@ export function refuseIfUsed({ orders = [] }: Progress, action: LedgerAction): R
     : undefined
 }
 
-/** Records the order behind an action in its result. A new generation starts with none. */
+/** Records an action's order as used, so that it cannot be replayed. Starting a new generation clears the list. */
 export function withOrderUsed<T extends Progress>(result: T, action: LedgerAction): T {
   if (action.type === 'start') return result.orders === undefined ? result : { ...result, orders: [] }
   const signedAt = signedAtOf(action)

@@ -16,14 +16,14 @@ import type { Prepared } from './proposer-phases.ts'
 
 export const CANCELLED = 'timed out or cancelled before a quorum of voters answered'
 
-/** What a proposer needs of its node. */
+/** The services that a node provides to its proposer. */
 export interface ProposerHost {
   readonly self: NodeId
-  /** Where requests go. It is advanced when the ledger has moved. */
+  /** The newest known epoch, whose voters get the requests. The proposer advances it when it finds a later one. */
   readonly epoch: KnownEpoch
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly rules?: GroupRules | undefined
-  /** One request to one voter. Rejects when it cannot be reached, and must end by itself if there is no answer. */
+  /** Sends one request to a voter. It must reject if the voter is unreachable, and must apply its own timeout. */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
   /** Called once for each phase. */
   readonly onRound?: (type: VoterRequest['type']) => void
@@ -34,7 +34,7 @@ export interface ProposerHost {
 }
 
 interface Result {
-  /** One for each action, or one for a read. */
+  /** One outcome per action, or a single outcome for a read. */
   readonly outcomes: readonly ProposerOutcome[]
   readonly prepared?: Prepared | undefined
 }
@@ -60,7 +60,7 @@ export function runProposer(
       clearTimeout(timer)
       signal.removeEventListener('abort', cancel)
       era.removeEventListener('abort', cancel)
-      // Also after a timeout: the voters that it moved on to may be gone, and the next attempt must not start over.
+      // Save the epoch reached even after a timeout, so that the next attempt does not start over at an older epoch.
       const reached = proposer.reached()
       epoch.advance(reached.first, reached.isUnverified ? 'unverified' : undefined)
       resolve(result)

@@ -3,7 +3,7 @@ import { countBits, hasBit } from './bits.ts'
 import { rosterIndex } from './roster.ts'
 import type { Progress, RolloutState } from './value.ts'
 
-// The reducer in legacy/ calls these too, so what they return for a value of 0.1 or 0.2 must not change.
+// Helpers for rollout stages. The legacy reducer calls them too, so their results for its values must not change.
 
 /**
  * The roster index at which each stage ends: canaries then the rest, one per wave, or a single stage. The last stage
@@ -69,7 +69,7 @@ function drained({ permits }: RolloutState, plan: Plan): ReadonlySet<number> {
   return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? rosterIndex(plan, node) : [])))
 }
 
-/** Whether any permit is held other than for a drain or another layer's new system. */
+/** Whether any permit is held, not counting drains and operating system updates of another layer. */
 const isUnderWay = ({ permits }: RolloutState): boolean =>
   permits.some(({ kind, app }) => kind !== 'drain' && (kind !== 'reboot' || app === undefined))
 
@@ -94,7 +94,9 @@ export function soakAfterStage(value: RolloutState, plan: Plan): number | undefi
   return last || leftAfter(value, plan, end) ? soakOf(value, plan) : 0
 }
 
-/** A failed canary does not count as finished: it triggers a rollback, unless an operator promotes it. */
+/**
+ * Whether a roster entry is finished. A failed canary is not: it triggers a rollback, unless an operator promotes it.
+ */
 function hasFinished(value: RolloutState, index: number): boolean {
   if (hasBit(value.ok, index) || hasBit(value.writtenOff, index)) return true
   return value.phase !== 'canary' && hasBit(value.failed, index)

@@ -23,7 +23,7 @@ export function stalled(value: RolloutState, plan: Plan, now: Millis): string | 
   return `nothing has moved for ${long}`
 }
 
-/** Such a pause only reports a lack of progress: hosts may still take their turn, which ends it. */
+/** Whether the rollout paused itself for lack of progress. Hosts may still update, which ends this kind of pause. */
 export const isPausedByStall = ({ phase, reason, hasOwnBudget }: AppState): boolean =>
   hasOwnBudget && phase === 'paused' && reason.code === 'stalled'
 

@@ -10,23 +10,25 @@ export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | '
 /** Whether a permit is for a drain or reboot. A layer may neither use nor release such a permit. */
 export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
 
-/** Whether a permit, or a request for one, takes down more than one app. A host holds no other beside it. */
+/**
+ * Whether a permit or permit request takes down the whole host. Its holder can have no other permit at the same time.
+ */
 export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean =>
   app === undefined || apps !== undefined
 
 /**
- * Whether a permit was counted against the budgets of all these apps. A repeated request finds the permit of an earlier
- * one whose reply was lost, and the host may have started another app in between.
+ * Whether a permit was counted against the budgets of all `needed` apps. A retry after a lost reply gets the original
+ * permit, and the host may have started another app in between.
  */
 export const coversApps = ({ app, apps }: Pick<Permit, 'app' | 'apps'>, needed: readonly string[]): boolean =>
   needed.every(each => each === app || (apps?.includes(each) ?? app === undefined))
 
-/** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
+/** A host's right to be down. It never expires, because a holder that vanished must still count against the budget. */
 export interface Permit {
   /** A fencing token: increasing, and never reused within a ledger. */
   readonly token: number
   readonly node: NodeId
-  /** What the holder calls itself, for when it is no longer listed. */
+  /** The holder's name, for display after it has dropped out of the member list. */
   readonly name?: string | undefined
   readonly zone: string
   readonly kind: PermitKind
@@ -39,11 +41,13 @@ export interface Permit {
   readonly seat?: NodeId | undefined
   /** The app that is replaced. */
   readonly app?: string | undefined
-  /** The apps that go down with the host in a drain, a reboot or a new system. With neither field, all of them do. */
+  /**
+   * The apps that a drain, reboot or system update takes down. If both `app` and `apps` are absent, all apps go down.
+   */
   readonly apps?: readonly string[] | undefined
 }
 
-/** What a ledger holds for its whole group, in every format. */
+/** The group-wide fields of a ledger, common to all formats. */
 export interface Register {
   readonly group: string
   /** Incremented by every transition. Orders values that arrive by gossip. */
@@ -69,7 +73,7 @@ export interface Register {
   readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
   /** When the last readmissions were signed, oldest first, so that no earlier order for those nodes is replayed. */
   readonly readmitted?: readonly { readonly node: NodeId; readonly signedAt: Millis }[] | undefined
-  /** Features that a daemon must have to change this value. A later release lists what must not be ignored. */
+  /** Features that a daemon must support to change this value. A newer fleetd lists those that are unsafe to ignore. */
   readonly requires?: readonly string[] | undefined
   /** Wall clock of the last grant, release or phase change. */
   readonly progressAt: Millis
@@ -93,7 +97,7 @@ export interface Progress {
   readonly failed: Uint8Array
   /** Roster entries that the rollout does not wait for: written off, or skipped because the node is gone. */
   readonly writtenOff: Uint8Array
-  /** When the orders were signed that took effect in this generation, so that none does so twice. */
+  /** The signing times of the orders applied in this generation, used to reject replays. */
   readonly orders?: readonly Millis[] | undefined
   /** Wall clock of the last grant, release or phase change, for the progress deadline. */
   readonly progressAt: Millis
@@ -102,7 +106,7 @@ export interface Progress {
 /** A rollout, with the permits and exclusions that bear on it. */
 export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fenced' | 'overflow'>
 
-/** Why a rollout is in its phase. `detail` is an operator's or a host's own text, and decides nothing. */
+/** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. */
 export interface Reason {
   readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host' | 'pre-deploy-failed'
   readonly node?: NodeId | undefined
@@ -111,12 +115,12 @@ export interface Reason {
   readonly result?: RunResult | undefined
 }
 
-/** One run of a job. Its times are the proposer's. */
+/** One run of a job. Its timestamps come from the proposer's clock. */
 export interface JobRun {
   /** The scheduled time, or the generation for a pre-deploy command. */
   readonly due: number
   readonly node: NodeId
-  /** Random, so that the host knows its own claim. */
+  /** A random id by which the host recognizes its own claim. */
   readonly id: number
   /** How long the command may run, in milliseconds. */
   readonly timeout: number
@@ -126,10 +130,10 @@ export interface JobRun {
 
 export interface Job {
   readonly name: string
-  /** Its schedule, and the first time that was claimed under that. They tell which times were missed. */
+  /** The job's schedule, and the first time claimed under that schedule. Used to work out which runs were missed. */
   readonly schedule: string
   readonly scheduledFrom: number
-  /** Ranges of `due` that hold every run that the job has had. */
+  /** Ranges that cover the `due` of every run claimed so far, so that none is claimed twice. */
   readonly used: readonly (readonly [from: number, to: number])[]
   /** The last runs, in the order of their claims. */
   readonly runs: readonly JobRun[]
@@ -144,7 +148,7 @@ export interface HistoryEntry<R = Reason> {
   /** `name:version`, for display. */
   readonly version: string
   readonly since: Millis
-  /** Null for the current rollout. */
+  /** How the generation ended. Null for the current rollout. */
   readonly end: {
     readonly phase: RolloutPhase
     readonly reason: R
@@ -159,31 +163,35 @@ export interface Terms {
   readonly generation: number
   readonly plan: Digest
   readonly image: Digest
-  /** Null: the plan binds only its roster. */
+  /** The plan's tag selector. Null if the plan applies only to its roster. */
   readonly select: Selector | null
   readonly force: boolean
   readonly reversible: boolean
   readonly isRestart: boolean
-  /** A local plan counts as done before any host has run it, so its expiry keeps applying. */
+  /**
+   * The expiry of a local plan, or null. It outlasts the rollout, which can count as done before any host has updated.
+   */
   readonly expires: Millis | null
 }
 
-/** Keeps hosts on what they run, because nobody has said whether they should go forward or back. */
+/** Keeps hosts on their current image until an operator decides whether to roll forward or back. */
 export interface Hold {
   readonly cause: 'aborted' | 'recovered' | 'plan-unknown'
   readonly generation: number
-  /** The selectors of the plans that have ended since. The hosts that they select are no longer held. */
+  /** The selectors of the plans that ended after the hold began. The hosts that they select are no longer held. */
   readonly lifted: readonly Selector[]
-  /** Images of aborted rollouts that only a later plan may take a host off. */
+  /** Irreversible images of aborted rollouts. A host that runs one stays on it until a later plan updates the host. */
   readonly irreversible: readonly Digest[]
 }
 
-/** What hosts should run between rollouts. */
+/** The image that hosts should run between rollouts, and the hosts to which that applies. */
 export interface Target {
   readonly image: Digest
   /** The completed plans for the image, oldest first. A host follows the last that selects it. */
   readonly scopes: readonly Terms[]
-  /** The plans that were rolled back since. A host that runs one's image goes back. */
+  /**
+   * The plans rolled back since this target was set. A host that still runs such a plan's image returns to the target.
+   */
   readonly undone: readonly Pick<Terms, 'generation' | 'plan' | 'image'>[]
   readonly hold: Hold | null
 }
@@ -194,34 +202,38 @@ export interface Budget {
   readonly perZone: number | null
 }
 
-/** An app or a configured layer, with its newest rollout. That is `idle` if no order can reach it any more. */
+/** An app or a configured layer, with its newest rollout. The phase is `idle` once that rollout is archived. */
 export interface App extends Progress {
   readonly layer: string
   /** Null until a rollout has completed. */
   readonly target: Target | null
   readonly budget: Budget
   readonly placement: Placement | null
-  /** The hosts that run it, if its placement has `replicas`. While a replica moves, both of its hosts are listed. */
+  /** The hosts that run the app, if its placement has `replicas`. While a replica moves, both its hosts are listed. */
   readonly assignment: readonly NodeId[] | null
-  /** The hosts that the rollout's plan assigns: none if it keeps the placement, and null if it has no `replicas`. */
+  /**
+   * The hosts that the current plan assigns. Empty if the placement is unchanged, and null if it sets no `replicas`.
+   */
   readonly incoming: readonly NodeId[] | null
-  /** Where an undeployed app ran, so that going back does not start it on every host. */
+  /** The app's placement before it was undeployed, so that a rollback does not start it on every host. */
   readonly undeployedFrom: Pick<App, 'placement' | 'assignment'> | null
   readonly reason: Reason
   readonly terms: Terms | null
-  /** The target when the rollout started, which going back restores. */
+  /** The target from before the current rollout. A rollback restores it. */
   readonly before: Target | null
   /** The rollout failed with nothing to go back to, so hosts stop its image. */
   readonly stopped: boolean
-  /** Fingerprints of the hosts that were reclaimed while or after they took the rollout's image. */
+  /** Fingerprints of the hosts that died and were reclaimed during or after their update in this rollout. */
   readonly lost?: readonly number[] | undefined
-  /** The rollout has stalled, and gone on by itself. */
+  /** Whether the rollout stalled at some point and then resumed without an operator. */
   readonly hasStalled?: boolean | undefined
-  /** Its scheduled jobs and its pre-deploy command, once they have run. */
+  /** The app's scheduled jobs and pre-deploy command. Each is listed from its first run on. */
   readonly jobs?: readonly Job[] | undefined
-  /** No job runs for a time up to this one. The lost voters of a recovered ledger may have granted it. */
+  /**
+   * Runs scheduled up to this time are refused, since the voters lost before a recovery may already have granted them.
+   */
   readonly jobsAfter?: number | undefined
-  /** Oldest first. */
+  /** The app's recent generations, oldest first. */
   readonly history: readonly HistoryEntry[]
 }
 
@@ -236,13 +248,13 @@ export interface AppLedger extends Register {
 }
 
 /**
- * A ledger as it concerns one app. `permits` are its own, those that count against its budget, and all drains. The permit
- * for a new system is a `reboot` to the host's other apps.
+ * One app's view of the ledger. `permits` has the app's own permits, others that count against its budget, and all
+ * drains. Another layer's system update appears as a `reboot` permit.
  */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
   /** False in a ledger of 0.1 or 0.2, whose layers share the budget of the newest plan. */
   readonly hasOwnBudget: boolean
-  /** Only in a ledger of 0.1 or 0.2: another layer's rollout, during which this one may not converge. */
+  /** Another layer's rollout that keeps this layer from converging. Set only in a ledger of fleetd 0.1 or 0.2. */
   readonly blockedBy?: Pick<Progress, 'generation' | 'phase'> | undefined
 }

@@ -10,12 +10,12 @@ import {
 import { genesis } from './apply.ts'
 import type { LedgerValue } from './value.ts'
 
-// The founder is the only voter of every ledger that has not begun, so it alone decides their next epoch. A handover is
-// that decision for all of them at once.
+// The fleet's founder is the only voter of every ledger that has not started yet, so it alone chooses their next voter.
+// A handover statement names that successor for all such ledgers at once.
 
 export type Handovers = readonly Statement<Handover>[]
 
-/** All handovers fit in one request. */
+/** Limits on the length and size of the handover chain, so that the whole chain fits in one request. */
 export const MAX_HANDOVERS = 2_000
 const MAX_TOTAL_BYTES = 900 * 1024
 
@@ -24,14 +24,14 @@ function onlyGenesisVoter(authority: Authority, group: string): NodeId | undefin
   return voters?.length === 1 ? voters[0] : undefined
 }
 
-/** The node that begins new ledgers. Undefined if the policy leaves that to no node, or to several. */
+/** Returns the initial voter of new ledgers. Undefined if the policy names no default voter, or several. */
 export const firstVoter = (authority: Authority, chain: Handovers): NodeId | undefined =>
   chain.at(-1)?.body.heir ?? onlyGenesisVoter(authority, '*')
 
-/** The handover that each member holds at one position. Null if it denies that there is one, or is silent. */
+/** The handover id that each member reports for one position in the chain. Null if it has none or did not answer. */
 type Witnesses = ReadonlyMap<NodeId, Digest | null>
 
-/** As for a claim about the voters, it takes two members, or one that nobody contradicts. */
+/** Whether members confirm a handover: at least two, and more than for any rival, or else the only member asked. */
 function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses): boolean {
   const answers = [...witnesses].filter(([node]) => !revoked.has(node)).map(([, answer]) => answer)
   const count = (wanted: Digest): number => answers.filter(answer => answer === wanted).length
@@ -39,7 +39,10 @@ function isVouchedFor({ revoked }: Authority, id: Digest, witnesses: Witnesses):
   return answers.every(rival => rival === null || rival === id || count(rival) < count(id))
 }
 
-/** A revoked key may be stolen and can backdate what it signs, so its handover counts only if members vouch for it. */
+/**
+ * Whether `next` validly extends the handover chain. A revoked key may be stolen and can backdate its signatures, so a
+ * handover that it signed counts only if other members confirm it.
+ */
 export function mayExtend(
   authority: Authority,
   chain: Handovers,
@@ -56,7 +59,7 @@ export function mayExtend(
   )
 }
 
-/** The value that one `reconfigure` for each handover would have led to. Undefined if none applies to the group. */
+/** Returns a group's initial value as if each handover had been a `reconfigure`. Undefined if no handover applies. */
 export function inheritedValue(authority: Authority, chain: Handovers, group: string): LedgerValue | undefined {
   const begunAt = chain.findIndex(({ body }) => body.except.includes(group))
   const moves = begunAt < 0 ? chain.length : begunAt

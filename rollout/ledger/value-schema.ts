@@ -21,7 +21,7 @@ import { MAX_READMITTED } from './readmit.ts'
 import { MAX_ORDERS } from './replay.ts'
 import type { LedgerValue, PermitKind } from './value.ts'
 
-// Objects are loose: the fields of a newer release are kept, and the reducer carries them over.
+// Schemas for ledger values. They keep unknown fields from newer fleetd versions, and so does the reducer.
 
 const { counter: count, digest, label, nodeId: node, reason: text, time } = fields
 // Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
@@ -32,7 +32,7 @@ const fingerprints = z
   .custom<Uint8Array>(value => value instanceof Uint8Array)
   .transform(value => new Uint8Array(value))
 export const voters = z.array(node).min(1).max(7)
-/** A permit of a kind from a newer release counts against the budget like any other. */
+/** Accepts permit kinds from newer fleetd versions. Such permits count against the budget like any other. */
 const kind = z
   .string()
   .max(32)
@@ -170,9 +170,9 @@ const app = z
     jobsAfter: count.optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
-  .refine(({ plan, terms }) => plan === (terms?.plan ?? null), 'a rollout needs the terms of its plan')
+  .refine(({ plan, terms }) => plan === (terms?.plan ?? null), "a rollout's terms must belong to its plan")
 
-/** A converted ledger also lists the layers of its history that have no target. */
+/** The list of apps may exceed LIMITS.apps, because a converted ledger also lists past layers that have no target. */
 export const appsSchema = z.object({
   apps: z.array(app).max(LIMITS.apps + MAX_HISTORY),
   removed: z.array(count).max(MAX_REMOVED),

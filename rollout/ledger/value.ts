@@ -9,11 +9,11 @@ interface Seated {
   readonly seat?: NodeId | undefined
 }
 
-/** A group member that does not serve, and may hold no permit: it is down or fails its checks. */
+/** A group member that is down or fails its checks, whether or not it holds a permit. */
 export interface UnavailableMember {
   readonly node: NodeId
   readonly zone: string
-  /** The apps that it should serve and does not. Without this it counts for all. */
+  /** The apps that are unavailable on this member. If absent, the member counts against every app's budget. */
   readonly apps?: readonly string[] | undefined
 }
 
@@ -24,7 +24,7 @@ export const isPerApp = (value: LedgerValue): value is AppLedger => 'format' in 
 
 export type PlanLookup = (id: Digest) => Statement<Plan> | undefined
 
-/** What shows a voter that an operator ordered the action. fleetd 0.1 sends neither field. */
+/** Proof for a voter that an operator ordered the action. fleetd 0.1 sends neither field. */
 interface Signed {
   /** The ORDER envelope. The reducer ignores it: see authorize.ts. */
   readonly order?: Uint8Array | undefined
@@ -55,13 +55,13 @@ interface ForLayer {
   readonly failing?: true | undefined
 }
 
-/** What a permit is asked for. fleetd 0.1 and 0.2 tell the kinds apart by which fields are set, so there is no tag. */
+/** The purpose of a permit request. The union has no tag, since fleetd 0.1 and 0.2 go by which fields are set. */
 type Purpose =
   /** The node's step in the rollout. With `renew`, fleetd 0.1 asks to reinstall a tainted slot between generations. */
   | (ForLayer & Seated & { readonly renew?: true | undefined })
   /** The node converges to the target of this layer, or reinstalls its image. It need not be in the plan. */
   | (ForLayer & { readonly converge: string })
-  /** This client reboots the host. Only between generations. */
+  /** The named client wants to reboot the host. Granted only between rollouts. */
   | { readonly reboot: string }
   /** An operator drains the host indefinitely, in any phase. `renew`: the drain began before a ledger recovery. */
   | { readonly drain: true; readonly renew?: true | undefined }
@@ -70,13 +70,13 @@ type KeyOfAny<T> = T extends unknown ? keyof T : never
 /** Each member of the union, with the fields of the others absent. */
 type OneOf<T, All = T> = T extends unknown ? T & { readonly [K in Exclude<KeyOfAny<All>, keyof T>]?: undefined } : never
 
-/** Repeating a request yields the same permit. */
+/** A request for a permit. It is idempotent: repeating it yields the same permit. */
 type PermitRequest = OneOf<Purpose> & {
   readonly type: 'grant'
   readonly node: NodeId
   readonly name?: string | undefined
   readonly zone: string
-  /** The group members that the node sees not serving, which use up the budget. */
+  /** The group members that the requesting node sees as unavailable. They count against the budget. */
   readonly unavailable: readonly UnavailableMember[]
   /** For a drain, a reboot or a new system: the apps that go down with the host. */
   readonly apps?: readonly string[] | undefined
@@ -116,7 +116,7 @@ export type LedgerAction =
       readonly token: number
       readonly outcome: 'ok' | 'rolledback' | 'skipped'
       readonly reason: string
-      /** The host was cut off, so the outcome says nothing about the image (I12). */
+      /** The host lost its network, so the outcome says nothing about the image (invariant I12). */
       readonly inconclusive?: true | undefined
       readonly now: Millis
     }
@@ -140,11 +140,11 @@ export type LedgerAction =
       readonly inconclusive?: true | undefined
       readonly now: Millis
     })
-  /** The rollout stops waiting for roster members that are gone. One that returns catches up. Voters propose it. */
+  /** Proposed by voters to stop waiting for roster members that are gone. A member that returns catches up later. */
   | { readonly type: 'skip'; readonly nodes: readonly NodeId[]; readonly generation: number; readonly now: Millis }
   /**
-   * Frees the permits of a host that has been gone for the policy's `reclaimAfter`. Voters propose it. `tokens` must be
-   * all that it holds, so that a delayed proposal takes no newer permit.
+   * Frees the permits of a host that has been gone for the policy's `reclaimAfter`. Voters propose it. `tokens` must
+   * match the host's permits exactly, so that a delayed proposal cannot take a newer permit.
    */
   | { readonly type: 'reclaim'; readonly node: NodeId; readonly tokens: readonly number[]; readonly now: Millis }
   /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
@@ -161,7 +161,7 @@ export type LedgerAction =
     }
   /** The node will run a job. Refused if that run was claimed before, or another is in progress. */
   | (OfRun & Seated & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
-  /** A run has ended. Voters propose it for a host that is gone. */
+  /** Records the end of a job run. If the run's host is gone, a voter proposes this instead. */
   | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)
@@ -171,9 +171,9 @@ export type LedgerAction =
   | ({ readonly type: 'undo' } & OperatorCommand)
   | ({ readonly type: 'write-off' } & NodeCommand)
   | ({ readonly type: 'readmit' } & NodeCommand)
-  /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
+  /** Closes this epoch and names the next voters. Refused unless `of`, the epoch they were chosen in, is current. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
-  /** Closes epoch `of` and keeps its voters, so that no `reconfigure` that was chosen in it can commit any more. */
+  /** Closes epoch `of` without changing the voters, so that a delayed `reconfigure` from that epoch cannot commit. */
   | { readonly type: 'close-epoch'; readonly of: number }
 
 /** The actions whose effect depends on the ledger's format. */
@@ -197,7 +197,7 @@ export const REFUSALS = [
   'unchanged', // already in that state: nothing to write
 ] as const
 
-/** `reason` is shown by `fleetctl rollout explain`. */
+/** The reducer's refusal of an action. `fleetctl rollout explain` shows its `reason`. */
 export interface Refusal {
   readonly refused: (typeof REFUSALS)[number]
   readonly reason: string

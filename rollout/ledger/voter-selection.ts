@@ -10,7 +10,7 @@ export interface VoterCandidate {
    * Reachable and not of class intermittent, so eligible to become a voter. Existing voters stay, whatever their class.
    */
   readonly steady: boolean
-  /** Expected to be away at times. */
+  /** Whether the member is of class intermittent, and so expected to be offline at times. */
   readonly intermittent?: boolean
 }
 
@@ -22,18 +22,18 @@ export interface Electorate {
   readonly candidates: readonly VoterCandidate[]
   /** Whether the node has left, is leaving, or was written off or revoked. */
   readonly isGone: (node: NodeId) => boolean
-  /** How long an unreachable member has been so. For any other, how long it has been reachable. */
+  /** How long a member has been unreachable or, if it is reachable, how long it has been reachable. */
   readonly absentMs: (node: NodeId) => number
   /** How long a voter may be unreachable before another member replaces it. */
   readonly replaceAfterMs: number
 }
 
 const TARGET_VOTERS = 5
-/** A group with this many members of its own borrows no voters, so that it works while cut off from the others. */
+/** A group with at least this many members uses no voters from other groups, so that it works during a partition. */
 const MIN_OWN_VOTERS = 3
-/** The part of `replaceAfterMs` that is waited when one more failure would lose the majority. */
+/** Shortens `replaceAfterMs` by this factor when one more failure would lose the majority. */
 const URGENT_FACTOR = 1 / 4
-/** The multiple of `replaceAfterMs` for which an unreachable voter keeps a seat that no other member can take. */
+/** How long an unreachable voter stays in the set if no member can replace it, as a multiple of `replaceAfterMs`. */
 const VACANT_FACTOR = 5
 
 export const majorityOf = (count: number): number => (count >> 1) + 1
@@ -44,7 +44,7 @@ const listedVoters = ({ candidates, voters }: Electorate): VoterCandidate[] =>
 const reachableVoters = (electorate: Electorate): Set<NodeId> =>
   new Set(listedVoters(electorate).flatMap(({ node, here }) => (here ? [node] : [])))
 
-/** Stops counting at `limit`. */
+/** Counts the items that pass the test, stopping at `limit`. */
 function countUpTo<T>(limit: number, items: readonly T[], passes: (item: T) => boolean): number {
   let count = 0
   items.some(item => passes(item) && ++count === limit)
@@ -52,10 +52,10 @@ function countUpTo<T>(limit: number, items: readonly T[], passes: (item: T) => b
 }
 
 /**
- * The voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members appear, and
- * shrinks as they go. A voter that is gone is dropped at once, and an unreachable one after a delay that lets it reboot.
- * A change needs a majority of the current voters. It lowers the number of failures that the set survives only to give a
- * group its own votes.
+ * Returns the voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members
+ * appear, and shrinks as they go. A voter that is gone is dropped at once, and an unreachable one after a delay that
+ * lets it reboot. A change needs a majority of the current voters. It reduces fault tolerance only in order to replace
+ * voters from other groups with the group's own members.
  */
 export function nextVoters(electorate: Electorate): readonly NodeId[] | undefined {
   const { voters, isGone, absentMs, replaceAfterMs } = electorate
@@ -72,7 +72,7 @@ export function nextVoters(electorate: Electorate): readonly NodeId[] | undefine
   return absent.some(voter => absentMs(voter) >= delayMs) ? next : undefined
 }
 
-/** Slow members keep being suspected and coming back. This counts those whose status changed recently as steady. */
+/** Treats members whose status changed recently as reachable, since a slow member flaps between suspect and alive. */
 function withoutFlapping(electorate: Electorate): Electorate {
   const { candidates, absentMs, replaceAfterMs } = electorate
   const mayBeSlow = ({ node, intermittent }: VoterCandidate): boolean =>
@@ -91,8 +91,8 @@ export function withGone(electorate: Electorate, nodes: readonly NodeId[]): Elec
 }
 
 /**
- * Chooses voters without the live members that did not answer in time. Those may only be slow, or the asker may be, so
- * the result is undefined if leaving them out would shrink the set.
+ * Chooses voters, excluding the live members that did not answer in time. They or this node may only be slow, so the
+ * result is undefined if excluding them would shrink the set.
  */
 export function chooseWithoutSilent(
   choose: ChooseVoters,
@@ -106,8 +106,8 @@ export function chooseWithoutSilent(
 }
 
 /**
- * The voters to which `leaver` hands its vote. If no member is eligible, any reachable one is better than losing the
- * ledger. Undefined if there is none.
+ * Chooses the voters for after `leaver` has left. If no member is eligible, it picks any reachable member rather than
+ * lose the ledger. Returns undefined if no member is reachable.
  */
 export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readonly NodeId[] | undefined {
   const isGone = (node: NodeId): boolean => node === leaver || electorate.isGone(node)
@@ -119,8 +119,9 @@ export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readon
 }
 
 /**
- * The reachable voters and eligible members. An even number of them survives no more failures than one fewer, so an
- * unreachable voter that may return keeps the odd seat. An intermittent one always does: it would never get it back.
+ * Chooses the best voter set from the reachable voters and eligible members. If their number is even, an unreachable
+ * voter that may return stays to make it odd, which costs no fault tolerance. An intermittent voter has no time limit
+ * for returning, because it could never become a voter again.
  */
 function bestVoters(electorate: Electorate): readonly NodeId[] {
   const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate
@@ -131,7 +132,7 @@ function bestVoters(electorate: Electorate): readonly NodeId[] {
   const available = countUpTo(MIN_OWN_VOTERS, candidates, each => (each.steady || here.has(each.node)) && isOwn(each))
   const hasOwnVoters = available >= MIN_OWN_VOTERS
   const foreign = hasOwnVoters ? listedVoters(electorate).filter(each => each.group !== group) : []
-  // While one of three is away, a single borrowed voter leaves the other two their majority.
+  // If one of the group's three voters is away, add only one outside voter, so that the other two remain a majority.
   const borrowsOne =
     voters.length === MIN_OWN_VOTERS && available === majorityOf(MIN_OWN_VOTERS) && own >= MIN_OWN_VOTERS
   const remaining = voters.filter(voter => !isGone(voter) && !foreign.some(({ node }) => node === voter))
@@ -158,7 +159,9 @@ export function fillVoters(
   return madeOdd(group, withCandidates(group, staying, candidates, isGone, TARGET_VOTERS), candidates)
 }
 
-/** Prefers members of the group, and then the zones with the fewest voters. */
+/**
+ * Adds candidates until there are `seats` voters, preferring the group's members, then zones with the fewest voters.
+ */
 function withCandidates(
   group: string,
   staying: readonly NodeId[],
@@ -188,7 +191,9 @@ function withCandidates(
   return chosen
 }
 
-/** Drops one of an even number: an intermittent host, else one of another group, else the last of the fullest zone. */
+/**
+ * Drops one voter if the count is even: an intermittent host, else one from another group, else from the fullest zone.
+ */
 function madeOdd(group: string, chosen: readonly NodeId[], candidates: readonly VoterCandidate[]): readonly NodeId[] {
   if (chosen.length % 2 === 1) return chosen
   const members = chosen.flatMap(voter => candidates.find(({ node }) => node === voter) ?? [])

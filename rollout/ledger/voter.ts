@@ -18,7 +18,7 @@ export interface Voter {
   answer(request: VoterRequest): Promise<VoterReply>
   /** The voter's stored state; null if it never voted for this group. Throws `corrupt`. */
   recall(group: string): Promise<VoterState | null>
-  /** Stores what `change` makes of the state, in turn with the requests. */
+  /** Applies `change` to the voter's state and persists the result. Serialized with the group's requests. */
   update(group: string, change: (state: VoterState | null) => VoterState | null): Promise<void>
 }
 
@@ -97,8 +97,8 @@ export function encodeState(state: VoterState): Uint8Array {
 }
 
 /**
- * Rejects with `corrupt` unless the bytes came from `encodeState`: a voter must not guess its state. It awaits `pause`
- * before each large part.
+ * Decodes the output of `encodeState`. Any other input rejects with `corrupt`, since a voter must not guess its state.
+ * Awaits `pause` before parsing each large part.
  */
 export async function decodeState(
   bytes: Uint8Array,

@@ -1,21 +1,21 @@
 import type { NodeId } from '../../protocol/index.ts'
 
-/** A host as one app's placement sees it. */
+/** A candidate host for one app's replicas. */
 export interface ReplicaHost {
   readonly node: NodeId
   readonly zone: string
-  /** It is in the group, can run the app, and has the tags and the name. */
+  /** Whether the host is in the group, can run the app, and matches the placement's tags and host names. */
   readonly matches: boolean
   /**
    * `down`: out of service, and expected back. `vacating`: drained or about to leave. `lost`: it has left, was written
    * off, or has been down for longer than `failover`.
    */
   readonly state: 'up' | 'down' | 'vacating' | 'lost'
-  /** `serving`: the app runs there and passes its checks. */
+  /** The state of the app's replica on this host. `serving`: it runs and passes its checks. */
   readonly replica: 'serving' | 'present' | 'none'
-  /** How many other apps it has. */
+  /** The number of other apps on the host. */
   readonly load: number
-  /** Its other apps leave too little memory for a replica. */
+  /** Whether the host's other apps leave too little memory for a replica. */
   readonly lacksMemory?: boolean
 }
 
@@ -34,10 +34,10 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
   assigned.filter(host => mayStay(host, pinned)).length >= replicas
 
 /**
- * The hosts that should run an app, given those that are assigned now. It moves nothing without need, spreads replicas
- * over zones, and prefers hosts with few apps. A replica that is to move stays assigned until the others serve, or
- * if there is nowhere for it to go. A `pinned` one has data, and stays for as long as its host matches. A host
- * that lacks memory gets no replica, and one that it has is to move.
+ * Chooses the hosts that should run an app, given the current assignment. It minimizes moves, spreads replicas over
+ * zones, and prefers hosts with few apps. An outgoing replica stays assigned until the others serve, or if no host can
+ * take it. A `pinned` replica has data, and stays as long as its host matches. A host that lacks memory gets no new
+ * replica, and its existing replica is moved.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,
@@ -52,7 +52,7 @@ export function assignReplicas(
   const compare = comparing(perZone)
   const fillFrom = (pool: readonly ReplicaHost[]): void => {
     if (chosen.length >= replicas) return
-    // Choosing a host does not change the order within its zone, so only the first of each zone can be next.
+    // Sort each zone once: a pick never reorders hosts within a zone, so only each zone's best host need be compared.
     const zones = byZone(pool.filter(host => host.matches && !isChosen.has(host)).sort((a, b) => compare(b, a)))
     while (chosen.length < replicas && zones.size > 0) {
       const best = [...zones.values()].map(left => left.at(-1)!).reduce((a, b) => (compare(a, b) <= 0 ? a : b))

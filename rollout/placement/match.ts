@@ -1,17 +1,17 @@
 import type { NodeId, Placement, Selector } from '../../protocol/index.ts'
 import type { App } from '../ledger/state.ts'
 
-/** What plans and placements choose a host by. */
+/** The host attributes that plans and placements select on. */
 export interface HostLabels {
   readonly name: string
-  /** Whether its tags match. Undefined while the patterns are being compiled. */
+  /** Whether the host's tags match the selector. Undefined while the patterns are being compiled. */
   matches(selector: Selector): boolean | undefined
 }
 
 export const matchesPlacement = ({ tags, hosts }: Placement, host: HostLabels): boolean =>
   (hosts.length === 0 || hosts.includes(host.name)) && host.matches(tags) === true
 
-/** Whether an app belongs on a host. One without a placement belongs on all. */
+/** Whether an app belongs on a host. An app without a placement belongs on every host. */
 export function isPlaced(
   { placement, assignment }: Pick<App, 'placement' | 'assignment'>,
   node: NodeId,
@@ -21,7 +21,7 @@ export function isPlaced(
   return placement === null || matchesPlacement(placement, host)
 }
 
-/** Every selector that decides what a host should run of an app. */
+/** Returns every tag selector that affects whether a host runs this app, and with which image. */
 export const selectorsOf = ({ placement, terms, target }: App): Selector[] =>
   [
     placement?.tags,

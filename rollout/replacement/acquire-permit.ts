@@ -13,12 +13,12 @@ import type { HostCondition, ReplaceIntent } from './types.ts'
 // The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
 
 /**
- * Staggers permit requests. The nodes for which permits are free ask in roster order, `apart` from each other. Later ones
- * ask only if the queue has not moved. Those far behind wait `OUT_OF_TURN_MS`, and together send one request per
- * `OUT_OF_TURN_SPACING_MS`. Each wait restarts when the queue moves, so the request rate follows what the voters can serve.
+ * Delays that stagger permit requests. Nodes that can expect a free permit ask in roster order, `apart` ms after each
+ * other. Later nodes ask only if the queue has not moved. Nodes far behind wait `OUT_OF_TURN_MS`, and together send one
+ * request per `OUT_OF_TURN_SPACING_MS`. Each wait restarts when the queue moves, so requests keep to the voters' pace.
  */
 const STAGGER_MS = { jitter: 30, apart: 20, each: 300 }
-/** How many nodes ask at once where voters write one request at a time. */
+/** How many nodes at the front of the queue ask for a permit at once, if the voters cannot batch requests. */
 const QUEUE_FRONT = 4
 const OUT_OF_TURN_MS = 2_000
 const OUT_OF_TURN_SPACING_MS = 250
@@ -31,7 +31,7 @@ const MAX_HEAD_START_MS = 60_000
 /** How often a first install rechecks the layers that its image requires. */
 const RECHECK_MS = 5_000
 
-// Copies only the needed fields: this runs on every ledger update, and spreading `m` cost more than the decision.
+// Calls `nextMove` with only the fields it needs. This runs on every ledger update, and spreading the state is slow.
 export const moveOf = (
   { node, seat, host, removable, current, newestPlan, plans, mark, consent, health, dateOf }: ReplacementState,
   now: Millis,
@@ -54,12 +54,16 @@ export const moveOf = (
 
 /** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
 export function reconcile(m: ReplacementState, now: Millis): void {
-  // Once the first image has started, a change of target needs a permit.
+  // Do not interrupt a first install that is already starting its image: changing the image now needs a permit.
   if (m.ledger === null || (m.stage.at === 'installing' && m.stage.flips === true)) return
   if (m.stage.at === 'removing' && m.stage.stops) return
   if (m.isOnTrial) {
     becomeIdle(m)
-    return setStatus(m, 'verifying', 'its system is on trial without a permit; the timer will return it to the old one')
+    return setStatus(
+      m,
+      'verifying',
+      'the host booted a trial system without a permit; the timer will return it to the old one',
+    )
   }
   const move = moveOf(m, now, m.ledger)
   switch (move.type) {
@@ -127,7 +131,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   }
 }
 
-/** A program that is still starting, or waits for its peers, gets the plan's deadline before it counts as failed. */
+/** Reports that the node already runs the target. A program that is not healthy yet first gets the plan's deadline. */
 function reportAlready(m: ReplacementState, now: Millis, value: AppState, image: Digest): void {
   const { id, body } = m.plan!
   if (m.health.state === 'passing' || !isForward(activePhase(value))) becomeIdle(m)
@@ -139,13 +143,13 @@ function reportAlready(m: ReplacementState, now: Millis, value: AppState, image:
   if (m.current !== null) setStatus(m, isEmpty(m) ? 'empty' : 'running', 'already running the target image')
 }
 
-/** A cached value may be stale, and must not stop an app. remove.ts takes the answer. */
+/** Rereads the ledger before an app is stopped, since the cached value may be stale. remove.ts handles the reply. */
 export function confirmRemoval(m: ReplacementState, now: Millis): void {
   m.stage = { at: 'removing', since: now, stops: false, again: null }
   m.effects.push({ type: 'reread', asked: now })
 }
 
-/** The plan that asked for an image, if the ledger remembers one. */
+/** Returns the id of the latest plan that rolled out this image, if the ledger's history has one. */
 export const planToInstall = ({ ledger }: ReplacementState, image: Digest): Digest | null =>
   ledger?.history.findLast(past => past.image === image)?.plan ?? null
 
@@ -199,19 +203,19 @@ const outOfTurn = ({ plan, random }: ReplacementState): number =>
 
 const isBatched = ({ value }: ReplacementState): boolean => takesBatches(value ?? undefined)
 
-/** How far a node is behind those that ask at once. */
+/** Returns how many queue positions this node is behind the nodes that may ask for a permit immediately. */
 const placesLate = (m: ReplacementState, { before, behind }: ReplacementTarget): number =>
   isBatched(m) ? behind : Math.max(behind, before - QUEUE_FRONT)
 
 function staggerOf(m: ReplacementState, wanted: ReplacementTarget): number {
   const late = placesLate(m, wanted)
   if (late === 0) return Math.min(OUT_OF_TURN_MS, STAGGER_MS.apart * wanted.before)
-  // The permits that seem free may have been taken since the last notice, by the nodes before this one.
+  // Wait out one gossip interval: earlier nodes may have taken the free permits since the last ledger notice.
   const unannounced = isBatched(m) ? noticeSpacingMs(m.value!.permits.length + wanted.before) : 0
   return Math.max(Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late), unannounced + STAGGER_MS.each)
 }
 
-/** A maintenance window opens for all nodes at once, so add jitter. */
+/** Returns a time shortly after a maintenance window opens, with jitter because it opens for all nodes at once. */
 const soonAfter = (m: ReplacementState, now: Millis, opens: Millis): Millis =>
   millis(now + opens - m.dateOf(now) + m.random.int(OUT_OF_TURN_MS))
 
@@ -229,7 +233,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  // A retry would end the pause that this host's own failures have caused.
+  // Do not retry while the rollout is paused: that would end the pause that this host's own failures caused.
   const isPaused = m.ledger?.phase === 'paused'
   if (
     m.setback?.plan === wanted.plan &&
@@ -244,7 +248,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     return
   }
   const wait = wanted.behind >= FAR ? outOfTurn(m) : staggerOf(m, wanted) + m.random.int(STAGGER_MS.jitter + 1)
-  // Converging nodes have no order among themselves, and there may be as many as the roster has.
+  // Spread out the requests of converging nodes at random: they have no queue order, and may be as many as the roster.
   const spread = wanted.converges ? m.random.int(STAGGER_MS.apart * (m.plan?.body.roster.length ?? 0) + 1) : 0
   const at = millis(now + wait + spread)
   if (m.stage.again === null || (wanted.behind < FAR && at < m.stage.again)) m.stage = { ...m.stage, again: at }

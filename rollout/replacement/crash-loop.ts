@@ -4,21 +4,21 @@ import { missedDeadline } from './cut-off.ts'
 import type { Crashes, ReplacementState } from './state.ts'
 import type { Exit, ReplaceIntent } from './types.ts'
 
-// A new program that keeps exiting fails before its deadline, since its host is down meanwhile. It may only be waiting
-// for something that is starting too, so it gets some time, unless its command cannot be run at all. As at the
-// deadline, the verdict waits for a check that the host is not cut off (I12).
+// Detects a crash loop and fails the update before its deadline, since the host is down meanwhile. The program may be
+// waiting for a dependency, so it gets a grace period unless its command cannot be run at all. As at the deadline, the
+// image is blamed only after checking that the host has not lost its network (invariant I12).
 
-/** A run that lasts this long ends a series of exits. */
+/** If the program runs for this long before it exits, the count of consecutive exits is reset. */
 const SETTLED_MS = 10_000
 const EXITS = { badCommand: 3, other: 5 }
-/** The program has this long, or this share of the deadline if that is longer. */
+/** The grace period before a crash loop fails the update: `minMs` or `share` of the deadline, whichever is longer. */
 const PATIENCE = { minMs: 10_000, share: 1 / 12 }
 
 export function onExit(m: ReplacementState, now: Millis, exit: Exit): void {
   const { stage } = m
-  // A revert or a reinstall has nothing to go back to, and a failed start says nothing about the image.
+  // Count only exits after an update: a revert or reinstall cannot roll back, and `not-started` is the host's fault.
   if (stage.at !== 'verifying' || stage.intent.kind !== 'replace' || exit.cause === 'not-started') return
-  // A system's early outages do not count, so its contact check could not excuse it.
+  // Skip system layers: outages early in a boot are ignored, so crashes caused by one would be blamed on the image.
   if (m.system !== null) return
   const elapsed = now - stage.flippedAt
   const crashes: Crashes = {
@@ -40,7 +40,7 @@ function failureOf(exit: Exit, crashes: Crashes, elapsed: number, { deadline }: 
   return `${count} exits in ${Math.round(elapsed / 1000)} s: ${exit.reason}`
 }
 
-/** Hosts are replaced at once for a program that needs a quorum, which may exit until the others have their turn. */
+/** Whether an `at-once` rollout still has hosts to start. A program that needs a quorum may keep exiting until then. */
 function awaitsOtherHosts({ ledger, plan }: ReplacementState, intent: ReplaceIntent): boolean {
   if (ledger?.plan !== intent.plan || plan?.body.strategy !== 'at-once') return false
   const holders = new Set(ledger.permits.map(({ node }) => node))

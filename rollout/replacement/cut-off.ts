@@ -5,12 +5,14 @@ import type { ReplacementState, Stage } from './state.ts'
 import { outagesCountFrom, timesTried } from './system.ts'
 import type { ReleaseIntent, ReplaceIntent } from './types.ts'
 
-// An image fails only for what it did (I12). A host that is cut off cannot have its health confirmed, and its checks may
-// need the network, so it goes back without a verdict and tries again. But the image may be what cuts it off. That shows
-// when contact returns each time that the host goes back. A bad link can look the same, so the host then fails its turn
-// without denying the image. A system costs two reboots per attempt, so for it the first strike is the last.
+// Keeps a network outage from being blamed on the image (invariant I12). A partitioned host cannot have its health
+// confirmed, and its checks may need the network, so it rolls back and retries without recording a failure.
+//
+// The image itself may break the network, so reconnecting right after a rollback counts as a strike. After repeated
+// strikes the host's update fails, but the image is not denied, since a bad link looks the same. For an operating
+// system, each attempt costs two reboots, so one strike is enough.
 
-/** Contact that returns this soon after going back is a strike against the image. Redialling can take a minute. */
+/** Reconnecting within this time after a rollback is a strike against the image. Redialling can take a minute. */
 export const PROMPT_RETURN_MS = 90_000
 /** After this many strikes in a row, the next attempt is the last. */
 const MAX_STRIKES = 2
@@ -36,7 +38,7 @@ export function missedDeadline(
   const cause = isUnconfirmed
     ? `its checks pass, but its peers did not confirm that ${within}`
     : `it was cut off from its peers, and not healthy ${within} (${detail})`
-  // What follows for a system shows only once it has gone back.
+  // For a system layer, whether to retry is decided only after the rollback, so the reason does not say.
   if (m.system !== null) return { reason: cause, wasCutOff: true }
   const next = isLastAttempt(intent)
     ? `this was attempt ${MAX_STRIKES + 1}, and the host reconnected each time that it went back; the image is not denied`
@@ -47,15 +49,15 @@ export function missedDeadline(
 export const isLastAttempt = ({ strikes = 0 }: ReplaceIntent): boolean => strikes >= MAX_STRIKES
 
 /**
- * Whether a first image is left for the layer's fallback instead of being verified again. The launcher would not wait,
- * and its rollback counts as a failure.
+ * Whether a layer's first image can be dropped in favour of its fallback, instead of being verified again. The launcher
+ * would not wait for another verification, and a rollback by the launcher counts as a failure.
  */
 export const canFallBack = ({ hasFallback }: ReplacementState, { from }: ReplaceIntent): boolean =>
   hasFallback && from === null
 
 /**
- * The strikes once a release is committed, which shows that the host is in contact again. A local ledger commits without
- * contact, and spaces out its own retries.
+ * Returns the strike count after a permit's release commits, which proves that the host has reconnected. A local ledger
+ * commits offline and has its own retry backoff, so it counts no strikes.
  */
 export const strikesAfter = ({ inconclusive, token }: ReleaseIntent, now: Millis): ReplacementState['strikes'] =>
   inconclusive !== undefined && !isLocalToken(token) && now - inconclusive.at < PROMPT_RETURN_MS

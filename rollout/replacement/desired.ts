@@ -17,7 +17,7 @@ import { activePhase, hasFailed, isForward, isOver } from '../ledger/stages.ts'
 import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
 import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
 
-/** One layer of one host. */
+/** The inputs for deciding which image one layer of one host should run. */
 export interface DesiredInput {
   readonly now: Millis
   readonly value: AppState
@@ -30,13 +30,15 @@ export interface DesiredInput {
 }
 
 /**
- * Why a host stays on its image. `on-target` and `unselected` are as the operator wants it, `rollout` and `undecided`
- * end by themselves, and `held` needs an operator.
+ * Why a host stays on its image. `on-target` and `unselected` are intended states, `rollout` and `undecided` are
+ * temporary, and `held` needs an operator.
  */
 export type StayCause = 'on-target' | 'unselected' | 'rollout' | 'undecided' | 'held'
 
 export type Desired =
-  /** `plan` authorizes the image, and sets the pace, windows and barriers. `revert` leaves an image that was undone. */
+  /**
+   * Switch images. `plan` authorizes it and sets pace, windows and barriers. `revert`: the current image was undone.
+   */
   | {
       readonly type: 'move'
       readonly kind: 'replace' | 'revert'
@@ -53,8 +55,8 @@ const REMEDY = 'start a rollout to update it'
 const selects = (host: HostLabels, select: Selector | null): boolean => select !== null && host.matches(select) === true
 
 /**
- * What should run in a layer: another image, nothing, or what runs. The ledger's value decides that for every member,
- * whenever it joined and whatever it missed. Rosters only order a rollout: see target.ts.
+ * Decides whether a layer should switch images, stop, or stay as it is. The ledger value decides this for every member,
+ * even one that joined late or missed rollouts. A roster only sets the order within a rollout: see target.ts.
  */
 export function desiredImage(given: DesiredInput): Desired {
   const input = { ...given, value: settled(given.value) }
@@ -74,19 +76,19 @@ export function desiredImage(given: DesiredInput): Desired {
 
 function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
   if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
-  // A host that missed the end of an earlier attempt still runs that one's image.
+  // Check the whole history, since a host that missed the end of an earlier failed rollout still runs its image.
   const wasStopped = ({ image, end }: HistoryEntry): boolean =>
     image === current &&
     ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? value).reason.code)
   if (value.stopped && (current === null || value.history.some(wasStopped)))
-    return { type: 'stop', cause: 'failed', reason: 'its first release failed' }
+    return { type: 'stop', cause: 'failed', reason: "the app's first release failed" }
   if (isPlaced(value, node, host) || (active !== undefined && isNeededBy(active, value, node))) return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }
 
 /**
- * A rollout that changes the placement starts the app on its new hosts first. Any other needs a host whose replica has
- * moved only for its step.
+ * Whether a running rollout needs the app on a host outside its current placement. A placement change starts the new
+ * hosts first. Otherwise, a host whose replica has moved is needed only until it has finished its update.
  */
 function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
   const index = rosterIndex(plan, node)
@@ -95,7 +97,10 @@ function isNeededBy(plan: Plan, value: AppState, node: NodeId): boolean {
   return value.phase !== 'paused' && ![value.ok, value.failed, value.writtenOff].some(bits => hasBit(bits, index))
 }
 
-/** A serving host waits for the outcome. A failing one has nothing to lose, and would use up the rollout's budget. */
+/**
+ * Decides the image during a rollout. A healthy host waits for the outcome. A failing host switches at once, since it
+ * has nothing to lose and would otherwise use up the rollout's budget.
+ */
 function duringRollout({ now, value, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
   const { image, previous, select = null, notAfter } = plan.body
   const isSelected = selects(host, select)
@@ -111,7 +116,10 @@ function duringRollout({ now, value, host, current, failing }: DesiredInput, pla
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
 }
 
-/** A first system that was undone leaves no target, so its own plan takes back the hosts that had followed it. */
+/**
+ * Returns the host to its original operating system if its image was the layer's first and was rolled back. There is no
+ * target in that case, so the rolled-back plan authorizes the move.
+ */
 function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | undefined {
   const past = value.history.findLast(({ image }) => image === current)
   const plan = past !== undefined && (past.end ?? value).phase === 'rolled-back' ? plans(past.plan) : undefined
@@ -120,14 +128,16 @@ function toInstalledSystem({ value, plans, current }: DesiredInput): Desired | u
     : undefined
 }
 
-/** Of the plan that selects this host, the undone plan whose image it runs, and the hold, the newest decides. */
+/**
+ * Decides for a host off the target, by the newest of: the plan that selects it, its image's rollback, and the hold.
+ */
 function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
   const { plans, host, current } = input
-  // A plan of 0.1 has no selector, and hosts that joined later have always installed its image.
+  // Plans of fleetd 0.1 have no selector. As in 0.1, they still apply to a new host on its original system.
   const scope = scopes.findLast(({ select }) => selects(host, select ?? (current === INSTALLED_SYSTEM ? [] : null)))
   const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
   const newest = back ?? scope
-  // An undo that was aborted has the generation of the plan that it undid.
+  // The hold wins a tie, because an aborted undo has the same generation as the plan that it was undoing.
   if (hold !== null && hold.generation >= (newest?.generation ?? 0)) {
     const later = scopes.findLast(({ generation }) => generation > hold.generation)
     if (!hold.lifted.some(select => selects(host, select)))
@@ -154,7 +164,7 @@ function heldBy({ cause, generation }: Hold): Desired {
 function excludedBy(scope: Terms | undefined): Desired {
   if (scope === undefined) return stay('held', `the ledger no longer says which hosts its target is for; ${REMEDY}`)
   return scope.select === null
-    ? stay('held', `plan ${scope.generation} binds only the hosts of its roster; ${REMEDY}`)
+    ? stay('held', `plan ${scope.generation} applies only to the hosts of its roster; ${REMEDY}`)
     : stay('unselected', `plan ${scope.generation} does not select this node`)
 }
 
@@ -178,8 +188,8 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
   scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
- * Where a host stands on a plan's upgrade path. The image of a generation that did not complete is in no lineage, so it
- * counts as the image before it.
+ * Returns the image that marks a host's position on a plan's upgrade path. An image whose rollout did not complete is
+ * in no lineage, so its predecessor is used instead.
  */
 export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current

@@ -12,7 +12,7 @@ import type { ReplaceIntent } from './types.ts'
 export const PERMIT_READ_VALID_MS = millis(5_000)
 
 export function drain(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
-  // A restart, a busy hook or a failed write may have left a long gap since the grant.
+  // Recheck that the update is still wanted: a restart, a busy hook or a failed write may have delayed it for long.
   const over = m.ledger === null ? undefined : reasonToCancel(m, now, intent, m.ledger)
   if (over !== undefined) return returnToService(m, intent, over)
   m.stage = { at: 'draining', intent, again: null }
@@ -60,7 +60,7 @@ export function returnToService(m: ReplacementState, intent: ReplaceIntent, reas
   setStatus(m, m.surges ? 'reverting' : 'draining', `${m.surges ? 'staying in' : 'returning to'} service: ${reason}`)
 }
 
-/** Why the replacement must not proceed, if so. A permit outlives its rollout, the window and the plan's expiry. */
+/** Returns why the replacement must be cancelled, if so. A permit can outlive its rollout, window or plan. */
 function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent, value: AppState): string | undefined {
   if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
   if (value.plan !== intent.plan)
@@ -77,7 +77,7 @@ function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent,
   return windowsAt(plan.windows, date).open ? undefined : 'the maintenance window closed before this node was updated'
 }
 
-/** The decision that led to the request must still come out the same. */
+/** Returns a reason to cancel converging if the current ledger state no longer calls for the same change. */
 function reasonNotToConverge(
   m: ReplacementState,
   now: Millis,
@@ -96,7 +96,7 @@ function reasonNotToConverge(
   return move.wanted.open ? undefined : move.wanted.waitingFor
 }
 
-/** Completes a system's flip after the reboot in its middle. The new system may be why no quorum answers. */
+/** Finishes a system switch after its reboot. It needs no quorum, since the new system may have broken the network. */
 export function resumeFlip(m: ReplacementState, intent: ReplaceIntent, resumedAt: Millis): void {
   m.stage = { at: 'flipping', intent, before: m.health, again: null, resumedAt }
   m.effects.push({ type: 'flip', image: intent.to, actBy: null })

@@ -37,7 +37,7 @@ export function onUndrainFailed(m: ReplacementState, now: Millis, reason: string
   )
 }
 
-/** A system that cannot go back gives up its permit, which the plan that repairs it will need. */
+/** Releases the permit of a system that cannot roll back, since the plan that repairs it will need a permit. */
 function stayAsItIs(m: ReplacementState, intent: ReplaceIntent, why: string): void {
   const { inconclusiveAt, ...rest } = intent
   const isUnproven = intent.failure === null || inconclusiveAt !== undefined
@@ -58,7 +58,7 @@ function onForwardFailed(
   if (why === 'failed') m.flipFailures += 1
   const isOverdue = resumedAt !== undefined && now - resumedAt >= intent.deadline
   if (why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS || isOverdue) {
-    // A boot loader that cannot be armed says nothing about the image, and a command may be waiting for the network.
+    // Do not blame the image if the trial boot could not be set up, or if the command may be waiting for the network.
     const isUnproven = m.system?.hasTrial === true || isOverdue
     return revert(m, isUnproven ? { ...intent, unproven: true } : intent, reason)
   }

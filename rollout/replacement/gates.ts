@@ -8,7 +8,7 @@ import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/stages.ts'
 import type { AppState, PermitKind } from '../ledger/value.ts'
 import type { Consent } from './types.ts'
 
-// What a node waits for before it asks for a permit, judged by the last known ledger value.
+// The conditions that a node waits for before it requests a permit, based on the last known ledger value.
 
 /** A node this many places beyond the free permits counts as far back in the queue. */
 export const FAR = 8
@@ -34,7 +34,7 @@ export function consentGate(
   { id }: Statement<Plan>,
   mayMigrate = false,
 ): Gate | undefined {
-  // An empty slot has nothing to protect, but a migration changes what other hosts use.
+  // An empty slot needs no consent, unless it may run a pre-deploy migration, which affects other hosts.
   if (consent === null || (current === null && !mayMigrate) || hasConsent(consent, id, now)) return undefined
   return gate(`its group is protected: waiting for an operator's consent (${consent.ask})`)
 }
@@ -49,11 +49,11 @@ export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
 
 export const PRE_DEPLOY_GATE = gate('waiting for the pre-deploy command')
 
-/** The last gate, so that the command runs only when a host could follow it at once. */
+/** Waits for the pre-deploy command. Checked last, so that the command runs only when a host can update right after. */
 export const preDeployGate = (value: AppState, plan: Plan): Gate | undefined =>
   isForward(activePhase(value)) && awaitsPreDeploy(value, plan) ? PRE_DEPLOY_GATE : undefined
 
-/** A soak, or an earlier stage. A failing node does not wait for its stage. */
+/** Makes a node wait during a soak or an earlier stage. A failing node does not wait for its stage. */
 export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
   if (value.phase === 'soaking')
     return gate(`${describePhase(value, plan)}, until ${new Date(value.soakUntil).toISOString()}`)

@@ -11,7 +11,7 @@ import { checkVerification, recover, staysHealthy } from './verify-health.ts'
 export function onHealth(m: ReplacementState, now: Millis, state: Health, reason: string): void {
   const wasFailing = m.health.state === 'failing'
   m.health = { state, reason }
-  // A failing node goes first, so its place in the queue has changed.
+  // Reconsider the next step, because failing nodes skip the permit queue.
   if (m.stage.at === 'awaiting-health' || (wasFailing !== (state === 'failing') && holdsNothing(m.stage.at)))
     reconcile(m, now)
   if (m.stage.at === 'verifying') {
@@ -37,10 +37,10 @@ export function reportIfUnhealthy(m: ReplacementState, now: Millis): void {
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
   // A drain, a reboot or the convergence of another layer is not the image's fault.
   if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
-  // Nor is a lost network. Once it is back, the program has as long to recover as it had to start.
+  // Do not blame the image for a network outage either. After one, the program gets the plan's deadline to recover.
   const wasCutOff = m.cutOffAt !== null && now - m.cutOffAt < m.plan.body.deadline
   const report = { type: 'unwell', generation: m.ledger.generation, reason: m.health.reason } as const
   if (!wasCutOff) m.effects.push(report)
-  // A device may stay offline for months, so it goes back without a verdict.
+  // A device may stay offline for months, so roll it back now without blaming the image.
   else if (isLocalLedger(m.value)) m.effects.push({ ...report, inconclusive: true })
 }

@@ -60,7 +60,7 @@ export interface ReplacementInit {
   readonly surges?: boolean
   /** The layer runs releases, and is emptied when its app is not wanted on this host. */
   readonly removable?: boolean
-  /** Emptying the layer returns the host to what worked, as the agent layer returns to the packaged fleetd. */
+  /** Whether a built-in fallback runs when the layer is emptied, as the packaged fleetd does for the agent layer. */
   readonly hasFallback?: boolean
   /** Set if a flip may reboot the host. */
   readonly system?: SystemInit | undefined
@@ -70,7 +70,7 @@ export interface ReplacementInit {
   readonly intent: Intent | null
   /** The current slot's taint at start. */
   readonly mark?: Mark | null
-  /** The date at the current step, for expiry and windows, if it can differ from the step's `now`. */
+  /** Converts a step's `now` to wall-clock time, for expiry and maintenance windows. Needed if the clocks differ. */
   readonly dateOf?: (now: Millis) => Millis
   readonly random: Random
 }
@@ -78,7 +78,7 @@ export interface ReplacementInit {
 export interface Replacement {
   /** Handles one input and returns the effects to run, in order. */
   step(now: Millis, input: ReplacementInput): ReplacementEffect[]
-  /** For `explain` and tests. */
+  /** Returns a snapshot of the machine's state, for `fleetctl rollout explain` and tests. */
   view(): {
     readonly stage: Stage['at']
     readonly current: Digest | null
@@ -88,7 +88,7 @@ export interface Replacement {
     readonly isInDoubt: boolean
     readonly isRebooting: boolean
     readonly awaitsContact: boolean
-    /** The generation whose image is unpacked, if only its pre-deploy command holds the node back. */
+    /** Set to the plan's generation when its image is unpacked and the node waits only for the pre-deploy command. */
     readonly awaitsPreDeploy: number | undefined
     readonly waitingFor: string
   }
@@ -198,7 +198,7 @@ function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }
   m.plans = plans
   m.host = host ?? UNSELECTED
   m.seat = seat ?? m.node
-  // A pause ends the backoff, so that resume retries at once. One that was over already has not caused the pause.
+  // On a pause, end the backoff so that a resume retries at once. Drop an expired backoff: it did not cause the pause.
   const wasPaused = m.ledger?.phase === 'paused'
   if (setLedger(m, value).phase === 'paused' && !wasPaused && m.setback !== null)
     m.setback = now < m.setback.until ? { ...m.setback, until: now } : null
@@ -220,8 +220,8 @@ function onGranted(m: ReplacementState, now: Millis, { permit, apps = [], before
   if (permit.token === m.givenBack)
     return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
   if (m.isLeaving) return release(m, permit, 'skipped', 'the host leaves the fleet')
-  // Granted to an earlier request of another kind. The kinds are not interchangeable: only the result of a roster's
-  // step is recorded.
+  // Release a permit that was granted to an earlier request of another kind. The kinds are not interchangeable: the
+  // ledger records the result of a rollout step, but not of a `renew` permit.
   if ((permit.kind === 'renew') !== m.stage.wanted.converges)
     return release(m, permit, 'skipped', `the permit was granted for another operation (${permit.kind})`)
   if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
@@ -236,7 +236,7 @@ function onStageFailed(m: ReplacementState, now: Millis, { image, reason, isFina
   const { stage } = m
   if (stage.at !== 'installing' && stage.at !== 'staging') return
   if (image !== (stage.at === 'staging' ? stage.wanted.image : stage.image)) return
-  // The rollout must not wait for a host that can never follow it. The host fails its turn, without going down.
+  // If this host can never run the image, take a permit just to report the failure, so that the rollout does not wait.
   if (isFinal === true && stage.at === 'staging' && stage.wanted.kind === 'replace' && !stage.wanted.converges) {
     m.conditions = NO_CONDITIONS
     m.refusal = reason

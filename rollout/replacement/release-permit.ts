@@ -31,13 +31,13 @@ export function release(m: ReplacementState, held: ReplaceIntent | Permit, resul
 }
 
 /**
- * A host that leaves is no longer its group's capacity, so its permit must not keep counting. Should it return, it runs
- * whichever image it had reached and converges from there. A surge goes on, since its new host may be starting.
+ * Releases the permit of a host that leaves the fleet, so that it stops counting against the budget. If the host
+ * returns, it converges from whichever image it had reached. A surge continues, since its new host may be starting.
  */
 export function leave(m: ReplacementState): void {
   m.isLeaving = true
   if (!('intent' in m.stage) || m.stage.intent.act !== 'replace' || m.surges) return
-  // Wait for a write in flight, whose reply would be taken for that of the release intent.
+  // Wait for any intent write in flight, or its reply would be mistaken for the reply to the release intent's write.
   if (m.saving?.again === null) return
   const { intent } = m.stage
   release(m, intent, intent.failure === null ? 'skipped' : 'rolledback', intent.failure ?? 'the host leaves the fleet')

@@ -11,7 +11,7 @@ export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, v
   if (move?.type !== 'remove') {
     reconcile(m, now)
     // This retries only if the newest known value still says that the app should stop.
-    return onRemoveFailed(m, now, 'no ledger quorum confirms that it should stop')
+    return onRemoveFailed(m, now, 'no ledger quorum has confirmed that it should stop')
   }
   m.stage = { ...m.stage, stops: true, again: null }
   setStatus(m, 'draining', `stopping: ${move.reason}`)

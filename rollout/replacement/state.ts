@@ -41,19 +41,21 @@ const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 
 interface Setback {
   readonly plan: Digest
   readonly step: 'drain' | 'converge'
-  /** The image that failed. A failed drain holds back every image of the plan. */
+  /** The image that failed. Absent after a failed drain, whose backoff applies to every image of the plan. */
   readonly image?: Digest
   readonly times: number
   readonly until: Millis
   readonly reason: string
 }
 
-/** The new program's immediate exits in a row (see crash-loop.ts). */
+/** Tracks consecutive early exits of the new program (see crash-loop.ts). */
 export interface Crashes {
   readonly count: number
-  /** How long after the flip the program still had to wait for other hosts, in milliseconds. */
+  /**
+   * Milliseconds after the flip spent waiting for other hosts. They do not count toward the crash-loop grace period.
+   */
   readonly excusedFor: number
-  /** Set while a check of the host's contact decides whether this fails the image. */
+  /** The failure to report if the pending connectivity check finds that the host is online. */
   readonly failure?: string
 }
 
@@ -77,7 +79,7 @@ export type Stage =
       readonly at: 'flipping'
       readonly intent: ReplaceIntent
       readonly before: ReplacementState['health']
-      /** Since when this daemon has been completing a system's flip that had begun. That needs no quorum. */
+      /** When this daemon resumed an interrupted system switch. A resumed switch needs no quorum. */
       readonly resumedAt?: Millis
       readonly again: Millis | null
     }
@@ -88,9 +90,11 @@ export type Stage =
       readonly healthySince: Millis | null
       readonly confirm: 'not-yet' | 'asked' | Millis
       readonly crashes?: Crashes
-      /** The check of whether the host is cut off, at the deadline or in a crash loop. */
+      /** The progress of the connectivity check that runs at the deadline or in a crash loop. */
       readonly contact?: 'asked' | 'checked'
-      /** Under a local permit, it has missed a deadline while cut off and cannot go back. That may last for months. */
+      /**
+       * A local update missed its deadline offline and cannot roll back, so it waits for the network, maybe for months.
+       */
       readonly awaitsContact?: true
     }
   | { readonly at: 'committing'; readonly intent: ReplaceIntent; readonly again: Millis | null }
@@ -102,7 +106,7 @@ export type Stage =
       readonly since: Millis
       readonly outcome: 'rolledback' | 'skipped'
       readonly reason: string
-      /** A system was cut off, and the check of whether going back has restored contact is running. */
+      /** Set while checking whether rolling back the operating system has restored the network. */
       readonly checksContact?: boolean
     }
   /** Drained, but the flip was called off. */
@@ -112,7 +116,7 @@ export type Stage =
       readonly reason: string
       readonly again: Millis | null
     }
-  /** The new host is healthy and confirmed. This one confirms its permit (read sent at `since`), then drains. */
+  /** The new host is healthy and confirmed. The old host confirms its permit (read sent at `since`), then drains. */
   | {
       readonly at: 'handing-over'
       readonly intent: ReplaceIntent
@@ -125,9 +129,9 @@ export type Stage =
   | { readonly at: 'retiring'; readonly intent: ReleaseIntent; readonly again: Millis | null }
   /** Restarted with an intent on disk; reading the ledger to see whether the permit is still held. */
   | { readonly at: 'resuming'; readonly intent: Intent; readonly again: Millis | null }
-  /** It ran the plan's image already, but is not healthy. It has until `again`, as if it had just flipped. */
+  /** The node already runs the plan's image but is unhealthy. It has until `again` to recover, as after a flip. */
   | { readonly at: 'awaiting-health'; readonly plan: Digest; readonly again: Millis | null }
-  /** The app is not wanted here. A quorum read, sent at `since`, must confirm that before it `stops`. */
+  /** The app must stop on this host. `stops` is set once a quorum read, sent at `since`, has confirmed that. */
   | { readonly at: 'removing'; readonly since: Millis; readonly stops: boolean; readonly again: Millis | null }
   /** An empty slot serves nothing, so it installs the group's image without a permit. */
   | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null; readonly flips?: true }
@@ -136,7 +140,7 @@ export type Stage =
 export interface ReplacementState {
   readonly node: NodeId
   readonly layer: string
-  /** The layer is the host itself: a new host is launched, and this one leaves once that has taken over. */
+  /** The layer is the host itself: an update launches a new host, and this host leaves after the handover. */
   readonly surges: boolean
   readonly removable: boolean
   readonly hasFallback: boolean
@@ -161,7 +165,7 @@ export interface ReplacementState {
   consent: Consent | null
   /** The conditions of the most recently staged image. */
   conditions: Conditions
-  /** Why this host can never run that image, if so. */
+  /** Why this host can never run the most recently staged image, or null if it can. */
   refusal: string | null
   /** What the other layers of the host run. */
   beside: Readonly<Record<string, Digest | null>>
@@ -178,8 +182,8 @@ export interface ReplacementState {
   strikes: { readonly plan: Digest; readonly count: number } | null
   isLeaving: boolean
   /**
-   * A request for a permit is unanswered, perhaps one for an earlier target. There is only one at a time: after its
-   * answer another layer may ask, and a second answer could then name that layer's permit.
+   * Whether a permit request is in flight, possibly for an earlier target. Only one is allowed at a time: after the
+   * first reply another layer may ask, and a second reply could then carry that layer's permit.
    */
   isAsking: boolean
   waitingFor: string
@@ -196,8 +200,8 @@ export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
 }
 
 /**
- * Returns the app's state in the result of a quorum read. The last known value stays if it is newer, or if the host has
- * switched between its local ledger and the group's since the permit was granted.
+ * Caches the result of a quorum read and returns the app's state in it. The cache is left unchanged if it is newer, or
+ * if the host has switched between its local ledger and the group's since the permit was granted.
  */
 export function recordRead(m: ReplacementState, read: LedgerValue): AppState {
   const known = m.value ?? read
@@ -249,8 +253,8 @@ export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'removing'
 
 /**
- * Whether the layer neither holds a permit nor is about to ask for one, so that it can release one that was granted
- * late. A fetch, a ready hook, a gate or a setback can last for hours, and must not use up the budget meanwhile.
+ * Whether the layer neither holds a permit nor is about to request one, so that a late grant can be released. A fetch,
+ * a ready hook, a closed window or a backoff can last for hours, and must not use up the budget meanwhile.
  */
 export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): boolean {
   if (stage.at === 'installing') return isLeaving || stage.flips !== true

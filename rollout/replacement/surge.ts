@@ -31,7 +31,7 @@ export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis,
   // A written-off host hands over even without its permit, since it cannot stay in the group.
   if (heldPermit(m, value, intent) === undefined && !isFenced(value, m.node))
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
-  // Waiting for the quorum, or for replicas to move, may have taken long.
+  // Recheck the new host's health: waiting for the quorum, or for replicas to move, may have taken a long time.
   if (m.health.state !== 'passing') return verify(m, now, intent)
   if (now - asked > PERMIT_READ_VALID_MS) return handOver(m, now, intent)
   drainLast(m, intent)

@@ -3,10 +3,10 @@ import type { ReplacementState } from './state.ts'
 import type { ReplacementTarget } from './target.ts'
 import type { Attempts, Intent, Outcome, ReplaceIntent, SwitchReport } from './types.ts'
 
-// A system is a layer whose flip may reboot the host. Its empty slot is the installed system, which serves, so it is
-// replaced under a permit like any image. Each try costs every app a reboot, so tries are counted on disk.
+// Rules for system layers, whose flip may reboot the host. Without an image, such a layer runs the host's original
+// system, so even its first install needs a permit. Every attempt takes all apps down, so attempts are counted on disk.
 
-/** How often a host boots one image of a plan without a verdict on it, or to catch up with it. */
+/** The maximum number of times that a host boots one image of a plan while it converges or reverts. */
 const MAX_ATTEMPTS = 3
 
 interface Seen {
@@ -14,7 +14,9 @@ interface Seen {
   readonly reason: string
 }
 
-/** A system is healthy only if the apps that were healthy before it are too. One that was removed since is null. */
+/**
+ * Returns a new system's health, which requires all previously healthy apps to pass. A removed app is null in `apps`.
+ */
 export function systemHealth(own: Seen, apps: Readonly<Record<string, Seen | null>>, intent: Intent | null): Seen {
   if (own.health !== 'passing' || intent?.act !== 'replace') return own
   for (const name of intent.before?.healthy ?? []) {
@@ -38,7 +40,7 @@ export const reportOn = ({ system }: ReplacementState, intent: Intent): SwitchRe
 export const timesTried = ({ attempts }: ReplacementState, plan: Digest, image: Digest): number =>
   attempts?.plan === plan && attempts.image === image ? attempts.times : 0
 
-/** The record to store when a permit is released, if it changes. */
+/** Returns the updated count of boot attempts to store when a permit is released, or undefined if it is unchanged. */
 export function attemptsAfter(
   m: ReplacementState,
   { plan, to: image, kind, converges, inconclusiveAt, unproven }: ReplaceIntent,
@@ -47,13 +49,13 @@ export function attemptsAfter(
 ): Attempts | undefined {
   if (m.system === null) return undefined
   const tried = { plan, image, times: timesTried(m, plan, image) + 1 }
-  // An image that has worked elsewhere, or here, is not given up for what may have been a power cut.
+  // If the image has worked before, on any host, allow a retry after a failure that may have been a power cut.
   const isFinal = inconclusiveAt === undefined && (unproven !== true || (kind === 'replace' && converges !== true))
   if (outcome === 'rolledback') return { ...tried, failure: isFinal ? reason : null }
   return outcome === 'ok' && converges === true && kind !== 'renew' ? { ...tried, failure: null } : undefined
 }
 
-/** Why the host does not boot this image again until there is a new plan, if so. */
+/** Returns why the host has stopped trying to boot this image, or undefined if it may try again. */
 export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): string | undefined {
   const { plan, image, version, kind, converges } = wanted
   const times = timesTried(m, plan, image)
@@ -66,6 +68,8 @@ export function reasonToGiveUp(m: ReplacementState, wanted: ReplacementTarget): 
     : undefined
 }
 
-/** A network that comes up late in a boot is no outage, so only the second half of the deadline counts. */
+/**
+ * Returns the time from which network outages count. A system ignores the first half of the deadline, while it boots.
+ */
 export const outagesCountFrom = ({ system }: ReplacementState, flippedAt: Millis, deadline: number): Millis =>
   system === null ? flippedAt : millis(flippedAt + deadline / 2)

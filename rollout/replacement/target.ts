@@ -29,18 +29,18 @@ export interface ReplacementTarget {
   /** The image is a barrier on the path to the plan's image. */
   readonly passing: boolean
   readonly kind: 'replace' | 'revert' | 'renew'
-  /** The change is no step of the current plan's roster, so its permit is of kind `renew`. */
+  /** The change happens outside the current plan's roster, so its permit is of kind `renew`. */
   readonly converges: boolean
-  /** The layer fails its checks, so the node goes first. */
+  /** The layer fails its checks, so the node skips the permit queue. */
   readonly failing: boolean
-  /** The plan launches a new host for each that it replaces. */
+  /** The plan replaces each host by launching a new one. */
   readonly surge: boolean
-  /** From the plan, in milliseconds. */
+  /** The plan's health timings, in milliseconds. */
   readonly minHealthy: number
   readonly deadline: number
   /** The last known ledger value would allow a permit. */
   readonly open: boolean
-  /** Nothing but the pre-deploy command holds the node back, so it may run that. */
+  /** The node is waiting only for the pre-deploy command, so it may run the command itself. */
   readonly awaitsPreDeploy: boolean
   /**
    * Nodes request permits in roster order, to avoid contention. `before` counts the nodes ahead of this one, and
@@ -56,7 +56,7 @@ export interface ReplacementTarget {
 
 export type Move =
   | { readonly type: 'nothing'; readonly reason: string }
-  /** The rollout's step towards `image` is not needed here. */
+  /** The node needs no change to reach `image`, and only reports that to the ledger. */
   | { readonly type: 'already'; readonly image: Digest }
   | { readonly type: 'install'; readonly image: Digest }
   | { readonly type: 'remove'; readonly reason: string }
@@ -65,15 +65,15 @@ export type Move =
 export interface TargetInput extends DesiredInput {
   /** The node's roster entry: itself, or the host that it replaces or stands in for. */
   readonly seat: NodeId
-  /** The layer runs releases, so it exists only because the ledger asks for it. A configured layer is never emptied. */
+  /** Whether the layer runs app releases and so may be emptied. A layer from the host's configuration never is. */
   readonly removable: boolean
-  /** The group's newest plan. It paces the reinstall of a layer whose own plans are forgotten. */
+  /** The group's newest plan. A reinstall uses its timings if the layer's own plans are no longer known. */
   readonly newestPlan?: Statement<Plan> | undefined
   readonly mark: Mark | null
   readonly consent: Consent | null
 }
 
-/** `plan` is that of the app's rollout. */
+/** The input, plus the plan of the app's current rollout. */
 type Situation = TargetInput & { readonly plan: Statement<Plan> | undefined }
 type InRollout = TargetInput & { readonly plan: Statement<Plan> }
 
@@ -101,7 +101,9 @@ export function nextMove(input: TargetInput): Move {
   return reinstall(situation) ?? nothing(heldReason(desired) ?? step?.reason ?? idleReason(situation, desired))
 }
 
-/** Stopping takes no permit: the app is not wanted here, so the host is not part of its capacity. */
+/**
+ * Decides how to stop an app that does not belong here. No permit is needed, as the host is not part of its capacity.
+ */
 function stop(
   { now, value, plan, seat, current, consent }: Situation,
   { cause, reason }: Extract<Desired, { type: 'stop' }>,
@@ -136,7 +138,9 @@ function idleReason({ value, plan }: Situation, desired: Desired): string {
   )
 }
 
-/** The roster has the last word on a node that failed with the plan's image, and on all nodes of a running plan. */
+/**
+ * Whether the roster keeps this node from converging: its plan is still running, or the node failed under that plan.
+ */
 function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
   const index = plan?.body.roster.indexOf(seat) ?? -1
   if (index < 0 || move.plan.id !== plan?.id || move.kind === 'revert') return false
@@ -156,7 +160,9 @@ function rosterStep(situation: InRollout): Move | undefined {
   return phase === 'done' && hasBit(value.failed, index) ? failedBefore(situation, index) : undefined
 }
 
-/** The ledger records a failure by roster entry, so it does not say whether this node or a stand-in had it. */
+/**
+ * Explains a recorded failure. The ledger tracks roster entries, so either this node or its stand-in may have failed.
+ */
 function failedBefore({ value, plan: { body } }: InRollout, index: number): Move {
   const generation = `generation ${value.generation}`
   if (hasBit(value.ok, index)) return nothing(`updated in ${generation}, but became unhealthy afterwards`)
@@ -201,7 +207,7 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }
 
-/** In a ledger of 0.1 or 0.2, a pause holds up every layer, and a rollback all that serve. */
+/** In a legacy ledger, waits for another layer's rollout: a pause blocks all layers, a rollback only healthy ones. */
 const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | undefined =>
   blockedBy === undefined || (blockedBy.phase === 'reversing' && failing)
     ? undefined
@@ -209,7 +215,7 @@ const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | un
         `waiting for generation ${blockedBy.generation}${blockedBy.phase === 'paused' ? ', which is paused' : ' to roll back'}`,
       )
 
-/** Reinstalls the image of a tainted slot. A rollout of the layer goes first, and after an abort an operator must ask. */
+/** Reinstalls a tainted slot once the layer's rollout has ended. After an abort, only an operator's taint counts. */
 function reinstall(situation: Situation): Move | undefined {
   const { now, current, value, plans, mark } = situation
   if (mark?.due !== true || current === null) return undefined

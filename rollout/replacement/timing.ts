@@ -59,7 +59,7 @@ export function runDue(m: ReplacementState, now: Millis): void {
     case 'removing':
       if (!at.stops) return confirmRemoval(m, now)
       m.stage = { ...at, again: null }
-      m.effects.push({ type: 'remove', reason: 'the last attempt to stop it failed' })
+      m.effects.push({ type: 'remove', reason: 'the last attempt to stop the app failed' })
       return
     case 'installing':
       m.stage = { ...at, again: null }

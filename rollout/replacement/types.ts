@@ -23,52 +23,52 @@ export interface ReplaceIntent {
   readonly deadline: number
   /** Set once the new image has failed. From then on the layer reverts to `from`. */
   readonly failure: string | null
-  /** Set with `failure` if that says nothing about the image: when the layer went back. */
+  /** The time of the rollback. Set with `failure` if the host was offline, so that the image could not be judged. */
   readonly inconclusiveAt?: Millis
-  /** Set with `failure` if the image may not be its cause. The turn fails, but the image is not denied. */
+  /** Set with `failure` if the image may not be the cause. The host's update fails, but the image is not denied. */
   readonly unproven?: true
-  /** How many attempts before this one suggest that the image cuts the host off (see cut-off.ts). */
+  /** The number of earlier attempts in which the image seemed to break the host's network (see cut-off.ts). */
   readonly strikes?: number
-  /** The change is no step of a roster. Whatever `kind` says, the ledger's permit is of kind `renew`. */
+  /** The change happens outside a plan's roster. Regardless of `kind`, the ledger's permit is of kind `renew`. */
   readonly converges?: true
   /** `to` is a barrier on the path to the plan's image. The next step needs a new permit. */
   readonly passing?: true
   /** `to` is irreversible: the node stays on it even if it fails. */
   readonly oneWay?: true
-  /** `to` is the image that runs, with other run settings. Going back restores the old ones. */
+  /** Only the run settings change, and `to` is the current image. A rollback restores the old settings. */
   readonly reconfigures?: true
-  /** Set for a system. */
+  /** The host's condition before the update. Set only for a system layer. */
   readonly before?: HostCondition
 }
 
 /** A layer whose flip may reboot the host (see system.ts). */
 export interface SystemInit {
-  /** The flip can go back to the installed system. */
+  /** Whether the layer can roll back to the host's original operating system. */
   readonly isRestorable: boolean
   /** The boot loader tries a new system once. Until the `commit` effect, any reset returns to the old one. */
   readonly hasTrial: boolean
   /** The host has booted a system that is not committed. */
   readonly isOnTrial: boolean
-  /** What became of the last flip, according to the driver at start. */
+  /** The outcome of the last flip, as the driver reported it at startup. */
   readonly report: SwitchReport | null
   readonly attempts: Attempts | null
 }
 
-/** What a host had before it went down for a new system, and must have again. */
+/** A host's health and connectivity before a system update. The new system must match them to count as healthy. */
 export interface HostCondition {
   /** The other layers that passed their checks. */
   readonly healthy: readonly string[]
   readonly hadPeers: boolean
 }
 
-/** What a system's driver knows at start about the flip under permit `token`. */
+/** A system driver's report, at startup, on the flip that ran under permit `token`. */
 export type SwitchReport = { readonly token: number } & (
   | { readonly state: 'switching' | 'on-trial' | 'committed' }
-  /** `isUnproven`: a power cut could have had the same effect. */
+  /** `isUnproven`: the cause may have been a power cut rather than the image. */
   | { readonly state: 'failed'; readonly reason: string; readonly isUnproven: boolean }
 )
 
-/** A host's tries of one system under one plan. */
+/** Counts a host's attempts to boot one system image under one plan. */
 export interface Attempts {
   readonly plan: Digest
   readonly image: Digest
@@ -92,14 +92,14 @@ export interface ReleaseIntent {
   readonly token: number
   readonly outcome: Outcome
   readonly reason: string
-  /** What the node failed to converge to. The ledger does not record that. */
+  /** The plan and image that the node failed to converge to. Kept here because the ledger does not record them. */
   readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
-  /** The attempt ended without a verdict, so its outcome is `skipped`. */
+  /** Set if the host was offline, so that the image could not be judged. The outcome is then `skipped`. */
   readonly inconclusive?: { readonly plan: Digest; readonly at: Millis; readonly strikes: number }
   readonly unproven?: true
   /** The layer must be emptied before the permit is released, so that its fallback runs again. */
   readonly fallsBack?: true
-  /** Stored before the intent, and kept after it. */
+  /** The updated count of boot attempts. It is persisted before this intent, and outlives it. */
   readonly attempts?: Attempts
 }
 
@@ -110,13 +110,13 @@ export interface Mark {
   readonly ordered: boolean
   /** False for an unexpired hotfix: a rollout still replaces the slot, but no reinstall is requested. */
   readonly due: boolean
-  /** Other run settings are waiting to be applied. */
+  /** The run settings have changed, and the new ones are not applied yet. */
   readonly reconfigures?: true
 }
 
 /** Operators' consent to replace this node, required in a protected group. */
 export interface Consent {
-  /** 0 if no consent has been given. */
+  /** When the consent expires, or 0 if none was given. */
   readonly until: Millis
   /** The plan that used the consent, which is then valid for no other; null while it is unused. */
   readonly plan: Digest | null
@@ -133,10 +133,10 @@ export type Outcome = 'ok' | 'rolledback' | 'skipped' | 'passed'
  */
 export type FlipFailure = 'late' | 'busy' | 'failed' | 'refused'
 
-/** A supervised program has ended unasked. */
+/** An unexpected exit of a supervised program. */
 export interface Exit {
   readonly reason: string
-  /** In milliseconds. */
+  /** How long the program ran, in milliseconds. */
   readonly ranFor: number
   /** `bad-command`: it is not found or not executable. `not-started`: the host could not prepare or start it. */
   readonly cause?: 'bad-command' | 'not-started' | 'out-of-memory' | undefined
@@ -151,7 +151,7 @@ export type ReplacementInput =
       readonly type: 'ledger'
       readonly value: LedgerValue
       readonly plans: PlanLookup
-      /** Without it no selector matches, and the node follows only rosters. */
+      /** This host's name and tags. If absent, no selector matches, so only plans that list the node apply. */
       readonly host?: HostLabels | undefined
       /** The roster entry of the host that this node was launched to replace or stands in for, if any. */
       readonly seat?: NodeId | undefined
@@ -159,7 +159,7 @@ export type ReplacementInput =
   /** The current slot's taint changed; null if it was cleared. */
   | { readonly type: 'marked'; readonly mark: Mark | null }
   | { readonly type: 'staged'; readonly image: Digest; readonly conditions?: Conditions }
-  /** Null: the group is not protected. */
+  /** The operators' consent changed. Null means that the group is not protected and needs none. */
   | { readonly type: 'consent'; readonly consent: Consent | null }
   /** What the other layers of this host run. */
   | { readonly type: 'beside'; readonly layers: Readonly<Record<string, Digest | null>> }
@@ -167,7 +167,7 @@ export type ReplacementInput =
   | { readonly type: 'stage-failed'; readonly image: Digest; readonly reason: string; readonly isFinal?: boolean }
   /** The `ready` hook's result. `busy`: retry later (exit 75). */
   | { readonly type: 'ready'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
-  /** `apps`: those that the request named, because they go down with this layer. */
+  /** A permit was granted. `apps` lists the apps that the request named as going down with this layer. */
   | {
       readonly type: 'granted'
       readonly permit: Permit
@@ -192,7 +192,7 @@ export type ReplacementInput =
   | { readonly type: 'removed' }
   | { readonly type: 'remove-failed'; readonly reason: string }
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
-  /** Follows the `health` input that the exit causes. */
+  /** The program exited. Sent after the `health` input that the exit causes. */
   | { readonly type: 'exited'; readonly exit: Exit }
   /** The host cannot reach its group. Repeated while that lasts and the layer `isInDoubt`. */
   | { readonly type: 'cut-off' }
@@ -212,14 +212,14 @@ export type ReplacementInput =
 
 export type ReplacementEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** Fetch, verify and unpack into the inactive slot. Needs no permit and has no deadline. `plan` asks for it. */
+  /** Fetch, verify and unpack an image of `plan` into the inactive slot. Needs no permit and has no deadline. */
   | { readonly type: 'stage'; readonly image: Digest; readonly plan: Digest | null }
   | { readonly type: 'ask-ready'; readonly image: Digest }
   | { readonly type: 'ask-permit'; readonly converges: boolean; readonly failing: boolean }
   /** Reply `intent-persisted` after fsync. Null deletes the intent and gets no reply. */
   | { readonly type: 'persist-intent'; readonly intent: Intent | null }
   | { readonly type: 'drain'; readonly image: Digest }
-  /** `asked` comes back with the answer. */
+  /** Read the ledger from a quorum. The reply must echo `asked`. */
   | { readonly type: 'reread'; readonly asked: Millis }
   /**
    * Return a fully or partly drained layer to service, and reply when done. A surging layer first terminates the new
@@ -236,7 +236,7 @@ export type ReplacementEffect =
   | { readonly type: 'confirm' }
   /** Ends a system's trial: the host boots it from now on. */
   | { readonly type: 'commit' }
-  /** With `waitMs`, the answer is delayed for up to that long while the host is cut off. */
+  /** Check whether the host can reach its group. With `waitMs`, wait up to that long for it to reconnect. */
   | { readonly type: 'check-contact'; readonly waitMs?: number }
   | {
       readonly type: 'release'

@@ -54,12 +54,12 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     return release(m, intent, 'skipped', 'another generation has started')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
-    // A device is often offline, so there that is no reason to leave the image that it was sent back to.
+    // Suspect a system of breaking the network, except under a local permit, since such devices are often offline.
     const mayBeCutOffByIt =
       m.system !== null && !isLocalToken(intent.token) && missedDeadline(m, m.stage, now).wasCutOff
     const mustGoBack = m.system?.hasTrial === true || mayBeCutOffByIt
     if (intent.kind === 'replace' || isWrittenOff || mustGoBack) return onMissedDeadline(m, now, m.stage)
-    // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
+    // A revert or reinstall cannot roll back. Outside a rollout, release the permit: a failing host uses budget anyway.
     if (intent.converges === true && !m.surges && m.health.state === 'failing')
       return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
     // Otherwise keep the permit until the node is healthy or a new plan
@@ -71,7 +71,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   if (confirm === 'not-yet' || (confirm !== 'asked' && now >= confirm)) {
     m.stage = { ...m.stage, confirm: 'asked' }
     m.effects.push({ type: 'confirm' })
-    // A repeat keeps the reason of the last refusal, instead of logging two lines each second.
+    // Set the status only on the first request. Retries keep the last refusal's reason, to avoid flooding the log.
     if (confirm === 'not-yet') setStatus(m, 'verifying', 'healthy; waiting for peers to confirm it')
   }
 }
@@ -81,19 +81,21 @@ function onMissedDeadline(m: ReplacementState, now: Millis, stage: Extract<Stage
   const { reason, wasCutOff } = missedDeadline(m, stage, now)
   if (!wasCutOff) {
     if (contact === 'checked') return revert(m, intent, reason)
-    // An outage that has only just begun has not been noticed yet.
+    // Check connectivity before blaming the image, since a very recent outage may not have been noticed yet.
     if (contact === undefined) m.effects.push({ type: 'check-contact' })
     m.stage = { ...stage, contact: 'asked' }
     return
   }
   if (isLastAttempt(intent)) return revert(m, { ...intent, unproven: true }, reason)
-  // Without its permit, a layer that stays on the image would report it as done, and it would never be judged.
+  // If the layer cannot roll back, keep the permit and keep verifying, or it would report the unverified image as done.
   const isCurrent = m.ledger === null || (m.ledger.plan === intent.plan && isForward(activePhase(m.ledger)))
   if (isCurrent && !canGoBack(m, intent) && !canFallBack(m, intent)) return keepVerifying(m, now, intent)
   revert(m, { ...intent, inconclusiveAt: now }, reason)
 }
 
-/** Peers have usually just not heard yet of a layer that became healthy moments ago, so they are asked again soon. */
+/**
+ * Returns when to ask peers again. Early retries are quick, as the new health has usually just not reached them yet.
+ */
 export const nextConfirmation = (now: Millis, healthySince: Millis | null): Millis =>
   millis(now + Math.min(POLL_MS.confirm, Math.max(POLL_MS.firstConfirm, now - (healthySince ?? 0))))
 
@@ -123,7 +125,7 @@ export function onContactChecked(m: ReplacementState, now: Millis, isCutOff: boo
   recover(m, now)
 }
 
-/** A host that was cut off, or whose program runs again, has the rest of its time. */
+/** Reverts a crash-looping update. If the host was offline or the program has recovered, the full deadline applies. */
 function judgeCrashLoop(m: ReplacementState, now: Millis, stage: Extract<Stage, { at: 'verifying' }>): void {
   const { contact: _, ...unchecked } = stage
   m.stage = unchecked
@@ -132,7 +134,7 @@ function judgeCrashLoop(m: ReplacementState, now: Millis, stage: Extract<Stage, 
     revert(m, stage.intent, failure)
 }
 
-/** The commit comes before the release is stored: a reset in between must not report success from the old system. */
+/** Commits a trial boot before releasing the permit, so that a reset cannot report success from the old system. */
 export function commit(m: ReplacementState, intent: ReplaceIntent): void {
   if (m.system?.hasTrial !== true) return succeed(m, intent)
   m.stage = { at: 'committing', intent, again: null }
@@ -189,7 +191,7 @@ export function recover(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'recovering' || m.stage.checksContact === true) return
   const { intent, since, outcome, reason } = m.stage
   if (m.health.state !== 'passing' && now - since < intent.deadline) return
-  // Both systems share the disk and the apps' data, so the fault is probably there.
+  // If the old system fails too, do not blame the image: the fault is probably in the shared disk or app data.
   if (m.system !== null && m.health.state === 'failing' && intent.failure !== null)
     return release(m, { ...intent, unproven: true }, outcome, `${reason}; the old system is not healthy either`)
   if (intent.inconclusiveAt !== undefined) return release(m, { ...intent, inconclusiveAt: now }, outcome, reason)

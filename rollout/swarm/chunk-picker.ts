@@ -9,7 +9,7 @@ import type { SwarmPeer } from './types.ts'
 const SAMPLE_SIZE = 512
 /** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
 const IDLE_MS = 3_000
-/** Downloaders take turns once no more than this is missing. Before that, random picks rarely collide. */
+/** With at most this many bytes missing, downloaders take turns on each chunk. Earlier, random picks rarely collide. */
 const ENDING_BYTES = 2 * 1024 * 1024
 
 /** The priority of requesting a chunk now, best first. Within a rank, the rarest chunk wins. */
@@ -77,11 +77,13 @@ export function createChunkPicker(init: {
 }): ChunkPicker {
   const { self, chunks, peers, asked, missing, availability, random } = init
   const { holds, complete } = availability
-  /** Per chunk given to another downloader: how long to wait for it, as that node may be gone. 0 if not given. */
+  /** For each chunk sent to another downloader, when to stop waiting for that node, which may be gone. Otherwise 0. */
   const awaited = new Float64Array(chunks.length)
   let time = 0
   let isEnding = false
-  /** Downloaders that all go in order have nothing to give each other, so the first sign of another ends it. */
+  /**
+   * Whether to fetch in order. Turned off when another downloader appears, or the two would have nothing to exchange.
+   */
   let inOrder = init.inOrder
   let firstMissing = 0
   /** The peers outside this zone that are reached without a relay. */
@@ -99,8 +101,9 @@ export function createChunkPicker(init: {
     !peer.near && (isOfZone(index) || (peer.remote && isOfPublicPeer(index)))
 
   /**
-   * Each holder passes a chunk to one downloader at a time, so the holders double each round, which is optimal
-   * (Mundinger, Weber and Weiss, 2008). Otherwise all would ask the first holder while their own uplinks sat idle.
+   * Whether it is this node's turn to request a chunk. Each holder serves one downloader at a time, so the holders
+   * double each round, which is optimal (Mundinger, Weber and Weiss, 2008). Otherwise all would ask the first holder
+   * while their own uplinks sat idle.
    */
   const isTurn = (index: number): boolean =>
     owners.isAmongFirst(index, availability.among[index]!, id => {
@@ -163,7 +166,7 @@ export function createChunkPicker(init: {
       const rank = rankOf(peer, index, mode)
       if (rank === RANK.never || (best !== undefined && (rank - best.rank || holders - best.holders) >= 0)) continue
       best = { index, rank, holders }
-      // Nothing is rarer than what no other downloader has.
+      // Stop searching: no other downloader has this chunk, so no chunk can be rarer.
       if (rank === top && availability.among[index] === (whole ? 0 : 1)) break
     }
     return best

@@ -7,15 +7,15 @@ const MIN_WINDOW_BYTES = 4 * 1024
 /** Once the window reaches this size without long delays, pacing is switched off. */
 const UNPACED_WINDOW_BYTES = 256 * 1024
 /**
- * A link that delivers `bytes` within about TARGET_DELAY_MS runs unpaced on trial, and must reach `proof` bytes per
- * millisecond within `samples` measurements. Credit costs round trips, which are slow on busy hosts.
+ * Thresholds for trying a link without pacing, which saves round trips that are slow on busy hosts. The trial starts
+ * when `bytes` arrive within about TARGET_DELAY_MS, and must reach `proof` bytes/ms within `samples` measurements.
  */
 const TRIAL = { bytes: 128 * 1024, samples: 4, proof: 750 } as const
 /** The target queueing delay, above the fastest delivery seen. Probes share the link and wait in the same queue. */
 const TARGET_DELAY_MS = 250
 /**
- * A host that waits for a processor sees delays that are not the link's, and would stay at the smallest window, where a
- * byte costs the most processor time. So the target grows by a multiple of the median lateness of its last timers.
+ * Raises the target delay by `factor` times the median lateness of recent timers. Otherwise a CPU-starved host would
+ * blame its own delays on the link and stay at the smallest window, where each byte costs the most CPU.
  */
 const LATENESS = { samples: 5, factor: 8, mostMs: 2_000 } as const
 /** The smallest grant, unless less is wanted: one packet. */

@@ -2,12 +2,12 @@ import type { ChunkRef, Random } from '../../protocol/index.ts'
 
 /** The chunks of an image that this node lacks. */
 export interface Missing {
-  /** Their indexes, in random order. */
+  /** The indexes of the missing chunks, in random order. */
   readonly indexes: readonly number[]
   has(index: number): boolean
   /** Marks a chunk as received. */
   take(index: number): void
-  /** The image's size in bytes, of which `done` are stored. */
+  /** The image's size in bytes. `done` is the number of bytes stored so far. */
   readonly total: number
   readonly done: number
 }

@@ -15,9 +15,9 @@ export interface Owners {
 }
 
 export function createOwners(self: NodeId, chunks: readonly ChunkRef[]): Owners {
-  /** Cached until the group changes. */
+  /** The owner of each chunk, cached until the group changes. */
   const owners = new Map<number, NodeId>()
-  // Both keys are hashes already, so mixing a few bytes of each is enough.
+  // Chunk keys and node keys both come from SHA-256, so mixing four bytes of each is enough for a score.
   const keys = new Uint32Array(chunks.length)
   const keyOf = (id: NodeId): number => Number.parseInt(sha256(Buffer.from(id)).slice(0, 8), 16)
   const own = keyOf(self)

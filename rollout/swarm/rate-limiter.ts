@@ -22,7 +22,9 @@ export interface BandwidthRequest<Id> {
   readonly bytes: number
 }
 
-/** A bucket holds this much traffic plus one quantum, which keeps any one second below 1.1 times the limit. */
+/**
+ * A token bucket's capacity in seconds of traffic, plus QUANTUM_BYTES. It keeps each second below 1.1 times the limit.
+ */
 const BURST_SECONDS = 0.04
 /**
  * The smallest grant, unless less is wanted: fewer bytes are not worth a message. It fits within the 10% tolerance down
@@ -47,7 +49,7 @@ export interface BudgetTracker {
   spent(): Spending
 }
 
-/** `before` is the spending restored from the previous run. */
+/** Creates a tracker. `before` is the usage that was persisted before the daemon restarted. */
 export function createBudgetTracker(before: Spending = { window: -1, bytes: 0 }): BudgetTracker {
   let { window, bytes } = before
   return {

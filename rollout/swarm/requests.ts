@@ -2,7 +2,9 @@ import type { ChunkRef, Millis, NodeId } from '../../protocol/index.ts'
 import type { ChunkRun } from './chunk-picker.ts'
 import type { SwarmEffect, SwarmPeer } from './types.ts'
 
-/** The largest request window per peer. It includes chunks waiting for the disk, so it exceeds the write window. */
+/**
+ * The largest request window per peer. Chunks waiting for the disk count against it, so it exceeds the write buffer.
+ */
 export const MAX_WINDOW_BYTES = 16 * 1024 * 1024
 /** The smallest request window, also used until a peer's rate is known. */
 export const MIN_WINDOW_BYTES = 96 * 1024
@@ -25,7 +27,7 @@ export interface Requests {
   forget(id: NodeId, peer: SwarmPeer): void
 }
 
-/** `output.effects` is the list of the current step. */
+/** Creates the request tracker. It appends its effects to `output.effects`, the list of the current step. */
 export function createRequests(
   chunks: readonly ChunkRef[],
   peers: ReadonlyMap<NodeId, SwarmPeer>,

@@ -24,11 +24,11 @@ const MIN_SOURCES = 3
 /** The half-life of the count of recently received bytes. */
 const HALF_LIFE_MS = 1_000
 /**
- * Once this many bytes are recent, at about 12 Mbit/s, requests are made in bulk. That saves CPU, but on a slower
- * link a segment takes seconds for each hop, and a downloader never makes up for the time that it waited.
+ * The count of recently received bytes (about 12 Mbit/s) at which whole segments are requested. That saves CPU, but on
+ * a slower link each segment takes seconds per hop, and a downloader never makes up that delay.
  */
 const BULK_BYTES = 2 * 1024 * 1024
-/** A download has this long to reach that rate before it turns to smaller requests. */
+/** How long a download may request whole segments before it must have reached the rate of BULK_BYTES. */
 const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
 const SILENT_MS = 2_000
@@ -36,9 +36,11 @@ const SILENT_MS = 2_000
  * Requests this old no longer count against the total limit. The largest chunk takes this long at LIMITS.lowestRate.
  */
 const OVERDUE_MS = 30_000
-/** The longest run, and the smallest request in a large window. A request costs about as much CPU as a chunk. */
+/**
+ * The maximum size of a run of chunks, and the minimum request in a large window. A request costs a chunk's CPU time.
+ */
 const BATCH_BYTES = 1024 * 1024
-/** How long an idle node waits for another downloader to fetch a chunk from the seed before it asks itself. */
+/** How long an idle node waits for another downloader to fetch a chunk before it asks the seed directly. */
 const DEFER_MS = 300
 /** After DEFER_MS has expired, the node stops deferring to other downloaders for this long. */
 const EAGER_MS = 1_000
@@ -49,11 +51,11 @@ const ENDGAME_COPIES = 2
 
 /** Decides how much to request from each peer. */
 export interface RequestScheduler {
-  /** Fills the peers' windows. Some chunk must be missing. */
+  /** Requests chunks until the peers' windows are full. Call it only while chunks are missing. */
   fill(now: Millis): void
-  /** Notes a valid chunk, before its request is ended. `peer` is undefined if no connected peer sent it. */
+  /** Records a valid chunk. Call it before `Requests.answered`. `peer` is undefined if no connected peer sent it. */
   received(now: Millis, peer: SwarmPeer | undefined, index: number): void
-  /** When to fill again although nothing has happened. */
+  /** Returns when to call `fill` again if no input arrives first. */
   nextAt(now: Millis): number
 }
 

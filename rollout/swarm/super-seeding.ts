@@ -15,7 +15,8 @@ export interface Downloader {
 export interface SuperSeedAnswer {
   readonly granted: readonly number[]
   /**
-   * The declined chunks and, with `firstCopy`, up to MAX_REPORTED others given away that this peer has not heard of.
+   * The declined chunks. With `firstCopy`, also up to MAX_REPORTED others that went to other peers and are not reported
+   * yet.
    */
   readonly given: readonly number[]
 }
@@ -24,7 +25,7 @@ export interface SuperSeedAnswer {
 const MAX_REPORTED = 16_384
 
 export function createSuperSeeder(chunks: number): SuperSeeder {
-  /** Per chunk, the number of the downloader that got it first, from 1. */
+  /** For each chunk, the id of the downloader that got it first. Ids start at 1, and 0 means none. */
   const firstTo = new Uint32Array(chunks)
   const inOrder: number[] = []
   let downloaders = 0

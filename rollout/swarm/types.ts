@@ -23,7 +23,7 @@ export type SwarmInput =
   /** A channel to a peer has opened; `has` is its bitfield. */
   | { readonly type: 'peer'; readonly peer: NodeId; readonly has: Uint8Array }
   | { readonly type: 'has'; readonly peer: NodeId; readonly indexes: readonly number[] }
-  /** The peer has given these to other downloaders. */
+  /** The peer has already sent these chunks to other downloaders. */
   | { readonly type: 'given'; readonly peer: NodeId; readonly indexes: readonly number[] }
   | { readonly type: 'gone'; readonly peer: NodeId }
   /** A chunk was verified and stored (`good`), or failed verification. */

@@ -3,9 +3,9 @@ import { countSettled, isOver } from '../stages.ts'
 import type { App, HistoryEntry } from '../state.ts'
 import { NO_ROLLOUT } from './app.ts'
 
-/** How many generations an app remembers. */
+/** The maximum number of generations in an app's history. */
 export const MAX_APP_HISTORY = 16
-/** Characters kept of a finished generation's reason. */
+/** The maximum length of a finished generation's reason in the history, in characters. */
 const MAX_DETAIL = 200
 
 /** Summarizes the current rollout for its history entry. */
@@ -14,14 +14,16 @@ export function endOf(app: App): NonNullable<HistoryEntry['end']> {
   return { phase: app.phase, reason, ...countSettled(app), at: app.progressAt }
 }
 
-/** Moves the current rollout into the history, after which no order reaches it. */
+/** Moves the current rollout into the history. Operator orders can no longer change it after that. */
 export const archived = <T extends App>(app: T): T => ({
   ...app,
   ...NO_ROLLOUT,
   history: app.history.map(past => (past.end === null ? { ...past, end: endOf(app) } : past)),
 })
 
-/** Half of the entries are kept for images that completed, however many restarts and failures follow. */
+/**
+ * Trims a history to `length`. Half of it is reserved for completed images, so restarts and failures cannot evict them.
+ */
 export function trimmed(history: readonly HistoryEntry[], length: number = MAX_APP_HISTORY): readonly HistoryEntry[] {
   const done = history.filter(({ end }) => end?.phase === 'done')
   const kept = done.filter(past => done.findLast(({ image }) => image === past.image) === past).slice(-length / 2)

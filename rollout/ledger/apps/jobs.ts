@@ -7,12 +7,13 @@ import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../value.ts'
 import { advance, giveUpForGood, notInRoster, unstalled, wrongPhase } from './progress.ts'
 import { openRunOf, runOf } from './runs.ts'
 
-// A host starts a job only after its claim is committed, and each time can be claimed once (J1).
+// The reducer's rules for jobs. A host starts a run only after its claim is committed, and each scheduled time can be
+// claimed only once (invariant J1).
 
 export const MAX_RUNS = 8
-/** Leaves room for the jobs of the release before. */
+/** The maximum number of jobs tracked per app: those of the current and the previous release, plus preDeploy. */
 export const MAX_JOBS = 2 * LIMITS.jobs + 1
-/** One range for the past, and one for the times that a host with a wrong clock has claimed in the future. */
+/** The maximum ranges of claimed times per job: one for the past, one for future times claimed with a wrong clock. */
 export const MAX_RANGES = 2
 /** How far a claimed time may be from the proposer's clock. */
 const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
@@ -20,7 +21,7 @@ const MAX_DISTANCE_MS = 2 * LIMITS.clockSkew
 export const isUsed = (job: Job | undefined, due: number): boolean =>
   job?.used.some(([from, to]) => from <= due && due <= to) === true
 
-/** Adds a time, and joins the two closest ranges if there are too many. */
+/** Records `due` as claimed, and merges the two closest ranges if there are too many. */
 function withUsed(used: Job['used'], due: number): Job['used'] {
   const ranges = [...used, [due, due] as const].sort(([a], [b]) => a - b)
   if (ranges.length <= MAX_RANGES) return ranges
@@ -29,14 +30,16 @@ function withUsed(used: Job['used'], due: number): Job['used'] {
   return ranges.toSpliced(at, 2, [ranges[at]![0], ranges[at + 1]![1]])
 }
 
-/** The changed job goes last, so the first that has ended is the one to forget. */
+/**
+ * Stores a job at the end of the list. Beyond MAX_JOBS, it evicts the least recently changed job that is not running.
+ */
 function withJob<T extends App>(app: T, job: Job): T {
   const jobs = [...(app.jobs ?? []).filter(({ name }) => name !== job.name), job]
   const unused = jobs.length > MAX_JOBS ? jobs.find(each => each.name !== PRE_DEPLOY && !openRunOf(each)) : undefined
   return { ...app, jobs: jobs.filter(each => each !== unused) }
 }
 
-/** Keeps the newest run of each job. */
+/** Drops all but the newest run of each job. */
 export const withoutOldRuns = (app: App): App =>
   app.jobs === undefined ? app : { ...app, jobs: app.jobs.map(job => ({ ...job, runs: job.runs.slice(-1) })) }
 
@@ -72,17 +75,18 @@ function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf
 function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusal | undefined {
   const { layer, target, assignment, jobsAfter = 0 } = app
   if (target === null || assignment?.includes(node) === false) return refuse('turn', `the host does not run ${layer}`)
-  if (due <= jobsAfter) return refuse('stale', 'the job may have run for this time before the ledger was recovered')
+  if (due <= jobsAfter)
+    return refuse('stale', 'this scheduled run may already have happened before the ledger was recovered')
   return Math.abs(due - now) > MAX_DISTANCE_MS ? refuse('expired', "the host's clock is wrong") : undefined
 }
 
-/** The true result replaces `lost` if the host returns, but does not bring back the rollout that this has ended. */
+/** Records a run's result. A late result from the host replaces `lost`, but does not revive the failed rollout. */
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
   const { job: name, due, node, id, outcome, code, now } = action
   const run = runOf(before, name, due)
   if (run?.id !== id || run.node !== node) return refuse('stale', `the ledger has no such run of ${name}`)
   if (run.end !== null && (run.end.outcome !== 'lost' || outcome === 'lost'))
-    return refuse('unchanged', 'the ledger has already recorded this')
+    return refuse('unchanged', 'the ledger has already recorded this result')
   const job = before.jobs!.find(each => each.name === name)!
   const runs = job.runs.map(each => (each === run ? { ...run, end: { outcome, code, at: now } } : each))
   const recorded = withJob(before, { ...job, runs })
@@ -90,6 +94,6 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   if (!decides || plan === undefined || !isForward(activePhase(before))) return recorded
   const app = { ...unstalled(recorded, plan), progressAt: now }
   if (hasSucceeded(action)) return advance(app, plan)
-  // The image is not denied: a migration also fails when its database is down.
+  // End the rollout without denying the image: a migration can also fail just because its database is down.
   return giveUpForGood(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
 }

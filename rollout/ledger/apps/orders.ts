@@ -15,7 +15,7 @@ import type { AppState, Reason, Refusal } from '../value.ts'
 import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
 import { held } from './target.ts'
 
-// What operators' orders do to a rollout.
+// Applies operator orders to a rollout: pause, resume, promote, abort and undo.
 
 const already = ({ generation, phase }: AppState): Refusal =>
   refuse('unchanged', `generation ${generation} is ${phase} already`)
@@ -23,14 +23,14 @@ const already = ({ generation, phase }: AppState): Refusal =>
 export function pause(app: AppState, reason: Reason): AppState | Refusal {
   const { phase } = app
   if (isForward(phase) || phase === 'reversing') return { ...app, phase: 'paused', resumeTo: phase, reason }
-  // A stall ends by itself, and an operator's pause does not.
+  // Turn a pause caused by a stall, which would end by itself, into an operator's pause, which does not.
   if (isPausedByStall(app)) return { ...app, reason }
   return phase === 'paused' ? already(app) : wrongPhase(app)
 }
 
 export function resume(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
   const { generation, phase, resumeTo } = app
-  // A script that repairs a host and then resumes must not fail because the rollout was quicker.
+  // If a stalled rollout has finished by itself, resume is a no-op, so that a repair-then-resume script does not fail.
   const isTooLate = isOver(phase) && (phase === 'aborted' || app.hasStalled !== true)
   if (resumeTo === null)
     return refuse(isTooLate ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)

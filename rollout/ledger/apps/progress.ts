@@ -23,9 +23,9 @@ import { fingerprintOf, operatorReason } from './app.ts'
 import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
 import { completed, held, rolledBack } from './target.ts'
 
-// How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
+// Advances a rollout as hosts report results. In this file, `progressAt` is the time of the action being applied.
 
-/** Characters kept of a host's reason for its failure. */
+/** The maximum stored length of a host's failure reason, in characters. */
 const MAX_DETAIL = 512
 
 /** Advances the phase if its condition is met. */
@@ -43,7 +43,7 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
-  // If every host was skipped or has failed, the old hosts must not stop, and no later host may skip the migration.
+  // Fail the rollout if no host succeeded: finishing would stop the old hosts, or let later hosts skip preDeploy.
   const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
   if (needsHost && countSettled(app).ok === 0) {
     return giveUpForGood({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
@@ -60,7 +60,7 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   }
 }
 
-/** A placement takes effect when its plan is done, so the new hosts serve before the old ones stop. */
+/** Returns the app's placement once the plan is done. It applies only then, so new hosts serve before old ones stop. */
 export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'placement' | 'assignment'> {
   if (isUndeployment(plan.version)) return { placement: null, assignment: null }
   if (plan.placement === undefined)
@@ -68,13 +68,13 @@ export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'place
   return { placement: plan.placement, assignment: plan.assignment ?? null }
 }
 
-/** Written-off nodes get no permit, so a rollout must not wait for them. */
+/** Marks the roster's written-off nodes, so that the rollout does not wait for nodes that can get no permit. */
 export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
   ...app,
   writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
 })
 
-/** Makes a rollout go back. If it cannot, it stops the app or pauses. */
+/** Starts rolling back a failed rollout. If there is no image to roll back to, stops the app or pauses. */
 export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   const phase = activePhase(app)
   if (!isForward(phase)) return app
@@ -84,7 +84,7 @@ export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
   return { ...ended, phase: 'paused', resumeTo: phase }
 }
 
-/** Like `giveUp`, for a rollout that could never resume. */
+/** Like `giveUp`, but aborts instead of pausing. Used for a rollout that could never resume. */
 export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppState {
   const ended = giveUp(app, plan, reason)
   return ended.phase === 'paused'
@@ -92,7 +92,10 @@ export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppSta
     : ended
 }
 
-/** Records a failed host, and gives up at the failure limit. An `inconclusive` failure denies nothing (I12). */
+/**
+ * Records a failed host, and gives up at the failure limit. An `inconclusive` failure does not deny the image
+ * (invariant I12).
+ */
 function fail(
   app: AppState,
   plan: Plan,
@@ -101,7 +104,7 @@ function fail(
 ): AppState {
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
-  // An image that goes on serving on its old hosts is not denied because a new one could not run it.
+  // Do not deny the image if the plan only changes placement: the same image still serves on the old hosts.
   const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
   const denied =
     onlyMoves || inconclusive || isFenced(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
@@ -120,7 +123,7 @@ export const unstalled = (app: AppState, plan: Plan): AppState =>
 const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
   (kind === 'replace' || kind === 'revert') && generation === app.generation
 
-/** `permit` has been removed from the ledger. One of an earlier generation records nothing. */
+/** Records the outcome of a permit that was just released. A permit of an earlier generation records no outcome. */
 export function released(before: AppState, plan: Plan, permit: Permit, action: ActionOf<'release'>): AppState {
   const { outcome } = action
   if (!isStepOf(before, permit)) return advance(before, plan)
@@ -131,7 +134,7 @@ export function released(before: AppState, plan: Plan, permit: Permit, action: A
   return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
 }
 
-/** `permits` are those that the node held. A canary that went down to try the image and never came back has failed. */
+/** Updates a rollout after writing off a node that held `permits`. A canary lost during its update counts as failed. */
 export function writtenOff(
   app: AppState,
   plan: Plan,
@@ -148,8 +151,8 @@ export function writtenOff(
 }
 
 /**
- * `permits` are those that the node held. The image may be what killed it, so the rollout gives up once it has lost more
- * than K hosts. Since no more than K others can be down, it costs at most 2K.
+ * Updates a rollout after reclaiming `permits` from a dead node. The image may have killed the node, so the rollout
+ * gives up after losing more than K (`maxUnavailable`) hosts. At most K are down at once, so it loses at most 2K.
  */
 export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[], node: NodeId): AppState {
   const index = plan.roster.indexOf(node)
@@ -164,7 +167,7 @@ export function reclaimed(app: AppState, plan: Plan, permits: readonly Permit[],
     : advance(unstalled({ ...app, lost }, plan), plan)
 }
 
-const RECORDED = refuse('unchanged', 'the ledger has already recorded this')
+const RECORDED = refuse('unchanged', 'the ledger has already recorded this result')
 export const notInRoster = ({ generation }: Plan): Refusal =>
   refuse('not-in-roster', `plan ${generation} does not name this node`)
 export const wrongPhase = ({ generation, phase }: AppState): Refusal =>

@@ -11,7 +11,7 @@ export const jobOf = ({ jobs }: Pick<App, 'jobs'>, name: string): Job | undefine
 export const runOf = (app: Pick<App, 'jobs'>, name: string, due: number): JobRun | undefined =>
   jobOf(app, name)?.runs.find(run => run.due === due)
 
-/** Only the newest run of a job can be in progress. */
+/** Returns the job's run in progress, if any. Only the newest run can be in progress. */
 export const openRunOf = ({ runs }: Job): JobRun | undefined => (runs.at(-1)?.end === null ? runs.at(-1) : undefined)
 
 /** The run of the pre-deploy command for the app's current rollout. */
@@ -19,7 +19,7 @@ export const preDeployOf = (app: WithJobs): JobRun | undefined => runOf(app, PRE
 
 export const isPreDeploying = (app: WithJobs): boolean => preDeployOf(app)?.end === null
 
-/** Whether no host may take the image of the app's current plan yet. */
+/** Whether the current plan has a pre-deploy command that has not succeeded yet, so that no host may update. */
 export function awaitsPreDeploy(app: WithJobs, plan: Plan): boolean {
   const end = plan.preDeploy === true ? (preDeployOf(app)?.end ?? null) : undefined
   return end === null || (end !== undefined && !hasSucceeded(end))

@@ -1,10 +1,10 @@
 import { encode } from '../../../protocol/index.ts'
 import type { AppLedger } from '../value.ts'
 
-/** Successive values share most of their apps and permits, and each step of a batch needs the size. */
+/** Caches the encoded size of each app and permit. Every action needs the total, and changes few of them. */
 const sizes = new WeakMap<object, number>()
 
-/** What a list adds to an empty one in msgpack, whose header grows from 1 byte to 3 at 16 items. */
+/** Returns a list's msgpack size minus that of an empty list. The header grows from 1 byte to 3 at 16 items. */
 function bytesOf(items: readonly object[]): number {
   let bytes = items.length < 16 ? 0 : 2
   for (const item of items) {

@@ -11,11 +11,14 @@ import { withoutOldRuns } from './jobs.ts'
 import { advance, withoutFenced } from './progress.ts'
 import { settled, termsOf } from './target.ts'
 
-/** How many undeployed apps stay listed, so that late hosts purge their data and pinned replicas return to theirs. */
+/**
+ * The maximum numbers of undeployed apps that stay listed, so that hosts that were offline still purge their data, and
+ * a redeploy puts pinned replicas back on the same hosts.
+ */
 const KEPT_UNDEPLOYED = { any: 8, pinned: 32 }
-/** How many more are remembered by name, so that a host that was away stops them. */
+/** The maximum number of unlisted, undeployed apps whose names are kept, so that a returning host stops them. */
 export const MAX_REMOVED = 1024
-/** Beyond this size the apps give up history, so that there is room for permits and for the next plan. */
+/** The encoded size of all apps above which their history is trimmed, to leave room for permits and the next plan. */
 export const APPS_BYTES = 128 * 1024
 
 export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppLedger | Refusal {
@@ -44,13 +47,13 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }
-  // The canaries may all have been written off.
+  // Advance at once, since the first stage is already complete if all canaries were written off.
   return withState({ ...ledger, generation, plan: id }, advance(withoutFenced(begun, body), body))
 }
 
 function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): Refusal | undefined {
   const { group, generation, layer, image, version, notAfter } = plan
-  if (group !== ledger.group) return refuse('conflict', `the plan is for group ${group}`)
+  if (group !== ledger.group) return refuse('conflict', `the plan is for group ${group}, not ${ledger.group}`)
   if (generation <= ledger.generation)
     return refuse(
       'stale',
@@ -84,7 +87,7 @@ function compacted(before: AppLedger, layer: string): AppLedger {
   return ledger
 }
 
-/** Forgets the undeployed apps that are oldest, or that take the place which `layer` needs. */
+/** Drops the oldest undeployed apps beyond the `kept` limits, and more if needed to make room for `layer`. */
 function withoutUndeployed(ledger: AppLedger, layer: string, kept: typeof KEPT_UNDEPLOYED): AppLedger {
   const others = ledger.apps.filter(app => app.layer !== layer)
   const gone = others

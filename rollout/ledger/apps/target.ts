@@ -4,7 +4,7 @@ import type { App, Hold, Target, Terms } from '../state.ts'
 
 // How the end of a rollout changes its app's target.
 
-/** The length of each list in a target. The oldest entry is dropped first, and its hosts then keep what they run. */
+/** The maximum length of each list in a target. If the oldest entry is dropped, its hosts keep their current image. */
 export const MAX_TARGET_ENTRIES = 16
 
 export const termsOf = ({ id, body }: Statement<Plan>): Terms => ({
@@ -22,7 +22,7 @@ function lift(hold: Hold | null, { select }: Terms): Hold | null {
   return { ...hold, lifted: [...hold.lifted.filter(each => !covers(select, each)), select].slice(-MAX_TARGET_ENTRIES) }
 }
 
-/** A plan for the image that is the target already adds its hosts to those of the earlier ones. */
+/** Returns the target after a rollout completes. If the image is unchanged, the plan's hosts are added to its scope. */
 export function completed(target: Target | null, terms: Terms): Target {
   const { image, select, isRestart } = terms
   if (target?.image !== image || select?.length === 0) return { image, scopes: [terms], undone: [], hold: null }
@@ -31,7 +31,7 @@ export function completed(target: Target | null, terms: Terms): Target {
   return { ...target, scopes, hold: lift(target.hold, terms) }
 }
 
-/** `target` is the one from before the rollout. */
+/** Returns the target after a rollback, given the target from before the rollout. */
 export function rolledBack(target: Target | null, terms: Terms): Target | null {
   if (target === null || terms.select === null) return target
   const { generation, plan, image } = terms
@@ -50,8 +50,8 @@ export function held(
 }
 
 /**
- * The app as the next plan sees it. A running local rollout counts as done, because it does not wait for offline
- * nodes: its image becomes the target, and they catch up when they return.
+ * Returns the app with a running local rollout marked as done, so that the next plan can start. A local rollout does
+ * not wait for offline nodes: its image becomes the target, and they catch up when they return.
  */
 export function settled<T extends App>(app: T): T {
   if (!app.local || app.terms === null || (app.phase !== 'rolling' && app.phase !== 'soaking')) return app

@@ -1,13 +1,13 @@
 import type { LedgerAction } from '../value.ts'
 
 /**
- * Whether the reducer of fleetd 0.1 would misread the action. It then travels in a field that 0.1 does not know. A 0.1
- * voter takes the result for a value that is written again, which it stores unchecked, and declines to propose it.
+ * Whether the reducer of fleetd 0.1 would misread the action. Such an action is sent in a field that 0.1 ignores. A 0.1
+ * voter then stores the result unchecked, as a rewrite of an existing value, and never proposes the action itself.
  */
 export const isExtended = (action: LedgerAction): boolean =>
   action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))
 
-/** Whether a voter of fleetd 0.1 proposes this action for another host. A newer one proposes any, and reads too. */
+/** Whether even a fleetd 0.1 voter can propose this action for another host. Newer voters take any action or read. */
 export const isForwardableToAll = (action: LedgerAction | null): boolean =>
   action !== null &&
   ['grant', 'already', 'unwell', 'soaked', 'stall'].includes(action.type) &&

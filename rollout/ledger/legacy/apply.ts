@@ -108,10 +108,10 @@ function transition(value: LegacyValue, action: FormatAction, plan: Plan | undef
         ? refuse('unchanged', 'the node holds no permit')
         : refuse('phase', 'this ledger cannot count lost hosts until its next plan changes its format')
     case 'assign':
-      return refuse('phase', 'this ledger has no placement')
+      return refuse('phase', "this ledger's format does not support placement")
     case 'claim':
     case 'finish':
-      return refuse('phase', 'this ledger has no jobs')
+      return refuse('phase', "this ledger's format does not support jobs")
     default:
       return action satisfies never
   }
@@ -126,7 +126,7 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
       'conflict',
       `generation ${value.generation} is active (${value.phase}); wait for it, or abort or undo it first`,
     )
-  if (body.group !== value.group) return refuse('conflict', `the plan is for group ${body.group}`)
+  if (body.group !== value.group) return refuse('conflict', `the plan is for group ${body.group}, not ${value.group}`)
   if (body.generation <= value.generation)
     return refuse(
       'stale',
@@ -144,7 +144,7 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
   const running = value.targets[body.layer] ?? null
   if (running !== body.previous)
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran another image; draft it again`)
-  // fleetd 0.1 does not read the overflow, so it would compute other bits below.
+  // Refuse a node whose write-off is only in the overflow: fleetd 0.1 would compute a different `writtenOff` below.
   const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
   if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
   const count = body.roster.length
@@ -170,7 +170,7 @@ function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type:
     ...appendHistory(value, plan, now),
     progressAt: now,
   }
-  // The canaries may all have been written off.
+  // Advance at once, since the first stage is already complete if all canaries were written off.
   return advance(begun, body)
 }
 
@@ -205,7 +205,7 @@ function release(
   }
 }
 
-/** Whether a permit is for a step of its generation. */
+/** Whether a permit is for a rollout step: an update or a rollback. */
 const isOfRollout = ({ kind }: Permit): boolean => kind === 'replace' || kind === 'revert'
 
 /** Records a failed node, and starts the rollback if the failure limit is reached. */
@@ -242,7 +242,7 @@ function recordUnhealthy(
   // In a local rollout a node may report a failure without having reported `ok` first.
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
     return refuse('turn', 'the node has not been replaced in this generation')
-  if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this')
+  if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this result')
   if (value.permits.some(permit => permit.node === node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
   return fail({ ...value, progressAt: now }, plan, index, reason)
@@ -276,7 +276,7 @@ function recordAlreadyUpdated(
     return advance({ ...value, ok: setBit(value.ok, index), progressAt: now }, plan)
   if (ok && (phase === 'reversing' || behind))
     return advance({ ...value, ok: clearBit(value.ok, index), progressAt: now }, plan)
-  return refuse('unchanged', 'the ledger has already recorded this')
+  return refuse('unchanged', 'the ledger has already recorded this result')
 }
 
 function pause(value: LegacyValue, reason: string, now: Millis): LegacyValue | Refusal {

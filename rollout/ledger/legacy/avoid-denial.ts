@@ -8,14 +8,14 @@ import { isPerApp, type LedgerAction, type LedgerValue, type PlanLookup } from '
 const WRITTEN_OFF = ' failed: it was written off while it was being replaced: '
 
 /**
- * The frozen reducer denies the image of a host that fails its turn, even if the host was only cut off or written off
- * (I12). It denies nothing once the rollout has ended, so a voter ends the rollout first. This returns the action to
- * commit next: one of another type means that `action` must follow.
+ * Keeps the legacy reducer from denying an image when a host was only partitioned or written off (invariant I12). That
+ * reducer denies nothing after a rollout has ended, so the voter ends the rollout first. Returns the action to commit
+ * next. If its type differs from that of `action`, commit `action` afterwards.
  */
 export function withoutDenial(value: LedgerValue, action: LedgerAction, plans: PlanLookup): LedgerAction {
   const isInconclusive = action.type === 'write-off' || ('inconclusive' in action && action.inconclusive)
   if (!isInconclusive || isPerApp(value) || value.plan === null) return action
-  // A write-off replaces the stored reason, which says why the rollout has ended.
+  // A write-off overwrites the stored reason, so pass along the existing one, which says why the rollout ended.
   if (action.type === 'write-off' && value.reason.includes(WRITTEN_OFF))
     return { ...action, reason: value.reason.slice(0, LIMITS.reason) }
   const plan = plans(value.plan)?.body

@@ -6,7 +6,7 @@ import type { LegacyValue } from './value.ts'
 /** The largest value that fleetd 0.1 and 0.2 read. */
 export const MAX_LEGACY_BYTES = 64 * 1024
 
-/** The most layers that a group can ever have had plans for. */
+/** The maximum number of distinct layers that a group can roll out over its lifetime. */
 export const MAX_TARGETS = 256
 
 /**
@@ -14,12 +14,14 @@ export const MAX_TARGETS = 256
  * image, an operator's order with the longest reason, and a change of voters.
  */
 const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
-/** Plans and write-offs are refused sooner, so that a rollout that has started still gets permits. */
+/**
+ * The size limit for plans and write-offs. It is lower than for permits, so that a running rollout still gets permits.
+ */
 const MAX_BYTES_TO_ADD = MAX_BYTES_TO_GRANT - 2 * 1024
 
 const REMEDY = 'wait for permits to be released, or move the hosts to a new group'
 
-/** Refuses an action whose result would leave the ledger too full to go on, rather than forget anything. */
+/** Refuses an action that would make the ledger too large. Existing entries are never evicted to make room. */
 export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: LegacyValue): Refusal | undefined {
   if (action.type === 'start') {
     const layers = new Set([...Object.keys(after.targets), action.plan.body.layer])
@@ -41,7 +43,7 @@ export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: L
 
 function sizeLimitOf(before: LegacyValue, { type }: LedgerAction, after: LegacyValue): number | undefined {
   if (type === 'grant') return after.permits.length > before.permits.length ? MAX_BYTES_TO_GRANT : undefined
-  // Writing off a host that holds a permit frees more than it takes.
+  // Always allow writing off a permit holder, because removing its permit shrinks the value.
   if (type === 'write-off') return after.permits.length < before.permits.length ? undefined : MAX_BYTES_TO_ADD
   return type === 'start' ? MAX_BYTES_TO_ADD : undefined
 }

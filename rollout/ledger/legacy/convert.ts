@@ -8,7 +8,7 @@ import type { App, AppLedger, AppState, HistoryEntry, Permit, PlanLookup, Reason
 import { generationsOf } from './history.ts'
 import type { Generation, LegacyValue, PlanSummary } from './value.ts'
 
-// Converts a ledger of 0.1 or 0.2: whenever it is read, and once in the write that changes its format.
+// Converts a ledger of fleetd 0.1 or 0.2 to the per-app format: in memory for reads, and once for good in a write.
 
 type Summaries = ReadonlyMap<Digest, PlanSummary>
 
@@ -23,7 +23,7 @@ export function summariesOf(value: LegacyValue, plans: PlanLookup): { summaries:
   return { summaries, isComplete: summaries.length === generations.length }
 }
 
-/** Fields of a newer release are carried over. */
+/** Converts a legacy value to the per-app format, preserving unknown fields from newer fleetd versions. */
 export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): AppLedger {
   const { phase, local, resumeTo, wave, soakUntil, ok, failed, writtenOff, orders = [], ...rest } = value
   const { reason, targets, history, older: _, ...register } = rest
@@ -56,7 +56,7 @@ export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): 
   return { ...register, format: 3, permits, apps, removed: [], recovery: plan === null ? reason : '' }
 }
 
-/** Replays the generations since another image was the target. */
+/** Rebuilds a layer's target by replaying the generations after the last one that completed a different image. */
 function targetOf(image: Digest | null, generations: readonly Generation[], summaries: Summaries): Target | null {
   if (image === null) return null
   const since = generations.slice(generations.findLastIndex(past => past.phase === 'done' && past.image !== image) + 1)
@@ -85,13 +85,17 @@ function entryOf({ phase, ...past }: Generation, history: LegacyValue['history']
   }
 }
 
-/** Only a step of a rollout tells which layer it is for. Any other permit goes on covering the whole host. */
+/**
+ * Sets `app` on a rollout step's permit. Other permits do not identify their layer, so they still cover the whole host.
+ */
 function withApp(permit: Permit, generations: readonly Generation[]): Permit {
   const app = generations.find(({ generation }) => generation === permit.generation)?.layer
   return app !== undefined && (permit.kind === 'replace' || permit.kind === 'revert') ? { ...permit, app } : permit
 }
 
-/** The old reducer names a failed host by its roster position, in a frozen text. This is for display only. */
+/**
+ * Parses the legacy reducer's failure text, which gives a roster position, into a reason with a node id. Display only.
+ */
 export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'>, { roster }: Plan): Reason {
   const [lead, position] = /^(?:node (\d+) of the roster|the canary) failed: /.exec(reason.detail) ?? []
   if (reason.code !== 'operator' || lead === undefined) return reason
@@ -101,7 +105,10 @@ export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'
   return node === undefined ? reason : { code: 'host-failed', node, detail }
 }
 
-/** Until the format changes, all layers have the budget of the newest plan, and wait while it is paused or reversing. */
+/**
+ * Returns a layer's state in a legacy ledger. All layers share the newest plan's budget, and wait while that plan is
+ * paused or rolling back.
+ */
 export function legacyStateOf(value: LegacyValue, ledger: AppLedger, layer: string): AppState {
   const state = { ...stateOf(ledger, layer), hasOwnBudget: false }
   if (state.plan === value.plan) return state

@@ -114,7 +114,7 @@ const withPermit = (value: LegacyValue, permit: Omit<Permit, 'token' | 'generati
   progressAt: permit.since,
 })
 
-/** fleetd 0.1 reinstalls a tainted slot only between generations. */
+/** Decides on a fleetd 0.1 request to reinstall a tainted slot, which is allowed only between rollouts. */
 function renewal(value: LegacyValue): 'renew' | Refusal {
   return value.phase === 'done' || value.phase === 'rolled-back'
     ? 'renew'

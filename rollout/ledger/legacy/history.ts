@@ -5,7 +5,7 @@ import type { Generation, LegacyValue } from './value.ts'
 
 /** How many generations a ledger remembers. The oldest is dropped first. */
 export const MAX_HISTORY = 16
-/** Characters kept of a finished generation's reason. */
+/** The maximum length of a finished generation's reason in the history, in characters. */
 const MAX_REASON = 200
 
 /** How many generations `older` keeps, over all layers. The oldest is dropped first. */
@@ -34,7 +34,10 @@ export const generationsOf = ({ older = [], history, phase }: LegacyValue): Gene
   })),
 ]
 
-/** For each layer: its last generation, and the first and last that completed its target. Those between are repeats. */
+/**
+ * Selects the generations that determine each layer's target: its latest, and the first and last to complete the target
+ * image. Those in between repeat the same image.
+ */
 function decisive(value: LegacyValue): Generation[] {
   const all = generationsOf(value)
   const kept = Object.entries(value.targets).flatMap(([layer, target]) => {

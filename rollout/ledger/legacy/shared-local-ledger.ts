@@ -3,8 +3,8 @@ import { genesis } from './apply.ts'
 import type { LegacyValue } from './value.ts'
 
 /**
- * fleetd 0.1 and 0.2 keep one local ledger for all apps. It stays with the app of its last plan, and the others start
- * from this one, which refuses the same plans and images.
+ * Derives the initial per-app local ledger from the single one that fleetd 0.1 and 0.2 share between all apps. The
+ * result refuses the same plans and images. The app of the last plan keeps the shared ledger itself.
  */
 export const initialAfter = ({ group, voters, generation, nextToken, denied, overflow }: LegacyValue): LocalLedger => ({
   value: { ...genesis(group, voters), generation, nextToken, denied, ...(overflow && { overflow }) },

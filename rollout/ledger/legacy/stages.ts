@@ -53,8 +53,8 @@ function backward(value: LegacyValue, plan: Plan): LegacyValue {
 }
 
 /**
- * The value as the next plan sees it. A running local rollout counts as done, because it does not wait for offline
- * nodes: its image becomes the group's target, and they catch up when they return.
+ * Returns the value with a running local rollout marked as done, so that the next plan can start. A local rollout does
+ * not wait for offline nodes: its image becomes the group's target, and they catch up when they return.
  */
 export function settled(value: LegacyValue): LegacyValue {
   const newest = value.history.at(-1)

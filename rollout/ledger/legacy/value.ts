@@ -11,7 +11,7 @@ export interface LegacyValue extends Register, Progress {
   readonly history: readonly HistoryEntry<string>[]
   /**
    * Generations that have dropped out of `history` but still decide a layer's target, oldest first. fleetd 0.1 drops
-   * this field when it writes, after which those layers hold still until their next plan.
+   * this field when it writes. Hosts then keep their current image of those layers until the next plan.
    */
   readonly older?: readonly Generation[] | undefined
 }
@@ -21,7 +21,7 @@ export interface Generation extends Pick<HistoryEntry, 'generation' | 'plan' | '
   readonly phase: RolloutPhase
 }
 
-/** What the conversion of a value needs from each plan that it refers to. */
+/** The fields of a plan that are needed to convert a legacy ledger to the per-app format. */
 export interface PlanSummary {
   readonly terms: Terms
   readonly budget: Budget

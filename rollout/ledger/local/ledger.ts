@@ -15,7 +15,7 @@ export interface LocalLedger {
   readonly value: LegacyValue
   /** The whole plan that `value` names. */
   readonly plan: Statement<Plan> | null
-  /** How often the plan was started again after an attempt without a verdict, and when last. */
+  /** How many times the plan was retried after an inconclusive attempt, and the time of the last retry. */
   readonly retries?: { readonly count: number; readonly at: Millis } | undefined
 }
 
@@ -40,12 +40,12 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
       : refuse('phase', `generation ${value.generation} is ${value.phase}`)
   if (action.type === 'resume' && isPostponed(value)) return beginAgain(ledger, action.now, node)
   if (action.type === 'reconfigure' || action.type === 'close-epoch' || action.type === 'readmit')
-    return refuse('phase', 'a local ledger has no other hosts')
+    return refuse('phase', 'this action does not apply to a local ledger, which has no other hosts')
   // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
   if (isRefusal(result)) return result
-  // The reducer of 0.1 grants the whole host, which would keep the other apps waiting.
+  // Scope the permit to its app. The legacy reducer grants whole-host permits, which would block the other apps.
   const app = action.type === 'grant' ? action.app : undefined
   const permits = app === undefined ? result.permits : result.permits.map(permit => ({ ...permit, app }))
   return { ...ledger, value: { ...result, permits } }
@@ -53,10 +53,12 @@ export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: No
 
 const CUT_OFF = 'it became unhealthy while it was cut off from its peers, and will try again'
 
-/** Whether the node went back without a verdict. Unless the group has undone the plan too, it tries again in contact. */
+/**
+ * Whether the node rolled back after an inconclusive attempt. It retries once online, unless the group undid the plan.
+ */
 export const isPostponed = ({ phase, failed }: LegacyValue): boolean => phase === 'rolled-back' && !hasBit(failed, 0)
 
-/** Ends the attempt without a failure: by an undo, or by a pause if the plan cannot be undone. */
+/** Releases the permit of an inconclusive attempt, then undoes the plan, or pauses it if it cannot be undone. */
 function releaseWithoutVerdict(
   ledger: LocalLedger,
   { inconclusive: _, ...release }: Extract<LedgerAction, { type: 'release' }>,
@@ -64,7 +66,7 @@ function releaseWithoutVerdict(
 ): LocalLedger | Refusal {
   const { generation, permits } = ledger.value
   const freed = applyLocally(ledger, release, node)
-  // The turn has failed, so it is not tried again, but the image is not denied.
+  // A rollback counts as a failure and is not retried, but the image must not be denied.
   if (!isRefusal(freed) && release.outcome === 'rolledback')
     return { ...freed, value: { ...freed.value, denied: ledger.value.denied } }
   const isCurrent = permits.some(permit => permit.token === release.token && permit.generation === generation)
@@ -74,14 +76,16 @@ function releaseWithoutVerdict(
   return ended.find(result => !isRefusal(result)) ?? freed
 }
 
-/** The reducer starts a generation only once, so the earlier attempt is forgotten. */
+/** Restarts the current plan. The reducer starts a generation only once, so the earlier attempt is erased first. */
 function beginAgain({ value, plan, retries }: LocalLedger, now: Millis, node: NodeId): LocalLedger | Refusal {
   const before = { ...value, plan: null, generation: value.generation - 1, history: value.history.slice(0, -1) }
   const begun = begin({ value: before, plan: null }, { type: 'start', plan: plan!, now }, node)
   return isRefusal(begun) ? begun : { ...begun, retries: { count: (retries?.count ?? 0) + 1, at: now } }
 }
 
-/** A newer plan replaces one that is still running, because the node may have missed any number of plans. */
+/**
+ * Starts a plan in the local ledger, aborting any older one that still runs: the node may have missed several plans.
+ */
 function begin(
   { value, plan: before }: LocalLedger,
   { plan, now }: Extract<LedgerAction, { type: 'start' }>,

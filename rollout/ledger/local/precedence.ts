@@ -21,8 +21,9 @@ export interface LocalView {
 }
 
 /**
- * Whether a plan is for this node; undefined while its selector is being compiled. No roster names a device that has
- * never been online or was reaped, so the selector is enough. Other hosts share a budget, and converge under it.
+ * Whether a plan applies to this node; undefined while its selector is being compiled. An intermittent device only has
+ * to match the selector, since rosters omit devices that were never online or were reaped. Other hosts must be in the
+ * roster; if not, they converge under the group's budget.
  */
 export const binds = ({ roster, select }: Plan, { node, isIntermittent, matches }: LocalView): boolean | undefined =>
   roster.includes(node) || (isIntermittent && select !== undefined && matches(select))
@@ -41,14 +42,16 @@ export function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<
 
 const isUndone = (phase: RolloutPhase | undefined): boolean => phase === 'reversing' || phase === 'rolled-back'
 
-/** The later plans for the same app that may bind this node and are not known to be undone, newest first. */
+/** The later plans for the same app that may apply to this node and are not known to be undone, newest first. */
 export const laterPlans = ({ body: { generation, layer } }: Statement<Plan>, view: LocalView): Plan[] =>
   view.plans
     .filter(({ body }) => body.generation > generation && body.layer === layer && binds(body, view) !== false)
     .filter(plan => !isUndone(phaseIn(view.group, plan)))
     .map(({ body }) => body)
 
-/** Whether the group's ledger has taken the app over: it has stopped it, forgotten it, or gone on with permits. */
+/**
+ * Whether the group's ledger overrides a local plan, by stopping or removing the app or by a group-coordinated plan.
+ */
 function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): boolean {
   if (group === undefined || group.generation < body.generation) return false
   const { history, stopped, target, isRemoved } = appState(group, body.layer)
@@ -59,9 +62,10 @@ function isTakenOver({ body }: Statement<Plan>, { group, plans }: LocalView): bo
 }
 
 /**
- * Whether this node has finished a plan, and only the group's ledger can say what it runs next: the app's latest plan
- * does not bind the node, or superseded the plan and was undone, or the plan was undone and its roster does not name the
- * node, which may have had no image.
+ * Whether this node has finished a local plan and must now follow the group's ledger. That is the case if:
+ * - the app's latest plan does not apply to the node, or
+ * - the latest plan superseded this plan and was then undone, or
+ * - this plan was undone and its roster omits the node, which may have had no image before.
  */
 function isLeftBehind(plan: Statement<Plan>, view: LocalView): boolean {
   const { node, state, group, plans } = view
@@ -99,7 +103,10 @@ export function localKeyOf(view: LocalView, layer: string): string | undefined {
 
 const isWithdrawn = (phase: RolloutPhase | undefined): boolean => isUndone(phase) || phase === 'aborted'
 
-/** What to store as `dismissed`, unless that lists them all. A withdrawn plan that has begun is ended by an order. */
+/**
+ * Returns the new `dismissed` list, or undefined if it has no new entry. A withdrawn plan that has already started here
+ * is ended by an order instead.
+ */
 export function plansToDismiss(view: LocalView): Digest[] | undefined {
   const { state, group, plans } = view
   const begun = state.ledgers.map(({ plan }) => plan!)

@@ -35,7 +35,7 @@ export type ReconcileStep =
   | { readonly type: 'report'; readonly action: Unstamped<Extract<LedgerAction, { type: 'already' | 'unwell' }>> }
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
-/** At most one step for each app, oldest plan first. None while the ledgers are in sync, as far as this node knows. */
+/** Returns the steps that sync the local and group ledgers: at most one per app, oldest plan first. */
 export function reconcileSteps(input: ReconcileInput): ReconcileStep[] {
   const { state, plans } = input
   const relevant = [...state.ledgers.map(({ plan }) => plan!), ...plans.filter(plan => isLocalFor(plan, input))]
@@ -47,7 +47,7 @@ function nextStep(input: ReconcileInput, layer: string): ReconcileStep | undefin
   const { node, state, group, hasQuorum, plans, now } = input
   const own = localLedgerOf(state, layer)
   const following = plans.find(plan => plan.body.layer === layer && refusalOf(plan, input) === undefined)
-  // A plan spreads before the group's ledger accepts it, and may be refused there. With a quorum, wait for that.
+  // Gossip can deliver a plan that the group's ledger later refuses. If a quorum is reachable, wait until it accepts.
   if (following !== undefined && (!hasQuorum || phaseIn(group, following) !== undefined))
     return { type: 'begin', plan: following }
   if (!hasQuorum || group === undefined || own.plan === null) return undefined
@@ -67,7 +67,7 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
   const own = localLedgerOf(state, layer)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
   if (group != null && isFenced(group, node)) return refuse('fenced', WRITTEN_OFF)
-  // A later plan that has not arrived yet may bind this node.
+  // Also count later plans that the ledger lists but that have not arrived, since they may apply to this node.
   const history = group === undefined ? [] : appState(group, layer).history
   const unseen = history.findLast(past => past.generation > generation && !plans.some(({ id }) => id === past.plan))
   const known = Math.max(own.value.generation, laterPlans(plan, input)[0]?.generation ?? 0, unseen?.generation ?? 0)
@@ -83,7 +83,10 @@ export function refusalOf(plan: Statement<Plan>, input: ReconcileInput): Refusal
     : undefined
 }
 
-/** A device whose visits are shorter than the deadline never gets a verdict, and must not go down on each of them. */
+/**
+ * The backoff for retrying an inconclusive update. Without it, a device that is never online for the whole deadline
+ * would go down every time it connects.
+ */
 const RETRIES = { atOnce: 2, firstDelayMs: 10 * 60_000, maxDelayMs: 24 * 3_600_000 }
 
 /** Whether a plan that was postponed may be started again now. */
@@ -126,7 +129,7 @@ function orderToApply(
   }
 }
 
-/** This node's result, if the group's ledger does not have it yet. */
+/** Returns the step that reports this node's result, if the group's ledger does not have the result yet. */
 function report(node: NodeId, { value }: LocalLedger, group: AppState, plan: Plan): ReconcileStep | undefined {
   const index = plan.roster.indexOf(node)
   if (group.plan !== value.plan || index < 0) return undefined

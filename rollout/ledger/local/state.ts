@@ -15,11 +15,14 @@ import { type LocalLedger, localGenesis } from './ledger.ts'
 
 /** All that a node stores about the local plans of one group. */
 export interface LocalState {
-  /** What an app's first local plan starts from. No plan up to its generation is accepted. */
+  /** The starting state for each app's local ledger. Plans at or below its generation are refused. */
   readonly initial: LocalLedger
-  /** One for each app, by ascending generation. */
+  /** One local ledger per app, in ascending order of generation. */
   readonly ledgers: readonly LocalLedger[]
-  /** Plans that the group has withdrawn or superseded. After a restart, its ledger may be out of reach. */
+  /**
+   * Plans that the group withdrew or superseded. Persisted, since the group's ledger may be unreachable after a
+   * restart.
+   */
   readonly dismissed: readonly Digest[]
 }
 
@@ -29,7 +32,7 @@ export const emptyLocalState = (group: string, node: NodeId): LocalState => ({
   dismissed: [],
 })
 
-/** A node's ledgers share one sequence of tokens, and their denied images. */
+/** Updates `own` with the token counter and the denied images, which all of a node's local ledgers share. */
 function withShared(own: LocalLedger, { ledgers }: LocalState): LocalLedger {
   const values = ledgers.map(({ value }) => value)
   const nextToken = Math.max(own.value.nextToken, ...values.map(value => value.nextToken))
@@ -53,7 +56,10 @@ type Stored = [...Packed, { initial: Packed; others: Packed[]; dismissed: Digest
 
 const pack = ({ value, plan }: LocalLedger): Packed => [encodeValue(value), plan?.bytes ?? null]
 
-/** fleetd 0.1 and 0.2 read the first ledger and ignore the rest, so a host can go back to them during a replacement. */
+/**
+ * Encodes the local state with the active ledger first. fleetd 0.1 and 0.2 read only that one, so a host can be
+ * downgraded in the middle of a replacement.
+ */
 export function encodeLocal(state: LocalState): Uint8Array {
   const { initial, ledgers, dismissed } = state
   const first = ledgers.findLast(({ value }) => value.permits.length > 0) ?? ledgers.at(-1) ?? initial
@@ -62,13 +68,13 @@ export function encodeLocal(state: LocalState): Uint8Array {
   return encode([...pack(withShared(first, state)), { initial: pack(initial), others, dismissed, retries }])
 }
 
-/** Throws `corrupt` unless the bytes came from `encodeLocal`, or from an earlier release. `open` decodes a plan. */
+/** Decodes the output of `encodeLocal` or of an older fleetd, or throws `corrupt`. `open` decodes a plan. */
 export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalState {
   try {
     const [value, plan, rest] = decode(bytes, bytes.byteLength) as Stored
     const unpack = ([packedValue, packedPlan]: Packed): LocalLedger => {
       const value = decodeValue(packedValue)
-      if (isPerApp(value)) throw new TypeError("it has the format of a group's ledger")
+      if (isPerApp(value)) throw new TypeError("the local ledger has the format of a group's ledger")
       const retries = value.plan === null ? undefined : rest?.retries?.[value.plan]
       return { value, plan: packedPlan === null ? null : open(packedPlan), ...(retries && { retries }) }
     }

@@ -3,25 +3,25 @@ import { appState } from '../read.ts'
 import type { LedgerValue } from '../value.ts'
 
 const HOUR_MS = 3_600_000
-/** A host keeps its permit until the deadline, also after an abort. */
+/** The longest deadline that a deployer may set. A host keeps its permit until the deadline, even after an abort. */
 const MAX_DEADLINE_MS = HOUR_MS
-/** Its hosts may not reboot meanwhile. */
+/** The longest soak that a deployer may set. The app's hosts cannot reboot during a soak. */
 const MAX_SOAK_MS = 24 * HOUR_MS
 
-/** What a deployer's plan may not ask for, whatever the ledger says: it would hold up the group's other apps. */
+/** Describes the first fixed limit that a deployer's plan exceeds. The limits keep it from blocking other apps. */
 export function overDeployerLimits({ coordination, deadline, minHealthy, soak, analysis }: Plan): string | undefined {
   if (coordination === 'local') return "bypass the group's ledger with coordination: local"
   if (Math.max(deadline, minHealthy) > MAX_DEADLINE_MS) return 'set a deadline or minHealthy of more than 1h'
   return Math.max(soak, analysis) > MAX_SOAK_MS ? 'set a soak or analysis of more than 24h' : undefined
 }
 
-/** How a deployer's plan departs from a draft. `value` must be freshly read from a quorum. */
+/** Describes how a deployer's plan differs from what fleetd would draft. `value` must be freshly read from a quorum. */
 export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly NodeId[]): string | undefined {
   if (plan.generation !== value.generation + 1) return `skip generations: the next is ${value.generation + 1}`
   const known = new Set(members)
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`
-  // Hosts that are behind run the barriers of the lineage.
+  // Allow only the layer's real earlier images in the lineage, because outdated hosts install its barrier images.
   const past = appState(value, plan.layer).history
   const foreign = plan.lineage.find(({ image }) => !past.some(each => each.image === image))
   return foreign && `list ${foreign.image.slice(0, 12)} as an earlier image of layer ${plan.layer}`

@@ -33,8 +33,9 @@ const isOlder = (a: PushStatement, b: PushStatement): boolean =>
 const isDeletedDigest = ({ body }: PushStatement): boolean => body.pushed === null && body.reference.includes(':')
 
 /**
- * Beyond the total or per-node limit the oldest push is evicted, so one node cannot fill disks or displace others.
- * Deletions of digests go first: retention leaves one for every image, and they must not push out a tag.
+ * Creates a tag register. Beyond the total or per-node limit it evicts the oldest push, so one node cannot fill disks
+ * or displace others. Records of deleted digests are evicted first: retention leaves one per image, and they must not
+ * displace tags.
  */
 export function createTagRegister(limits: { readonly pushes: number; readonly ofNode: number }): TagRegister {
   const repositories = new Map<string, Map<string, PushStatement>>()
@@ -85,7 +86,7 @@ export function createTagRegister(limits: { readonly pushes: number; readonly of
       add(push)
       const ofNode = byNode.get(node)!
       const overLimit = ofNode.size > limits.ofNode ? [...ofNode] : byId.size > limits.pushes ? [...byId.values()] : []
-      // A deletion that has just taken effect stays, so that it is stored and spread.
+      // Do not evict a deletion that has just replaced a push, because it must still be stored and gossiped.
       const deletions = overLimit.filter(each => isDeletedDigest(each) && (each !== push || before === undefined))
       const surplus = oldest(deletions) ?? oldest(overLimit)
       if (surplus !== undefined) {
