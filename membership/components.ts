@@ -97,7 +97,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     failed(node) {
       // Any remaining connection to a failed member is dead but would look usable.
       emit({ type: 'disconnect', peer: node })
-      // Gossip may have dropped its refutation, which a neighbour may have.
+      // Sync with a neighbour soon, in case the member refuted the suspicion and gossip dropped the refutation.
       sync.syncSoon(output.now)
       onFailed()
     },
@@ -172,7 +172,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     unlisted.map(([node]) => node),
     random,
     node => {
-      // Its record may have arrived meanwhile, or it may have left or been revoked.
+      // Skip the peer if its record has arrived in the meantime, or if it has left or been revoked.
       if (book.has(node) && table.entries.get(node) === undefined) overlay.put(node, 'lost')
     },
   )

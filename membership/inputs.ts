@@ -20,7 +20,8 @@ export function createInputHandler(components: Components): (now: Millis, input:
     if (peers !== undefined) output.emit({ type: 'peers', peers })
   }
   /**
-   * The peer is alive and not a neighbour. mDNS finds every node on a LAN; dialling them all would make a full mesh.
+   * Whether a discovered peer needs no dial because it is alive and not a neighbour. mDNS finds every node on a LAN,
+   * and dialling them all would create a full mesh.
    */
   const isElsewhere = (peer: NodeId): boolean =>
     !cutOff() && !neighbours().has(peer) && tracker.members.get(peer)?.status === 'alive'

@@ -33,8 +33,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     absence.paused(now, paused)
   }
   /**
-   * The next wake of the detector, the indirect probes and the sync scheduler. Cached across gossip inputs, which can
-   * bring it forward only by changing the overlay or failing a member.
+   * Returns the earliest wake time of the detector, the indirect probes and the sync scheduler. It is cached across
+   * gossip inputs, which can make it earlier only by changing the overlay or marking a member as failed.
    */
   const watchedAt = (input: MembershipInput): number => {
     if (input.type !== 'gossip' || watched?.version !== version())
@@ -75,7 +75,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
         // Fast path: all traffic from a peer lands here, and changes no status.
         tracker.heard(now, input.peer)
-        // The last heartbeat of a round makes the check for overdue ones needless.
+        // Postpone the wake timer once a round's last heartbeat arrives, since no check for overdue heartbeats is
+        // needed.
         const isPostponed = now < askedToWake && watched?.at === askedToWake && detector.nextAt() > askedToWake
         return isPostponed ? arm(now, input, effects) : effects
       }
@@ -116,5 +117,5 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   return machine
 }
 
-/** The internals of each machine, for `like`. */
+/** Maps each machine to its components, so that `createMembership` can copy the machine passed as `like`. */
 const componentsOf = new WeakMap<Membership, Components>()

@@ -10,13 +10,13 @@ export type GossipHandler = (message: Uint8Array, from: NodeId) => GossipVerdict
 
 /** Routes network events to the parts that subscribed to them. Subscribe before the network starts. */
 export interface Subscriptions {
-  /** With `first`, the listener is called before those that subscribed earlier. */
+  /** Adds a listener for link events. With `first`, it is called before the listeners that were added earlier. */
   links(listener: LinkListener, options?: { readonly first: boolean }): void
   /** Sets the one handler of a topic. Messages of a topic without a handler are ignored. */
   topic(topic: Exclude<Topic, 'events' | 'deltas'>, handler: GossipHandler): void
   /** Sets the one handler of a kind of message on the shared `events` topic. */
   eventsTopic(kind: EventsKind, handler: GossipHandler): void
-  /** Likewise for the shared `deltas` topic. */
+  /** Sets the only handler for one kind of message on the shared `deltas` topic. */
   deltasTopic(kind: DeltaKind, handler: GossipHandler): void
   /** The argument for `Network.start`. */
   readonly dispatcher: NetworkEvents

@@ -3,16 +3,19 @@ import type { MultiaddrConnection } from '@libp2p/interface'
 import { TOPICS } from './gossip.ts'
 import type { NetworkTraffic, Topic } from './network.ts'
 
-/** Counts what passes through a network. */
+/** Counts a network's bytes, connections, gossip messages and requests. */
 export class TrafficMeter {
   readonly #open = new Set<Socket>()
-  /** The bytes of the sockets that have closed. */
+  /** The total bytes transferred by sockets that have since closed. */
   readonly #closed = { sentBytes: 0, receivedBytes: 0 }
   readonly #heard = new Map<Topic, number>(TOPICS.map(topic => [topic, 0]))
   readonly #requests = new Map<string, number>()
   #connections = 0
 
-  /** Call before anything wraps the connection's socket. A relayed one has none, and its bytes count on the relay's. */
+  /**
+   * Counts a new connection and tracks its bytes. Call before anything wraps its socket. A relayed connection has no
+   * socket, so its bytes are counted on the connection to the relay.
+   */
   connected({ source }: MultiaddrConnection): void {
     this.#connections += 1
     if (!(source instanceof Socket) || source.closed) return
@@ -28,7 +31,10 @@ export class TrafficMeter {
     this.#heard.set(topic, (this.#heard.get(topic) ?? 0) + 1)
   }
 
-  /** Peers serve what this node serves. A counter must start at zero, or Prometheus misses its first increase. */
+  /**
+   * Starts a service's request counter at zero, because Prometheus would otherwise miss its first increase. Peers serve
+   * the same services as this node, so the names are known before any request is sent.
+   */
   addService(service: string): void {
     if (!this.#requests.has(service)) this.#requests.set(service, 0)
   }

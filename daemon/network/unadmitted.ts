@@ -9,13 +9,15 @@ import type { Uint8ArrayList } from 'uint8arraylist'
 
 /** Bytes allowed up to the end of the Noise handshake, which needs about 300. */
 export const HANDSHAKE_BYTES = 4 * 1024
-/** Plaintext bytes allowed from there until admission, which needs one certificate of at most 4 KiB. */
+/** Plaintext bytes allowed between the handshake and admission, which needs one certificate of at most 4 KiB. */
 export const ADMISSION_BYTES = 16 * 1024
-/** The least that a piece is charged, so that empty Noise messages are not free. */
+/**
+ * The minimum bytes that each read counts against the limit, so that a peer cannot send endless empty Noise messages.
+ */
 const MIN_PIECE_BYTES = 8
 /** Bytes parsed at a time. The most expensive input takes a few milliseconds at this size. */
 const STEP_BYTES = 256
-/** Time in one turn of the event loop after which no more work for unadmitted peers starts. */
+/** The time budget for unadmitted peers in each turn of the event loop. No new work starts once it is spent. */
 const SLICE_MS = 10
 
 let sliceStartedAt: number | undefined
@@ -58,7 +60,7 @@ export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (r
       bytes = next.value.subarray()
       chargedBytes += Math.max(bytes.byteLength, MIN_PIECE_BYTES)
     }
-    // Wait before judging: the previous piece may be the one that completes admission.
+    // Wait before checking the limit, because the previous piece may complete admission and lift the limit.
     if (!lifted) await unadmittedTurn()
     if (lifted) return { value: bytes }
     if (chargedBytes > maxBytes) {
@@ -82,7 +84,10 @@ export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (r
   }
 }
 
-/** libp2p copies and wraps a connection as it upgrades it. Only the timeline is shared by all, so it holds the meter. */
+/**
+ * The key under which a connection's input meter is stored on its `timeline`. libp2p copies and wraps a connection
+ * during the upgrade, and the timeline is the only object that all the copies share.
+ */
 const METER = Symbol('meter')
 interface WithTimeline {
   readonly timeline: object

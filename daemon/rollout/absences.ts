@@ -3,12 +3,16 @@ import type { Presence } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import { predecessors } from '../cluster/members/predecessors.ts'
 
-/** How long after its start a daemon may not have heard of every member yet. */
+/**
+ * The grace period after startup during which an unknown member is not presumed gone, as the list may be incomplete.
+ */
 const SYNC_MS = 10_000
-/** How long a rollout waits for a failed host, at most. It may only be restarting. */
+/** The maximum time that a rollout waits for a failed host, which may only be restarting. */
 const MAX_FAILED_MS = 60_000
 
-/** Tells which of a plan's roster members are gone, as this node sees it. Use each result at once. */
+/**
+ * Creates a lookup of which hosts in a plan's roster are gone. Each `Presence` caches member state, so do not keep it.
+ */
 export function createPresence(
   members: Pick<MemberDirectory, 'successors' | 'find'>,
   now: () => Millis,
@@ -21,7 +25,7 @@ export function createPresence(
     if (member === undefined) return monotonicMs() - listedSince! > SYNC_MS
     if (member.status === 'left') return true
     if (isReachable(member)) return false
-    // Only a host that will catch up by itself may be left behind.
+    // A rollout may skip an unreachable host only if the host will update itself when it returns.
     const catchesUp = select !== undefined && member.features.includes('converge')
     return catchesUp && (member.status !== 'failed' || now() - member.since > Math.min(deadline, MAX_FAILED_MS))
   }

@@ -34,14 +34,16 @@ export interface HealthReporter {
   setSources(sources: HealthSources): void
 }
 
-/** A download with this much left is announced to the whole fleet, so that its hosts can form a swarm. */
+/**
+ * A download with at least this many bytes left is announced to the fleet, so that downloading hosts can share chunks.
+ */
 const LARGE_DOWNLOAD_BYTES = 8 * 1024 * 1024
 
 export function createHealthReporter(directory: MemberDirectory): HealthReporter {
   let sources: HealthSources | undefined
   let reported: SelfVitals | undefined
   let isScheduled = false
-  /** The steps that have not been reported, and when they will be at the latest. */
+  /** The replacement steps whose report is being delayed, and the deadline for sending it. */
   let withheld:
     | { readonly steps: readonly string[]; readonly until: number; readonly timer: NodeJS.Timeout }
     | undefined
@@ -51,7 +53,10 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
     reported = vitals
     directory.members()?.setVitals(vitals)
   }
-  /** Reports the current steps once one has stood still for `delayMs`. False if one is as it was at the last call. */
+  /**
+   * Delays the report until a layer has stayed on one step for `delayMs`. Returns false if the report cannot wait: a
+   * layer has not advanced since the last call, or the deadline has passed.
+   */
   const postpone = (delayMs: number): boolean => {
     const [steps, now] = [stepsOf(sources!), performance.now()]
     const hasMoved = steps.length > 0 && !withheld?.steps.some(step => steps.includes(step))
@@ -95,8 +100,8 @@ export function createHealthReporter(directory: MemberDirectory): HealthReporter
 }
 
 /**
- * A host that waits for its turn is not stuck while the queue moves. A fetch has three steps: the manifest, the chunks,
- * and unpacking.
+ * Returns a key for each updating layer that changes whenever the layer makes progress. A host that waits for a permit
+ * progresses as other hosts are updated. A fetch has three steps: the manifest, the chunks, and unpacking.
  */
 const stepsOf = ({ layers, images, replicator }: HealthSources): string[] =>
   layers
@@ -114,13 +119,13 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
     return progress > 0 && (1 - progress) * (images.get(layer.wanted()!)?.manifest.size ?? 0) >= LARGE_DOWNLOAD_BYTES
   }
   const wanted = moving.map(layer => layer.wanted()!)
-  // The manifest of a new app's release comes before the layer that is made from it.
+  // Detects a release that no layer wants yet: a new app's manifest arrives before its layer is created.
   const isUnclaimed = (image: Digest): boolean =>
     images.get(image)?.manifest.release !== undefined && !wanted.includes(image) && !replicator.kept().includes(image)
   return {
     layers: moving.map(({ name }) => name),
     permitted: moving.filter(layer => layer.holdsPermit()).map(({ name }) => name),
-    // A predecessor must not take its successor for ready while an app is still starting there.
+    // Empty on a successor host, or its predecessor could consider it ready while an app is still starting.
     expected: isSpare ? [] : moving.filter(layer => layer.updatedHosts() !== undefined).map(({ name }) => name),
     images: [
       ...moving.flatMap(layer => (hasMuchToFetch(layer) ? [] : [layer.wanted()!])),
@@ -129,7 +134,7 @@ function incomingOf({ layers, images, replicator }: HealthSources, vitals: SelfV
   }
 }
 
-/** A layer counts as running before it releases its permit, so that members have its result when the rollout ends. */
+/** Reports a layer as running while it releases its permit, so that members know its result when the rollout ends. */
 function reportedStatus(layer: LayerView): LayerStatus {
   const status = layer.status()
   return status.state === 'verifying' && layer.isReleasing() ? { ...status, state: 'running' } : status

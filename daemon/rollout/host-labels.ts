@@ -2,14 +2,14 @@ import { type Selector, toFleetError } from '../../protocol/index.ts'
 import type { HostLabels } from '../../rollout/index.ts'
 import { compileSelector, type TagMatcher } from './apps/selector.ts'
 
-// Patterns are compiled asynchronously, and the state machines need an answer at once. So they are cached here.
+// Caches compiled tag selectors, because compiling is asynchronous and the state machines must match synchronously.
 
 const MAX_CACHED = 4096
 const matchers = new Map<string, TagMatcher>([['[]', () => true]])
 
 export const isCompiled = (selector: Selector): boolean => matchers.has(JSON.stringify(selector))
 
-/** Prepares `labelsOf` for these selectors. Unusable patterns select nobody. */
+/** Compiles and caches selectors for use by `labelsOf`. A selector with an unusable pattern matches no host. */
 export async function compileSelectors(selectors: readonly Selector[]): Promise<void> {
   if (matchers.size > MAX_CACHED) matchers.clear()
   for (const selector of selectors) {

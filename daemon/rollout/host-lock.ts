@@ -11,12 +11,12 @@ const REASONS = new Map([
   [RESTART, 'the host restarts'],
 ])
 
-/** `system` is exclusive too, and takes the other layers out of service. */
+/** How a layer holds the host lock. `system` is like `exclusive`, but also takes the other layers out of service. */
 export type LockMode = 'shared' | 'exclusive' | 'system'
 
 /**
- * Layers that each have a permit of their own share the host. A permit for the whole host needs it exclusively: if two
- * layers used one, the first could release it while the second was still out of service.
+ * Coordinates the layers of one host. Layers with per-app permits share the lock. A whole-host permit needs the lock
+ * exclusively: if two layers used the same permit, one could release it while the other was still out of service.
  */
 export interface HostLock {
   /** Takes the lock until `end`. If another holder is in the way, returns a description of that holder instead. */
@@ -49,7 +49,7 @@ export function createHostLock(): HostLock {
   }
 }
 
-/** How a layer must lock the host to ask for a permit, given the last known value. */
+/** Returns the lock mode that a layer needs before it requests a permit, given the last known ledger value. */
 export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockMode =>
   value !== undefined &&
   (isPerApp(value) || isLocalToken(value.nextToken)) &&
@@ -57,7 +57,7 @@ export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockM
     ? 'shared'
     : 'exclusive'
 
-/** The permit in a value that a layer may take as its own, if it asked under a lock of this mode. */
+/** Finds the permit in a ledger value that a layer may use, given the lock mode under which it made its request. */
 export const permitOfLayer = (
   { permits }: LedgerValue,
   node: NodeId,

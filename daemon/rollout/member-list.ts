@@ -5,15 +5,15 @@ import type { Ledger } from '../ledger/index.ts'
 
 const RECHECK_MS = 25
 
-/** The answer to a request for a permit that was not sent, because `awaitMemberList` returned false. */
+/** The outcome reported when a permit request is not sent because `awaitMemberList` returned false. */
 export const NO_MEMBER_LIST = {
   type: 'no-quorum',
   reason: 'no quorum: fleetd has not reached the other members since it started',
 } as const
 
 /**
- * Waits a few seconds for the member list, and returns whether a permit may be requested. The host that asks tells the
- * ledger which members do not serve, and one that has just started would say that all do.
+ * Waits a few seconds for the member list, and returns whether a permit may be requested. A request lists the members
+ * that are unavailable, and a daemon that has just started would wrongly list none.
  */
 export async function awaitMemberList(
   { directory, network, labels }: Pick<NodeContext, 'directory' | 'network' | 'labels'>,
@@ -22,7 +22,8 @@ export async function awaitMemberList(
 ): Promise<boolean> {
   const isReady = (): boolean => {
     const sync = directory.members()?.firstSync() ?? 'alone'
-    // A request can reach the voters before the first link is up, so only the sole voter may go on alone.
+    // Only a group's sole voter may proceed without a sync, since a request can reach other voters before any link is
+    // up.
     const isSoleVoter = known(labels().group)?.voters.every(voter => voter === network.self) ?? true
     return sync === 'done' || (sync === 'alone' && isSoleVoter)
   }

@@ -45,7 +45,7 @@ export interface LedgerObserverInit {
   readonly hostLock: Pick<HostLock, 'reason'>
   readonly hostName: string
   readonly memory: MemoryLimits
-  /** By plan, the last phase in the audit log, so that a restart does not record it again. */
+  /** Maps each plan to its last phase in the audit log, so that the phase is not recorded again after a restart. */
   readonly audited: ReadonlyMap<string, string>
 }
 
@@ -94,7 +94,10 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
       ...{ members, now: latest, random, log },
     })
 
-  /** This node may have refused a plan because the current policy would not let it start, or dropped it as too old. */
+  /**
+   * Asks peers again for plans that the ledger names but this node lacks. This node may have rejected such a plan under
+   * the current policy, or dropped it as too old.
+   */
   function requestMissingPlans(value: LedgerValue): void {
     const missing = plansIn(value).filter(plan => plans.get(plan) === undefined && !requestedPlans.has(plan))
     for (const plan of missing) requestedPlans.add(plan)
@@ -117,7 +120,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     const selectors = appsOf(effective.value, effective.plans).flatMap(selectorsOf)
     if (!selectors.every(isCompiled))
       compileSelectors(selectors).then(updateLayers, error =>
-        log.error({ err: error }, "cannot match this host's tags"),
+        log.error({ err: error }, "failed to compile the tag selectors of the group's apps"),
       )
     const labels = labelsOf({ name: init.hostName, tags: node.labels().tags })
     return {
@@ -133,7 +136,9 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     }
   }
 
-  /** Of the rollouts that ended before this host saw them, only the newest is recorded. */
+  /**
+   * Audits new plans and phase changes. Of rollouts that ended before this host saw them, only the newest is recorded.
+   */
   function auditProgress({ all, of }: ObservedLedgers, isComplete: boolean): void {
     const seen = new Map<string, string>(isComplete ? [] : audited)
     const rollouts = all.flatMap(each => rolloutsIn(each.value, each.plans).filter(({ layer }) => of(layer) === each))
@@ -153,7 +158,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     if (seen.size > 0) audited = seen
   }
 
-  /** Releases permits that were granted late, or just before a restart. Those of drains and reboots have owners. */
+  /** Releases unused permits that were granted late or just before a restart. Drains and reboots release their own. */
   function releaseOrphanedPermits({ permits }: LedgerValue): void {
     for (const permit of permits) if (permit.node === network.self && !isHostPermit(permit)) releaseIfOrphaned(permit)
   }
@@ -163,9 +168,9 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     const owners = layers.all.filter(({ name }) => name === (app ?? name))
     if (!owners.every(layer => layer.idle())) return
     if (owners[0] !== undefined) return owners[0].releaseOrphaned(permit)
-    // The layer was removed from the host's configuration, or the host never had any.
+    // No layer owns the permit: its layer was removed from the configuration, or the host never had any layers.
     if (app === undefined && hostLock.reason() !== undefined) return
-    const reason = 'this host has no layer that needs it'
+    const reason = 'this host has no layer that needs the permit'
     host
       .of()
       .propose(

@@ -14,7 +14,7 @@ import type { Ledger } from '../ledger/index.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 10_000
-/** Each voter waits this much longer than the one before it, so that they do not compete. */
+/** The stagger between voters before they reclaim a host, so that their proposals do not conflict. */
 const TURN_MS = 2_000
 
 /** As a voter, carries out the policy's `reclaimAfter`: frees the permits of hosts that are gone, and marks them as left. */
@@ -38,7 +38,7 @@ export function createReclaimer(
     )
     if (outcome.type === 'no-quorum' || (outcome.type === 'refused' && outcome.refusal.refused !== 'unchanged')) return
     const member = directory.find(node)
-    // Only now: the ledger must count the loss before the budget has room again.
+    // Mark the member as left only after the ledger has recorded the loss, because doing so frees up the budget.
     if (member?.status === 'failed') directory.members()?.dismiss(node, false)
     const freed = tokens.length === 0 ? '' : `, and freed permit ${tokens.join(', ')}`
     const text = `reclaimed ${member?.name ?? node}, which was gone for the reclaimAfter of group ${group}${freed}`
@@ -51,7 +51,8 @@ export function createReclaimer(
     watched.add(group)
     let absences: Absences = new Map()
     let attempts = 0
-    // Counts intervals instead of reading a clock: a voter that was suspended has not seen anybody stay away.
+    // Count intervals instead of reading a clock, so that time this voter spent suspended is not counted against a
+    // host.
     for (let watchedMs = 0; !signal.aborted; watchedMs += INTERVAL_MS) {
       const value = ledger.known(group)
       const policy = trust.authority()?.policy
@@ -59,7 +60,7 @@ export function createReclaimer(
       if (afterMs === undefined || value?.voters.includes(network.self) !== true) break
       absences = trackAbsences(absences, value, directory.all(), watchedMs)
       const due = dueForReclaim(absences, value, watchedMs - afterMs - TURN_MS * value.voters.indexOf(network.self))
-      // One at a time, since the others may return meanwhile, and in turn, since one may be refused.
+      // Reclaim one host per interval, since the others may return. Rotate, so that a refusal does not block the rest.
       const next = due[attempts++ % due.length]
       if (next !== undefined && (isPerApp(value) || (next.tokens.length === 0 && !isActive(value))))
         await reclaim(group, next.node, next.tokens).catch(error =>

@@ -2,38 +2,41 @@ import { isDeepStrictEqual } from 'node:util'
 import type { SelfVitals } from '../../membership/index.ts'
 import type { Digest, LayerState, LayerStatus } from '../../protocol/index.ts'
 
-// Every health report reaches every member, so a host gossips the result of a replacement and not its steps. Those who
-// follow a rollout get the steps from the host itself.
+// Every health report reaches every member, so a host gossips only the result of a replacement, not its steps. Clients
+// that follow a rollout get the steps directly from the host.
 
 const STEPS: ReadonlySet<LayerState> = new Set(['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying'])
 const REBOOT_STEPS: ReadonlySet<LayerState> = new Set(['draining', 'starting'])
 
-/** Steps are reported once they have lasted this long for each member, so a whole group adds one message a second. */
+/**
+ * The delay before a step is gossiped, per fleet member. It limits a whole group to about one extra message a second.
+ */
 const DELAY_PER_MEMBER_MS = 1_000
-/** A fleet of up to this size can afford to report every step at once. */
+/** The largest fleet in which every step is gossiped without delay. */
 const SMALL_FLEET = 3
 export const MAX_DELAY_MS = 5 * 60_000
 
 export const stepDelayMs = (members: number): number =>
   Math.min(MAX_DELAY_MS, DELAY_PER_MEMBER_MS * Math.max(0, members - SMALL_FLEET))
 
-/** What a host is moving to, which its report does not say. */
+/** A host's pending updates, which its health report does not include. */
 export interface Incoming {
-  /** The layers that have another image to run, including those that only wait to fetch it. */
+  /** The layers that are due to switch images, including those that have not started fetching. */
   readonly layers: readonly string[]
   /** The layers that hold a permit. */
   readonly permitted: readonly string[]
-  /** The layers that members expect here even if they are new, because a running rollout names this host. */
+  /** The layers that peers already expect on this host, even if new, because an active rollout includes the host. */
   readonly expected: readonly string[]
   /** The images that need no announcement yet. */
   readonly images: readonly Digest[]
 }
 
 /**
- * Whether two reports differ only in how far replacements have come. A layer that fails is a result, because it counts
- * against its app's budget, unless its permit does so already. So is every step of a layer that was reported as failing,
- * and the drain of a host that has handed over to its successor or is about to reboot. A new layer is a result too,
- * unless it is expected.
+ * Whether two health reports differ only in the intermediate steps of replacements. These changes are not mere steps:
+ * - a layer fails, which counts against its app's budget, unless the layer's permit already counts;
+ * - a layer that was reported as failing takes any step;
+ * - a host drains to hand over to its successor or to reboot;
+ * - a layer appears that is not in `incoming.expected`.
  */
 export function differsOnlyInSteps(last: SelfVitals, next: SelfVitals, incoming: Incoming): boolean {
   const isInStep = ({ layer, state, surges, wholeHost }: LayerStatus): boolean =>

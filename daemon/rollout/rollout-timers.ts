@@ -15,7 +15,9 @@ import type { GroupLedgers } from '../ledger/index.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
-/** How often to retry when a soak could not be ended or a stall not recorded: no quorum, or a closed window. */
+/**
+ * The retry interval for ending a soak or recording a stall, which fail without a quorum or outside a rollout window.
+ */
 const RETRY_MS = 30_000
 const RECHECK_MS = 1_000
 /** Jitter for each node of the roster, so that the nodes do not all propose at once. */
@@ -27,8 +29,8 @@ export interface RolloutTimers {
   stop(): void
 }
 
-// `ends` and `since` below are monotonic times. Times in the ledger come from other hosts' wall clocks, by which a soak
-// could be over before it began, or last a year.
+// `ends` and `since` below are monotonic times. Ledger times come from other hosts' wall clocks, so with clock skew a
+// soak could end immediately or last a year.
 interface Soak {
   /** The ledger's `soakUntil`. */
   readonly until: Millis
@@ -37,7 +39,7 @@ interface Soak {
 interface LastProgress {
   /** The ledger's `progressAt`. */
   readonly at: Millis
-  /** When this node saw it change. */
+  /** The monotonic time at which this node saw `progressAt` change. */
   readonly since: number
   /** The wall-clock time at `since`. */
   readonly from: Millis
@@ -78,8 +80,9 @@ export function createRolloutTimers(init: {
   }
 
   /**
-   * Uses the wall clock only for the soak that the daemon finds at startup. If all hosts are off at night, a soak must
-   * not restart each morning, and the rollout must not be paused as stalled.
+   * Tracks the soak's end and the last progress on the monotonic clock. Only a soak found at startup uses the wall
+   * clock. So if all hosts are off at night, the soak does not restart each morning, and the rollout does not count as
+   * stalled.
    */
   const track = (value: AppState, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
     const { soakUntil, progressAt } = value
@@ -88,13 +91,16 @@ export function createRolloutTimers(init: {
     const left =
       soak === undefined && init.isWatching !== true ? Math.min(Math.max(soakUntil - now(), 0), whole) : whole
     if (soak?.until !== soakUntil) soak = { until: soakUntil, ends: at + left }
-    // Maintenance windows need a wall clock: use this host's, or the writer's if that is ahead.
+    // Maintenance windows need wall-clock time. Use this host's clock, or the ledger's timestamp if that is later.
     if (lastProgress?.at !== progressAt)
       lastProgress = { at: progressAt, since: at, from: millis(Math.max(progressAt, now())) }
     return { soak, lastProgress }
   }
 
-  /** A host that was cut off has one deadline to recover before it reports its failure. */
+  /**
+   * Whether an updated host is failing but has not told the ledger. A host that was cut off gets the plan's `deadline`
+   * to recover before it reports a failure.
+   */
   const mayStillFail = ({ layer, ok, failed, permits }: AppState, { roster }: Plan): boolean =>
     roster.some((node, index) => {
       const member = hasBit(ok, index) && !hasBit(failed, index) ? members.find(node) : undefined
@@ -143,7 +149,7 @@ export function createRolloutTimers(init: {
 
   return {
     observe(value, plan) {
-      // Repeats, and the writes of other apps, must not reset the running timer.
+      // Keep the running timer if this rollout has not changed, as with a repeated value or a write for another app.
       if (last !== undefined && last.plan === plan?.id && isSameStep(last.value, value)) return
       clearTimeout(timer)
       last = undefined

@@ -13,12 +13,12 @@ import { createReclaimer } from './reclaimer.ts'
 import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
-/** How many skipped hosts a log entry names. */
+/** The maximum number of skipped hosts named in a log entry. */
 const MAX_NAMED = 20
 
 /**
- * What voters do with nobody watching: end soaks, pause stalled rollouts, skip and reclaim lost hosts, end their runs
- * and move their replicas.
+ * The background tasks of a ledger voter: end soaks, pause stalled rollouts, skip and reclaim lost hosts, and end the
+ * job runs and move the replicas of those hosts.
  */
 export interface VoterDuties {
   observe(value: LedgerValue): void
@@ -35,19 +35,26 @@ export function createVoterDuties(
   const failover = createFailover(node, ledger, memory)
   const reclaimer = createReclaimer(node, ledger)
   const lostRuns = watchForLostRuns(node, ledger)
-  /** By group and app, for each active rollout. */
+  /** The timers of each active rollout, keyed by group and then by app. */
   const timers = new Map<string, Map<string, RolloutTimers>>()
   /** The plans for which a `skip` is being proposed. */
   const skipping = new Set<Plan>()
   let isStopped = false
 
-  /** Voters of fleetd 0.1 run timers only for their own group, so members help. */
+  /**
+   * Whether this node runs a group's rollout timers. Voters do. The group's members also do if a voter runs fleetd 0.1,
+   * which runs timers only for its own group.
+   */
   function runsTimers({ group, voters }: LedgerValue): boolean {
     const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
     return voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
   }
 
-  /** A new system, and every app under the policy's cap, may wait for other rollouts. It is not stalled while they move. */
+  /**
+   * Uses the whole group's last progress time for a rollout that may have to wait for others, so that it does not count
+   * as stalled while they advance. This applies to system images, and to all apps if the policy caps the group's
+   * budget.
+   */
   function withSharedProgress(app: AppState, { group, progressAt }: LedgerValue): AppState {
     const isSystem = members.isSystem(group, app.layer)
     const isCapped = budgetOf(node.trust.demand().policy, group, 1) !== undefined
@@ -66,7 +73,7 @@ export function createVoterDuties(
     timers.set(group, running)
   }
 
-  /** The ledger's value is repeated every few seconds during a rollout, so this needs no timer. */
+  /** Proposes skipping the hosts that are gone. Needs no timer: ledger values arrive every few seconds in a rollout. */
   function skipAbsent(app: AppState): void {
     const { group, generation } = app
     const plan = ledger.plans.get(app.plan!)?.body

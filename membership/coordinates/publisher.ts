@@ -9,13 +9,13 @@ const MAX_DELAY_MS = 3_600_000
 /** The minimum interval after a jump, such as a move to another network. */
 const JUMP_DELAY_MS = 60_000
 /**
- * Every member processes each publication. On busy hosts all coordinates jump, so after the first one the interval is at
- * least this long for each member. Otherwise the reports alone can keep a fleet of 60 overloaded.
+ * The minimum interval between publications, per fleet member, since every member processes each one. On busy hosts all
+ * coordinates jump, and without this limit the reports alone can keep a fleet of 60 overloaded.
  */
 const DELAY_PER_MEMBER_MS = 10_000
 /**
- * Movement below this is not published. It is less than a busy host adds to a round trip, and too little to make a peer
- * near or far.
+ * The smallest coordinate change that is published. Anything less is below the delay that a busy host adds to a round
+ * trip, and does not affect which peers count as near.
  */
 const DRIFT_SECONDS = 0.001
 const JUMP_SECONDS = 0.02
@@ -55,7 +55,7 @@ export function createCoordinatePublisher(members: () => number = () => 1): Coor
     },
     publish(now) {
       if (current === undefined) return undefined
-      // The coordinate rides along for free and restarts the wait. The wait only grows if it was due.
+      // Piggybacking on a health report restarts the interval, but the interval grows only if a publication was due.
       if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)
       published = current
       since = now

@@ -26,9 +26,11 @@ const ADJUSTMENT_SAMPLES = 20
 const GRAVITY_RHO = 150
 /** Positions closer than this are treated as equal. */
 const EPSILON_SECONDS = 1e-6
-/** An overestimate counts for at most the sample's round-trip time or this, whichever is larger. */
+/**
+ * Limits the error from one sample: an overestimate is clamped to the larger of this and the measured round-trip time.
+ */
 const MIN_CLAMP_SECONDS = 0.05
-/** Limit on peers with recent samples: the current subjects and some former ones. */
+/** The maximum number of peers whose recent samples are kept: enough for those probed now and some earlier ones. */
 const MAX_PEERS = 64
 
 /** The coordinate of every node after a start. */

@@ -2,18 +2,20 @@ import type { Millis } from '../../protocol/index.ts'
 import type { StatusTracker } from './member-status.ts'
 
 /**
- * After an absence this long, the fleet may have forgotten members that this node still lists. It must not reintroduce
- * them.
+ * How long this node can be out of contact before its member list is stale. By then the fleet may have forgotten
+ * members that this node still lists, and this node must not reintroduce them.
  */
 const STALE_AFTER_MS = 24 * 3_600_000
 
 /** Tracks how long this node has been out of touch, and resets its member list after a long absence. */
 export interface Absence {
-  /** This node is in touch with the fleet. An intermittent node observes no members, so it needs a link for that. */
+  /**
+   * Records contact with the fleet. An intermittent node observes no members, so only an open link counts as contact.
+   */
   informed(now: Millis): void
-  /** The table may list members that the fleet has forgotten. */
+  /** Whether this node has been away so long that its table may list members that the fleet has forgotten. */
   isStale(now: Millis): boolean
-  /** A link to a member that is not intermittent came up. */
+  /** Call when a link to a non-intermittent member comes up. Resets the member list if it is stale. */
   met(now: Millis): void
   /** The process was paused for `time` ms. */
   paused(now: Millis, time: number): void

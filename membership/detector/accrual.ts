@@ -9,7 +9,7 @@ const GAIN = 1 / 8
 /** Connection attempts in one TCP probe. */
 const TCP_PROBE_ATTEMPTS = 4
 
-/** What a subject has missed since it was last heard. */
+/** The heartbeats and probes that a monitored member has missed since it was last heard from. */
 export interface Silence {
   /** Duration in probe intervals. One heartbeat was due in each. */
   readonly intervals: number

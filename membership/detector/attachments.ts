@@ -1,14 +1,14 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { DetectorInit } from './types.ts'
 
-/** How often each link is probed, which also updates this node's coordinate. */
+/** The number of probe intervals between probes of each link. The probes also update this node's coordinate. */
 const PROBE_INTERVALS = 60
-/** A link that carries no byte for this long after a probe is dead. A change of network makes that likelier. */
+/** How many intervals a link may stay silent after a probe before it is declared dead. Fewer after a network change. */
 const DEAD_INTERVALS = { usually: 15, afterChange: 4 }
 
 /**
- * An intermittent node observes no members, and none observes it. So it checks its own links: after an outage, TCP may
- * not retransmit on one for two minutes, and the node would not dial another meanwhile.
+ * Probes an intermittent node's own links, since such a node takes no part in normal failure detection. After an
+ * outage, TCP may not retransmit on a dead link for two minutes, and the node would not dial another peer meanwhile.
  */
 export interface Attachments {
   beginRound(now: Millis, probe: (peer: NodeId) => void): void
@@ -18,7 +18,7 @@ export interface Attachments {
 
 interface Check {
   readonly at: Millis
-  /** Counted in rounds, so that a pause of this process does not count against the link. */
+  /** The probe's age in rounds rather than time, so that a pause of this process does not count against the link. */
   rounds: number
   readonly deadAfter: number
 }

@@ -1,6 +1,6 @@
 /** The worst health score. At this score probes take nine times as long (Lifeguard §IV-A, S = 8). */
 const MAX_SCORE = 8
-/** One point per this much event loop delay: a blocked loop was not reading its sockets either. */
+/** The event loop delay that worsens the health score by one point, since a blocked loop does not read its sockets. */
 const LOOP_DELAY_PER_POINT_MS = 250
 
 /**

@@ -8,7 +8,7 @@ import type { SuspicionSet } from './suspicion-set.ts'
 export interface Deadlines {
   readonly rows: readonly number[]
   readonly sets: SuspicionSet[]
-  /** When to check each suspect next. It cannot fail before then. */
+  /** When to check each suspect next. A suspect cannot be declared failed before that time. */
   readonly checkAt: number[]
   /** The member's index in the arrays, valid until the next `close`; -1 if it is not a suspect. */
   indexOf(row: number): number
@@ -21,7 +21,7 @@ export function createDeadlines(): Deadlines {
   const rows: number[] = []
   const sets: SuspicionSet[] = []
   const checkAt: number[] = []
-  /** By row: index + 1, or 0 for none. MAX_MEMBERS fits in 16 bits. */
+  /** Maps a member's row to its array index + 1, or to 0 if it is not a suspect. MAX_MEMBERS fits in 16 bits. */
   let indexByRow = new Uint16Array(0)
   const indexOf = (row: number): number => (rows.length > 0 && row < indexByRow.length ? indexByRow[row]! - 1 : -1)
 

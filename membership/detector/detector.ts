@@ -6,9 +6,9 @@ import { createSilences, FRESH_INTERVALS } from './silences.ts'
 import { createTcpProbes } from './tcp-probes.ts'
 import type { DetectorInit } from './types.ts'
 
-/** An observer that was sent any frame this recently gets no heartbeat in this round. */
+/** A heartbeat is skipped if the observer was sent any other frame within this fraction of a probe interval. */
 const RECENTLY_SENT_INTERVALS = 0.1
-/** Checks for silent subjects per probe interval. */
+/** How many times per probe interval the detector checks for silent subjects. */
 const CHECKS_PER_INTERVAL = 32
 
 interface Probe {
@@ -29,7 +29,9 @@ interface Probe {
   readonly asked: Set<NodeId>
   /** The probe only measures the round-trip time: a timeout raises no suspicion. */
   readonly measureOnly: boolean
-  /** A relay reached the subject: it is not suspected, and not probed again before `failAt`. */
+  /**
+   * True once an indirect probe has reached the subject, which is then not suspected or probed again before `failAt`.
+   */
   cleared: boolean
 }
 
@@ -37,7 +39,7 @@ export interface Detector {
   wake(now: Millis): void
   nextAt(): Millis
   ack(now: Millis, serial: number, from: NodeId, coordinate: Coordinate): void
-  /** The result of an indirect probe. Ignored if the sender was not asked or has already reported. */
+  /** Records the result of an indirect probe. Ignored if the sender was not asked or has already reported. */
   relayed(serial: number, from: NodeId, alive: boolean): void
   tcpProbed(now: Millis, subject: NodeId, answer: TcpProbeResult): void
   /** The subject's addresses changed: discards its TCP probe history. */
@@ -67,8 +69,9 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
   const roundTrips = createRoundTrips(init)
   let serial = random.int(MAX_SERIAL)
   /**
-   * Rounds begin at multiples of the interval. Where clocks agree, a node then sends and receives a round's heartbeats
-   * together, and waking up costs more than they do.
+   * Returns the start of the next round, aligned to a multiple of the probe interval. If clocks agree, a node then
+   * sends and receives a round's heartbeats in one wakeup, which matters because a wakeup costs more than the
+   * heartbeats.
    */
   const roundAfter = (now: Millis): Millis =>
     millis((Math.floor(now / profile.probeInterval) + 1) * profile.probeInterval)
@@ -161,7 +164,8 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
 
   const beginRound = (now: Millis): void => {
     nextRound = roundAfter(now)
-    // A heartbeat costs one frame where a probe and its ack cost two. Observers only probe silent subjects.
+    // Send heartbeats, so that observers need to probe only silent subjects. A heartbeat is one frame; a probe takes
+    // two.
     for (const observer of topology.observers())
       if (
         traffic.linked(observer) &&

@@ -30,7 +30,7 @@ export function createIndirectProbes(profile: Profile): IndirectProbes {
     begin(now, asker, serial, subject) {
       if (relays.size >= MAX_RELAYS) return undefined
       last = (last + 1) % MAX_SERIAL
-      // Time out before the requester does: a timely nack shows it that its own network works (Lifeguard).
+      // Time out before the requester does: a timely nack tells the requester that its own network works (Lifeguard).
       const until = millis(now + 0.8 * profile.probeTimeout)
       relays.set(MAX_SERIAL + last, { asker, serial, subject, until })
       return MAX_SERIAL + last

@@ -20,7 +20,9 @@ const DAY_MS = 24 * 3_600_000
 /** How long reaped members stay in the table, unlisted, so that late gossip does not bring them back. */
 const REMEMBERED_MS = 6 * DAY_MS
 const MAX_REAPED = 2_000
-/** An overdue intermittent member stays listed this much longer: it may be in storage or at sea. */
+/**
+ * The extra time for which an overdue intermittent member stays listed, since the device may be in storage or at sea.
+ */
 const OVERDUE_LISTED_MS = 90 * DAY_MS
 /** How long an intermittent member may be away before it is overdue, unless its record sets a deadline. */
 const CONTACT_DEADLINE_MS = DAY_MS
@@ -41,7 +43,8 @@ export interface StatusTracker {
   /** Removes a revoked member permanently. */
   expel(now: Millis, node: NodeId): void
   /**
-   * This process was paused for `by` ms and may have missed visits of intermittent members: extends their deadlines.
+   * Extends intermittent members' deadlines after this process was paused for `by` ms and may have missed their
+   * contact.
    */
   postpone(now: Millis, by: number): void
   /** Forgets all members but keeps their addresses. As after a restart, the list is then learned from peers. */
@@ -62,7 +65,7 @@ export interface StatusTrackerInit {
   readonly timers: SuspicionTimers
   readonly book: AddressBook
   readonly start: Millis
-  /** How far `now` is ahead of the dates in statements. */
+  /** How many milliseconds the state machine's `now` is ahead of the clock used for statement timestamps. */
   leadMs(): number
   notify(event: MemberEvent, member: MemberSnapshot): void
   failed(node: NodeId): void
@@ -123,7 +126,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     member.reaped = false
     if (isGone(member)) timers.cancel(member)
     if (status === 'left' && goodbye) book.forget(now, member.id)
-    // Skip a member that failed long ago and that a peer merely still lists.
+    // Report the failure, unless the member failed long ago and is known only because a peer still lists it.
     if (member.missing && !known && status !== 'overdue' && now - since < profile.reapAfter) init.failed(member.id)
   }
   /** Unlists a member that was dismissed with `prune`. It stays in the table like a reaped one. */
@@ -146,7 +149,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (!absent && suspicions.size > 0) timers.update(now, member, true)
     const failsAt = timers.failsAt(now, member)
     const status = statusOf(now, member)
-    // An idle member signs nothing for days, so a dismissed member left at the time of the dismissal.
+    // Date a dismissed member's departure by the dismissal, because its own last statement may be days older.
     const dismissedAt = (dismissal(member)?.clock ?? 0) + init.leadMs()
     const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissedAt)
     const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
@@ -204,7 +207,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      // A health report from a dismissed member may just be late. A live member refutes the dismissal with a record.
+      // Do not count a dismissed member's health report as contact, as it may be delayed. A live member sends a new
+      // record.
       if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {

@@ -1,21 +1,23 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { DetectorInit } from './types.ts'
 
-/** A subject that is heard regularly is still probed this often, to keep its round-trip time current. */
+/** The probe intervals between round-trip time measurements of a subject whose heartbeats arrive regularly. */
 const RTT_INTERVALS = 10
-/** The wait triples up to this while the coordinates predict the measurements. */
+/** The maximum intervals between measurements. The gap triples each time that the coordinates predict the result. */
 const STABLE_RTT_INTERVALS = 60
 /** Until a node has WARMUP_SAMPLES round-trip times it measures this often, so that its coordinate converges sooner. */
 const WARMUP_RTT_INTERVALS = 2
 const WARMUP_SAMPLES = 20
-/** A prediction may be off by this share, or by what a busy host adds to a round trip. */
+/**
+ * The allowed error of a predicted round-trip time: the larger of this fraction and the delay that a busy host adds.
+ */
 const TOLERANCE = { share: 0.1, ms: 5 }
 
 /** Decides when to measure the round-trip time of each subject that needs no probe otherwise. */
 export interface RoundTrips {
   /** Schedules the measurements of this round. */
   beginRound(now: Millis, subjects: readonly NodeId[]): void
-  /** Calls `probe` for each subject that is due. It returns false if the subject cannot be measured now. */
+  /** Calls `probe` for each subject that is due. `probe` returns false if the subject cannot be measured now. */
   wake(now: Millis, probe: (subject: NodeId) => boolean): void
   nextAt(): number
   measured(subject: NodeId, rttMs: number, predictedMs: number): void
@@ -33,7 +35,7 @@ export function createRoundTrips({ profile, awareness, random, traffic }: Detect
     const last = schedules.get(subject)
     if (last === undefined) return true
     if (traffic.measurements() < WARMUP_SAMPLES) return round - last.round >= WARMUP_RTT_INTERVALS
-    // Only answered probes restore the health score.
+    // Measure more often while local health is degraded, because only answered probes restore the health score.
     return round - last.round >= (awareness.score > 0 ? RTT_INTERVALS : last.intervals)
   }
 
@@ -42,7 +44,7 @@ export function createRoundTrips({ profile, awareness, random, traffic }: Detect
       round += 1
       if (schedules.size > 4 * (subjects.length + 1)) schedules.clear()
       due = subjects.filter(isDue)
-      // Between two rounds, since at their start every member is busy with heartbeats.
+      // Measure in the middle of the round, because every member is busy with heartbeats at its start.
       dueAt = due.length === 0 ? Number.POSITIVE_INFINITY : now + profile.probeInterval * (0.25 + random.float() / 2)
     },
     wake(now, probe) {
@@ -57,7 +59,7 @@ export function createRoundTrips({ profile, awareness, random, traffic }: Detect
       if (schedule === undefined || traffic.measurements() < WARMUP_SAMPLES) return
       const isPredicted = Math.abs(rttMs - predictedMs) <= Math.max(TOLERANCE.ms, TOLERANCE.share * rttMs)
       if (isPredicted) schedule.intervals = Math.min(STABLE_RTT_INTERVALS, 3 * schedule.intervals)
-      // One late ack may only mean that either host was busy.
+      // Measure more often only after two wrong predictions in a row: one late ack may just mean that a host was busy.
       else if (schedule.wasMissed === true) schedule.intervals = RTT_INTERVALS
       schedule.wasMissed = !isPredicted
     },

@@ -3,12 +3,12 @@ import type { SuspicionCause, TcpProbeResult } from '../state/suspicion-cause.ts
 import { createAccrual } from './accrual.ts'
 import type { DetectorInit } from './types.ts'
 
-/** A subject heard this recently is not probed. Above 1 because its heartbeat may be a little late. */
+/** A subject heard within this many probe intervals is not probed. Above 1 because a heartbeat may be slightly late. */
 export const FRESH_INTERVALS = 1.25
 /**
- * A subject that keeps refuting but is never heard directly is reachable by others and not by this node. After this
- * many suspicions in a row the wait doubles each time, up to 2^MAX_BACKOFF_EXPONENT intervals. Its other observers
- * cover it meanwhile.
+ * After this many suspicions in a row, the wait before probing a subject again doubles each time, up to
+ * 2^MAX_BACKOFF_EXPONENT intervals. A subject that keeps refuting but is never heard directly is unreachable only from
+ * this node, and its other observers still monitor it.
  */
 const BACKOFF_AFTER_SUSPICIONS = 3
 const MAX_BACKOFF_EXPONENT = 6
@@ -58,7 +58,7 @@ export function createSilences({ profile, topology, traffic }: DetectorInit): Si
   return {
     probeFailed(now, probe, cause) {
       const { subject } = probe
-      // Packet loss cannot cause a refused connection, so a refusal needs no accrual.
+      // A refused connection raises a suspicion immediately, because packet loss cannot cause it.
       if (cause !== 'refused' && !isSignificant(now, probe)) return false
       const times = (backoffs.get(subject)?.times ?? 0) + 1
       const wait =

@@ -8,7 +8,9 @@ import type { Awareness } from './awareness.ts'
 import { createDeadlines } from './deadlines.ts'
 import { type HeldSuspicion, NO_SUSPICIONS, review, type SuspicionSet, suspicionSetOf } from './suspicion-set.ts'
 
-/** Confirmations that bring the timeout down to its minimum: with the first report, three of five observers. */
+/**
+ * The confirmations that reduce the suspicion timeout to its minimum. With the first report, that is 3 of 5 observers.
+ */
 export const MAX_CONFIRMATIONS = 2
 
 /**
@@ -23,15 +25,15 @@ const RECHECK_MS = 1_000
  */
 const UNREACHABLE_QUORUM = 3
 /**
- * A failed observer's ring position counts as vacant for this long: its replacement has no TCP probe baseline yet and
- * can only report silence. A subject that died with its observers has been marked failed by then.
+ * How long a failed observer's ring position counts as vacant. Its replacement has no TCP probe baseline yet, so it can
+ * report only silence. A subject that died together with its observers is marked failed within this time.
  */
 const VACANCY_MS = 10_000
-/** Deadlines this close together expire in one pass, and receipt times are rounded up to it. */
+/** The timer resolution: deadlines this close together expire in one pass, and receipt times are rounded up to it. */
 const GRANULARITY_MS = 20
 /**
- * Minimum time between recomputations of all deadlines, which depend on the other suspects and on local health. A tenth
- * of a fleet may die at once.
+ * The minimum time between recomputations of all deadlines, which depend on the other suspects and on local health. It
+ * bounds the work when many members, such as a tenth of the fleet, die at once.
  */
 const RECOMPUTE_MS = 100
 /** With many suspects, recomputation slows down to at most this many deadlines per second. */
@@ -57,9 +59,9 @@ export interface SuspicionTimers {
   /** When the member fails unless it refutes; Infinity if it is not suspected. */
   failsAt(now: Millis, member: Member): number
   /**
-   * True if enough observers have reported a cause this strong that another report would change nothing. A killed
-   * process resets ten connections, and each report costs every member a message. One report is never enough: its
-   * author may be revoked, which withdraws it.
+   * True if enough observers have reported a cause this strong that another report would change nothing. This saves
+   * traffic: a killed process resets ten connections, and each report costs every member a message. A single report is
+   * never enough, because it is withdrawn if its author is revoked.
    */
   isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
   /** True if an assigned observer suspects the member. */
@@ -69,7 +71,9 @@ export interface SuspicionTimers {
   nextAt(): number
 }
 
-/** `failedAt` returns when a member was marked failed, or undefined if it is not failed. */
+/**
+ * Creates the suspicion timers. `failedAt` returns when a member was marked failed, or undefined if it is not failed.
+ */
 export function createSuspicionTimers(
   profile: Profile,
   overlay: Overlay,
@@ -128,7 +132,7 @@ export function createSuspicionTimers(
   }
   const withSuspicion = (held: SuspicionSet, observer: NodeId, suspicion: HeldSuspicion): SuspicionSet =>
     nodeIndex.derived(suspicion, held, () => suspicionSetOf(new Map(held.by).set(observer, suspicion)))
-  /** Promotes unassigned observers that the rings have since assigned to the suspect. */
+  /** Marks a suspect's suspicions as `assigned` if ring changes have since made their authors its observers. */
   const assign = (index: number): void => {
     for (const [observer, suspicion] of deadlines.sets[index]!.by)
       if (!suspicion.assigned && overlay.mayObserve(observer, nodeAt(index))) {
@@ -183,7 +187,8 @@ export function createSuspicionTimers(
         }
         if (checkAt[index]! < next) next = checkAt[index]!
       }
-      // Close only after the scan, so that suspects failing together do not count as observers of each other.
+      // Remove expired suspects only after the scan, so that those failing together do not count as each other's
+      // observers.
       for (const row of failed) deadlines.close(row)
       expireAt = rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(next, now + GRANULARITY_MS)
       return failed.map(row => nodeIndex.nodes[row]!.node)
@@ -199,7 +204,8 @@ export function createSuspicionTimers(
     isConfirmed(now, member, cause) {
       const { by } = suspicionsOf(member)
       let agreeing = 0
-      // Count only its exact observers: one that is merely tolerated here may be unassigned in a newcomer's view.
+      // Count only the member's exact ring observers. A newly joined node may not accept those within
+      // OBSERVER_TOLERANCE.
       for (const observer of overlay.observersOf(member.id)) {
         const suspicion = by.get(observer.node)
         if (suspicion !== undefined && strength(suspicion.cause) >= strength(cause)) agreeing += 1

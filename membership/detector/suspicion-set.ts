@@ -5,7 +5,7 @@ import { counts, type MemberEntry } from '../state/table.ts'
 /** One observer's suspicion of a member's current incarnation, with what this node noted on receiving it. */
 export interface HeldSuspicion {
   readonly statement: Statement<Suspicion>
-  /** When it was received. If it arrived with the member's first record: when it was signed. */
+  /** When the suspicion was received, or when it was signed if it arrived with the member's first record. */
   readonly at: Millis
   /** The cause as accepted on receipt. It is not re-evaluated later. */
   readonly cause: SuspicionCause
@@ -27,11 +27,11 @@ export interface SuspicionSet {
   readonly hasUnassigned: boolean
   /** The number of assigned observers. The fields below count only those. */
   readonly observers: number
-  /** When the first of them reported the subject. */
+  /** When an assigned observer first reported the subject. */
   readonly silentSince: number
-  /** When the first of them reported a refused connection. */
+  /** When an assigned observer first reported a refused connection. */
   readonly refusedAt: number
-  /** When each of them reported the host as unreachable or refusing, earliest first. */
+  /** When each assigned observer reported the host as unreachable or refusing connections, earliest first. */
   readonly unreachableAt: readonly number[]
 }
 
@@ -58,7 +58,7 @@ export const NO_SUSPICIONS: SuspicionSet = suspicionSetOf(new Map())
 export interface Review {
   /** The set without refuted and withdrawn suspicions. */
   readonly kept: SuspicionSet
-  /** Current suspicions that are not in the set yet, each with the same observer's earlier one. */
+  /** The suspicions that are not in the set yet, each paired with any earlier suspicion from the same observer. */
   readonly added: readonly {
     readonly observer: NodeId
     readonly statement: Statement<Suspicion>

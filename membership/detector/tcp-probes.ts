@@ -14,7 +14,10 @@ const DEAD_LINK_INTERVALS = 30
 interface TcpHistory {
   probedAt: Millis
   inFlight: boolean
-  /** The baseline: the last result that was `open`, or that came while the daemon was heard. */
+  /**
+   * The host's normal response: the last result that was `open`, or that arrived while its daemon was known to be
+   * alive.
+   */
   usual: TcpProbeResult | undefined
   /** When the last TCP probe succeeded; undefined if it failed. */
   answeredAt: Millis | undefined
@@ -26,7 +29,10 @@ export interface TcpProbes {
   start(now: Millis, subject: NodeId): void
   /** Probes a healthy subject's host, unless it is known to answer or was tried recently. */
   learnBaseline(now: Millis, subject: NodeId): void
-  /** Records a result. Returns it if it counts against the subject, which requires an `unanswered` probe of its daemon. */
+  /**
+   * Records a TCP probe result, and returns it if it is evidence of failure. It can be evidence only if `unanswered` is
+   * set, meaning that the subject's daemon has also missed a probe.
+   */
   finished(
     now: Millis,
     subject: NodeId,
@@ -34,11 +40,11 @@ export interface TcpProbes {
     unanswered: boolean,
   ): Exclude<TcpProbeResult, 'open'> | undefined
   forget(subject: NodeId): void
-  /** Forgets former subjects once there are many. True if it did. */
+  /** Drops the history of former subjects once many have accumulated. Returns true if it pruned. */
   prune(subjects: readonly NodeId[]): boolean
 }
 
-/** `fresh` tells whether a subject was heard recently. */
+/** Creates the TCP prober. `fresh` returns whether a subject was heard from recently. */
 export function createTcpProbes(
   { profile, traffic, actions }: DetectorInit,
   fresh: (now: Millis, subject: NodeId) => boolean,
@@ -76,8 +82,8 @@ export function createTcpProbes(
         return undefined
       }
       if (tcp.usual !== 'open') return undefined
-      // The host answered the previous TCP probe while its daemon was stalled. One timeout may be packet loss, so wait
-      // for a second.
+      // Ignore the first timeout from a host that still answered TCP probes after its daemon went silent. A single
+      // timeout may be packet loss.
       if (answer === 'none' && answeredAt !== undefined && answeredAt > (traffic.heardAt(subject) ?? 0))
         return undefined
       return answer

@@ -11,7 +11,7 @@ export interface DetectorTopology {
   subjects(): readonly NodeId[]
   /** The members that observe this node. */
   observers(): readonly NodeId[]
-  /** The members that an intermittent node is linked to. It checks the links, and suspects nobody. */
+  /** The members that this node is linked to if it is intermittent. It probes those links but raises no suspicions. */
   attachments(): readonly NodeId[]
   /** Linked neighbours that can probe the subject for this node. */
   relays(subject: NodeId): readonly NodeId[]
@@ -28,7 +28,7 @@ export interface DetectorTraffic {
   directAt(node: NodeId): Millis | undefined
   /** The number of round-trip times measured so far. */
   measurements(): number
-  /** The round-trip time to a node with this coordinate, as this node's own predicts it. */
+  /** Estimates the round-trip time from this node to a node with the given coordinate. */
   predictedRtt(theirs: Coordinate): number
 }
 
@@ -41,7 +41,7 @@ export interface DetectorActions {
   tcpProbe(subject: NodeId): void
   measured(now: Millis, node: NodeId, rtt: number, coordinate: Coordinate): void
   suspect(node: NodeId, cause: SuspicionCause): void
-  /** The link is silent, and a new one may work. */
+  /** Reports a silent link, so that it can be closed and redialled. */
   deadLink(node: NodeId): void
 }
 

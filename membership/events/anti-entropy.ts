@@ -6,10 +6,12 @@ import { bucketOf } from './vector.ts'
 
 /** Mean interval, ±50%, of anti-entropy with a random neighbour. */
 const SYNC_INTERVAL_MS = 10_000
-/** Delay before an extra sync: to pass on what anti-entropy brought, or to fetch events that gossip rate-limited. */
+/**
+ * The delay before an extra sync, which forwards newly synced events or fetches those that gossip's rate limit dropped.
+ */
 const EAGER_SYNC_MS = 200
 
-/** Compares this node's vector with its neighbours': when to send digests, and how to answer them. */
+/** Compares this node's version vector with those of its neighbours, by sending and answering digests. */
 export interface AntiEntropy {
   readonly links: ReadonlySet<NodeId>
   linkUp(peer: NodeId): void
@@ -54,9 +56,9 @@ export function createAntiEntropy(
   const have = (node: NodeId, floor: number): Have => [node, floor, buffer.from(node, floor)]
 
   /**
-   * The floors to report to a peer. A new node treats the first answer as history and does not announce those events.
-   * So the first answer leaves out events delivered since the link came up, which may have been fired after the peer
-   * joined.
+   * Returns each author's highest completed seq (its floor) to report to a peer. A new node treats the first answer as
+   * history and does not announce those events. So the first answer omits events delivered since the link came up,
+   * which may have been fired after the peer joined.
    */
   const floorsFor = (now: Millis, peer: NodeId): [NodeId, number][] => {
     const met = metAt.get(peer)

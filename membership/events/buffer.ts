@@ -35,7 +35,7 @@ export interface BufferBounds {
   readonly bytes: number
 }
 
-/** Serf keeps 512 events of at most 9 KiB. */
+/** The default limits of the event buffer. For comparison, Serf keeps 512 events of at most 9 KiB each. */
 export const BUFFER: BufferBounds = { count: 4_096, bytes: 16 * 1024 * 1024 }
 
 /** The newest events, for replay and for neighbours that lack them. The oldest are evicted first. */

@@ -1,7 +1,9 @@
 import * as z from 'zod'
 import { check, decode, encode, FleetError, issueText, LIMITS, type NodeId } from '../../protocol/index.ts'
 
-/** A node's state for one author: events up to `upTo` are done, and those from `from` on are still buffered. */
+/**
+ * A node's state for one author: seqs up to `upTo` were delivered or skipped, and those from `from` on are buffered.
+ */
 export type Have = readonly [node: NodeId, upTo: number, from: number]
 /** An inclusive range of one author's events. */
 export type Range = readonly [node: NodeId, from: number, to: number]
@@ -27,7 +29,7 @@ export type EventFrame =
   | { readonly type: 'items'; readonly items: readonly Uint8Array[]; readonly last: boolean; readonly more: boolean }
 
 export const BUCKETS = 16
-/** A `vector` frame is closed once it has this many authors. Its last bucket may exceed that. */
+/** The soft limit on authors in a `vector` frame. Buckets are not split, so the last one may exceed it. */
 export const FULL_ENTRIES = 1_000
 /** Limit on authors per frame: about 250 KiB. */
 export const MAX_ENTRIES = 4_000

@@ -9,7 +9,7 @@ export const GAP_TIMEOUT_MS = 10_000
 const MAX_GAP_WAIT_MS = 60 * 60_000
 const RECHECK_MS = 1_000
 
-/** Tracks the gaps that hold up waiting events. */
+/** Tracks the missing events that block the delivery of later ones. */
 export interface EventGaps {
   /** The missing ranges, each with the neighbour to ask first (undefined if it was already asked). */
   missing(): { range: Range; peer: NodeId | undefined }[]
@@ -29,7 +29,7 @@ export interface EventGaps {
 /** The causal order whose gaps are tracked. */
 interface Order {
   readonly vector: Vector
-  /** The causes that the event names and that have not been delivered. */
+  /** Returns the event's causal dependencies that have not been delivered yet. */
   unmet(event: Statement<FleetEvent>): (readonly [NodeId, number])[]
   /** Delivers an event without its missing predecessors. */
   force(waiting: Waiting): void
@@ -38,7 +38,7 @@ interface Order {
   isHeld(): boolean
 }
 
-/** `postpone` gives every waiting event a full GAP_TIMEOUT_MS from now. */
+/** Creates the gap tracker. Its `postpone` gives every waiting event a full GAP_TIMEOUT_MS from now. */
 export function createGaps(pending: WaitingEvents, order: Order): EventGaps & { postpone(now: Millis): void } {
   const { arrivals, byAuthor } = pending
   const { vector, unmet } = order

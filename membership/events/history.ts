@@ -10,9 +10,9 @@ import type { EventsEffect, EventsMachineInit } from './types.ts'
 const HISTORY_WAIT_MS = 30_000
 
 /**
- * The event history that a new node learns from its first neighbour: each author's floor, and the events still buffered
- * for replay. A lying neighbour can hide events from this one node, but it is the node that the operator's invite
- * named.
+ * The event history that a new node learns from its first neighbour: each author's highest completed seq, and the
+ * events still buffered for replay. The neighbour could hide events from this node, but is trusted because the
+ * operator's invite named it.
  */
 interface History {
   readonly peer: NodeId
@@ -23,16 +23,16 @@ interface History {
   readonly until: Millis
 }
 
-/** Learns the event history for a new node, and holds back delivery until it has. */
+/** Learns the event history for a new node, and delays event delivery until the history is known. */
 export interface HistoryLearner {
-  /** The history is not known yet. */
+  /** Whether this node has yet to learn the history. */
   isFresh(): boolean
   /** Keeps a neighbour's digest, to answer it once the history is known. */
   deferDigest(peer: NodeId, digests: readonly number[]): void
   takeVector(now: Millis, peer: NodeId, entries: readonly Have[], last: boolean): void
-  /** Keeps an event that belongs to the history. False for any other. */
+  /** Stores an event if it belongs to the history. Returns false otherwise. */
   takeEvent(event: Statement<FleetEvent>, peer: NodeId): boolean
-  /** Settles if this peer has now sent the whole history. */
+  /** Calls `settle` if this peer has now sent the whole history. */
   answered(now: Millis, peer: NodeId): void
   /** Accepts the history learned so far as complete. Events delivered from now on are announced. */
   settle(now: Millis): void
@@ -51,7 +51,10 @@ export function createHistoryLearner(
   const { links } = sync
   let { fresh } = init.state
   let history: History | undefined
-  /** Digests received before this node learned the history. An empty answer would be mistaken for an empty history. */
+  /**
+   * Digests to answer once this node knows the history. Peers would mistake an earlier, empty answer for an empty
+   * history.
+   */
   const unanswered = new Map<NodeId, readonly number[]>()
   /** When a new node that meets only other new nodes stops waiting for the history. */
   let aloneUntil = Number.POSITIVE_INFINITY
@@ -78,7 +81,7 @@ export function createHistoryLearner(
     history = undefined
     fresh = false
     for (const event of known === undefined ? [] : inOrder(known)) order.recall(event)
-    // The history also predates the neighbours that linked in the meantime.
+    // Present these events as history to the neighbours that connected in the meantime, too.
     sync.markAsHistory()
     const floors = [...(known?.floors ?? [])]
     emit({ type: 'settled', floors })

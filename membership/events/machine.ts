@@ -12,8 +12,8 @@ export interface EventsMachine {
   /** Handles one input and returns the effects to perform, in order. `now` must never decrease. */
   step(now: Millis, input: EventsInput): EventsEffect[]
   /**
-   * Classifies a gossiped event. For `news`, which counts against the author's rate limit, forward it and pass it to
-   * `step`. For `excess`, pass `step` a `wake`.
+   * Classifies a gossiped event. On `news`, the event counts against its author's rate limit, and the caller must
+   * forward it and pass it to `step`. On `excess`, the caller must call `step` with a `wake` input.
    */
   classify(now: Millis, event: FleetEvent, peer: NodeId): EventVerdict
   readonly buffer: Omit<EventBuffer, 'add'>

@@ -17,7 +17,10 @@ export interface OrderHooks {
   deliver(event: Event, told: boolean): void
   /** This range of the author's events will never be delivered on this node. */
   lost(node: NodeId, from: number, to: number): void
-  /** The event is delivered without a cause that it names, because nothing proves that the cause exists. */
+  /**
+   * Reports that an event is delivered without one of its dependencies, because nothing proves that the dependency
+   * exists.
+   */
   without(event: Event, cause: NodeId, seq: number): void
 }
 
@@ -26,7 +29,7 @@ export interface EventDelivery {
   /** Accepts a new event. False if there is no room for it. */
   take(now: Millis, event: Event, peer: NodeId): boolean
   known(event: FleetEvent): boolean
-  /** Delivers an event of this node, which follows everything delivered so far. */
+  /** Delivers an event fired on this node, ordered after everything delivered so far. */
   fire(event: Event): void
   /** Records an event from the history without announcing it. */
   recall(event: Event): void
@@ -38,7 +41,7 @@ export interface EventDelivery {
   expel(node: NodeId): void
   /** Suspends delivery, requests and timeouts until `release`. */
   hold(): void
-  /** Resumes. Waiting events get a full GAP_TIMEOUT_MS, since their predecessors have not been requested yet. */
+  /** Undoes `hold`. Waiting events get a full GAP_TIMEOUT_MS, since their predecessors have not been requested yet. */
   release(now: Millis): void
 }
 
@@ -60,7 +63,7 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
   let clock = initial.clock
   const pending = createWaitingEvents(vector)
   const { byAuthor, remove } = pending
-  /** For each author, the authors whose next event waits for one of its events. */
+  /** Maps an author to the other authors whose next event depends on one of its events. */
   const blocked = new Map<NodeId, Set<NodeId>>()
   const expelled = new Set<NodeId>()
   let held = false
@@ -115,8 +118,8 @@ export function createCausalOrder(self: NodeId, initial: OrderState, hooks: Orde
     // The author's signature on this seq proves that the earlier events exist.
     if (seq > floor + 1) hooks.lost(node, floor + 1, seq - 1)
     for (const [cause, at] of unmet(event)) {
-      // A named cause is only a claim until its author has signed that seq or a later one. A false claim must not make
-      // this node skip the author's future events.
+      // Skip a dependency's seq only if its author is known to have signed that seq or a later one. Otherwise a forged
+      // dependency could make this node skip that author's future events.
       const signed = Math.max(0, ...(byAuthor.get(cause)?.keys() ?? []))
       if (signed < at) {
         hooks.without(event, cause, at)

@@ -4,15 +4,15 @@ import { type EventFrame, MAX_RANGES, type Range } from './frames.ts'
 /** How long a neighbour has to answer before the same events may be requested from others. */
 const WANT_TIMEOUT_MS = 2_000
 /**
- * A late request is dropped after this much longer. Until then its answer is accepted and the neighbour gets no new
- * request, or a slow link would carry the same events repeatedly.
+ * How long a timed-out request is kept. During this time its answer is still accepted and the neighbour gets no new
+ * request, so that a slow link does not carry the same events repeatedly.
  */
 const ABANDON_AFTER_MS = 10 * 60_000
 /** A full queue can drop a frame, so an unanswered request is repeated once after this long. */
 const RESEND_AFTER_MS = 60_000
 /**
- * How long a request counts as in flight for waiting events. Longer than RESEND_AFTER_MS, and than 128 KiB take at 20
- * kbit/s.
+ * How long an unanswered request can keep dependent events waiting. It exceeds both RESEND_AFTER_MS and the time that a
+ * 128 KiB answer takes at 20 kbit/s.
  */
 const MAX_IN_FLIGHT_MS = 75_000
 

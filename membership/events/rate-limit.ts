@@ -15,7 +15,9 @@ export interface EventRateLimiter {
   readyAt(now: Millis, bytes: number): number
 }
 
-/** `share` scales the limits. An author stays below what its peers accept, so that their clocks need not agree. */
+/**
+ * Creates a limiter scaled by `share`. Authors use a lower rate than their peers accept, to tolerate clock differences.
+ */
 export function createEventRateLimiter(share = 1): EventRateLimiter {
   const events = createTokenBucket(share * EVENTS_PER_SECOND, share * BURST_EVENTS)
   const bytes = createTokenBucket(share * BYTES_PER_SECOND, share * BURST_BYTES)

@@ -11,7 +11,7 @@ import type { EventsMachineInit, EventVerdict } from './types.ts'
 // delayed, but not long for those that were dropped.
 const REQUEST_DELAY_MS = 50
 const REQUEST_INTERVAL_MS = 1_000
-/** Limit on one answer, unless a single event is larger. Verifying it blocks the loop for about 20 ms. */
+/** The size limit of an answer to a `want`, unless one event is larger. Verifying this much takes about 20 ms. */
 const ANSWER_BYTES = 128 * 1024
 /**
  * Beyond this many authors, events from non-members are dropped. Per-author state is kept forever, and anyone can
@@ -49,7 +49,8 @@ export function createReceiver(
     const { node } = event.body
     if (revoked.has(node) || order.known(event.body)) return
     if (isStranger(node) && vector.authors >= MAX_AUTHORS) return
-    // An own event that a restored or damaged data directory has forgotten. Record it, but do not announce it again.
+    // This node fired the event, but lost it to a restored or damaged data directory. Record it without announcing it
+    // again.
     if (node === self) return order.recall(event)
     if (history.takeEvent(event, peer)) return
     order.take(now, event, peer)
@@ -64,7 +65,7 @@ export function createReceiver(
       const { node } = event.body
       const floor = vector.floor(node)
       take(now, event, peer)
-      // Only an event that raises the floor counts as progress on the gap.
+      // Only an event that advances the author's delivered seq counts as progress towards closing the gap.
       if (vector.floor(node) > floor) order.coming(now, node)
     }
     if (frame.last) sync.send(peer, pulls.answered(now, peer, frame.more))

@@ -31,7 +31,7 @@ export type EventsInput =
   | { readonly type: 'wake' }
   /** This node founded the fleet, so there is no history to learn. */
   | { readonly type: 'founder' }
-  /** May be repeated for the same link. */
+  /** A link to a neighbour is up. This input may be repeated for the same link. */
   | { readonly type: 'linkUp'; readonly peer: NodeId }
   | { readonly type: 'linkDown'; readonly peer: NodeId }
   | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Uint8Array }
@@ -41,21 +41,23 @@ export type EventsInput =
   | { readonly type: 'revoked'; readonly node: NodeId }
 
 /**
- * `deliver`, `lost` and `settled` change persistent state: write them to disk, in order, before announcing anything.
+ * The event machine's outputs. `deliver`, `lost` and `settled` change persistent state: write them to disk, in order,
+ * before announcing anything.
  */
 export type EventsEffect =
   /** Requests the next `wake`, replacing any earlier request. Not repeated while the time is unchanged. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Uint8Array }
   /**
-   * If `event.told` is false, the event is only kept for replay. Publish this node's own events once they are on disk.
+   * Delivers an event, or only keeps it for replay if `event.told` is false. Publish this node's own events once they
+   * are on disk.
    */
   | { readonly type: 'deliver'; readonly event: Delivered }
   /** This inclusive range of events will never be delivered on this node. */
   | { readonly type: 'lost'; readonly node: NodeId; readonly from: number; readonly to: number }
   /**
-   * Event `seq` of `node` is delivered without its named cause, event `at` of `cause`, which no neighbour has and which
-   * may not exist.
+   * Event `seq` of `node` is being delivered without its dependency, event `at` of node `cause`. No neighbour has the
+   * dependency, and it may not exist.
    */
   | {
       readonly type: 'without'
@@ -64,12 +66,15 @@ export type EventsEffect =
       readonly cause: NodeId
       readonly at: number
     }
-  /** The node has learned the history, which ends at `floors`. */
+  /** This node has learned the event history. `floors` has each author's last seq in that history. */
   | { readonly type: 'settled'; readonly floors: readonly (readonly [NodeId, number])[] }
   | { readonly type: 'misbehaved'; readonly peer: NodeId; readonly reason: string }
 
 /** The effects that must be written to the journal. */
 export type JournaledEffect = Extract<EventsEffect, { type: 'deliver' | 'lost' | 'settled' }>
 
-/** `excess`: the author is over its rate limit or not known yet, so the event is left to anti-entropy. */
+/**
+ * The classification of a gossiped event. `excess` means that the author is over its rate limit or not known yet, so
+ * anti-entropy fetches the event later.
+ */
 export type EventVerdict = 'news' | 'known' | 'excess'

@@ -1,10 +1,10 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { BUCKETS } from './frames.ts'
 
-/** A version vector: for each author, the seq up to which events were delivered or given up. Floors only rise. */
+/** A version vector. Each author's floor is the seq up to which its events were delivered or skipped; it only rises. */
 export interface Vector {
   floor(node: NodeId): number
-  /** False if the floor was already that high. */
+  /** Raises an author's floor to `to`. Returns false if it was already at least that high. */
   raise(node: NodeId, to: number): boolean
   entries(): IterableIterator<[NodeId, number]>
   readonly authors: number
@@ -38,14 +38,17 @@ export function createVector(initial: Iterable<readonly [NodeId, number]>): Vect
 
 export const bucketOf = (node: NodeId): number => hashOf(node) % BUCKETS
 
-/** 32-bit FNV-1a (RFC 9923). An author that forces a collision only hides its own events, until its next one. */
+/**
+ * Hashes a node id with 32-bit FNV-1a (RFC 9923). An author that forces a collision hides only its own events, and only
+ * until it fires another.
+ */
 function hashOf(node: NodeId): number {
   let hash = 0x811c9dc5
   for (let at = 0; at < node.length; at++) hash = Math.imul(hash ^ node.charCodeAt(at), 0x01000193)
   return hash >>> 0
 }
 
-/** Returns 0 for floor 0, so that an author without events hashes like an absent one. */
+/** Combines an author's hash with its floor. Returns 0 for floor 0, so an author without events hashes as if absent. */
 function mix(hash: number, floor: number): number {
   if (floor === 0) return 0
   let value = hash ^ Math.imul(floor >>> 0, 0x9e3779b1) ^ Math.imul(Math.floor(floor / 2 ** 32), 0x85ebca77)

@@ -16,11 +16,11 @@ export interface Waiting {
 
 /** The bounded set of events that wait for their predecessors. */
 export interface WaitingEvents {
-  /** In order of arrival. */
+  /** The waiting events in order of arrival. */
   readonly arrivals: ReadonlySet<Waiting>
-  /** By author and seq. */
+  /** The waiting events, keyed by author and then by seq. */
   readonly byAuthor: ReadonlyMap<NodeId, ReadonlyMap<number, Waiting>>
-  /** False if there is no room for the event. */
+  /** Adds a waiting event. Returns false if there is no room for it. */
   add(now: Millis, event: Statement<FleetEvent>, peer: NodeId): boolean
   remove(waiting: Waiting): void
 }

@@ -4,7 +4,9 @@ import type { Address, Millis, NodeId } from '../../protocol/index.ts'
 const MAX_KNOWN = 20_000
 /** Changes are saved together after this delay plus 1 ms per peer, so that a large fleet writes rarely. */
 const SAVE_DELAY_MS = 1_000
-/** The first save comes sooner: a node that has just joined has no other way back into the fleet. */
+/**
+ * The delay before the first save. It is short because a new node needs the saved addresses to rejoin after a restart.
+ */
 const FIRST_SAVE_DELAY_MS = 50
 
 export type Peers = readonly (readonly [NodeId, readonly Address[]])[]
@@ -35,7 +37,9 @@ export interface AddressBook {
   nextAt(): number
 }
 
-/** `peers`: saved peers that are not in the table. `written`: a book already exists on disk. */
+/**
+ * Creates the address book. `peers` are saved peers missing from the member table; `written` means one exists on disk.
+ */
 export function createAddressBook(peers: Peers, written: boolean, present: CurrentMembers): AddressBook {
   /**
    * Peers that are not in the table: saved by an earlier run and not heard from since, or dropped long after failing.

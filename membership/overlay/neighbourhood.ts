@@ -19,9 +19,11 @@ export interface Neighbourhood {
   /** Reports a change outside the overlay that affects the wanted peers. */
   invalidate(): void
   neighbours(): ReadonlySet<NodeId>
-  /** This node is intermittent: it attaches to members of the rings, and is not on them. */
+  /**
+   * Whether this node is intermittent, and so connects to members on the hash rings without being on the rings itself.
+   */
   attached(): boolean
-  /** No link leads to the fleet. */
+  /** Whether this node has no link to the rest of the fleet. */
   cutOff(): boolean
   isIntermittent(node: NodeId): boolean
   addressesOf(node: NodeId): readonly Address[]

@@ -33,9 +33,9 @@ export interface Overlay {
   /** For a node outside the rings: three members chosen by rendezvous hashing (Thaler and Ravishankar, 1998). */
   attachments(): readonly NodeId[]
   /**
-   * Lost members that would be neighbours if they came back; this node keeps redialling them. Every lost member is
-   * redialled by at least one and at most `2 * RINGS` live ones, at any fleet size. A node that is alone gets all of
-   * them.
+   * Returns the lost members that this node keeps redialling: those that would be its neighbours if they came back. At
+   * any fleet size, between one and `2 * RINGS` live members redial each lost member. An isolated node redials them
+   * all.
    */
   lostNearby(): readonly NodeId[]
   /**
@@ -49,7 +49,7 @@ export interface Overlay {
   readonly rings: Rings
 }
 
-/** With `like`, starts as a copy of an overlay that shares the node index. */
+/** Creates an overlay. If `like` is given, it starts as a copy of that overlay, which must share the node index. */
 export function createOverlay(self: NodeId, nodeIndex: NodeIndex, like?: Overlay): Overlay {
   const rings = like?.rings.clone() ?? createRings(nodeIndex)
   const scores = new Map<NodeId, string>()

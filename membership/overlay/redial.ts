@@ -6,8 +6,8 @@ const YIELD_MS = 300
 /** A link that breaks sooner than this is flapping, so the next attempt backs off. */
 const STABLE_LINK_MS = 10_000
 /**
- * Limits on concurrent dials, on lost peers being redialled, and on the dials in flight below which a lost peer may be
- * dialled, so that neighbours never wait behind lost peers.
+ * Limits on concurrent dials and on the number of lost peers being redialled. A lost peer is dialled only while fewer
+ * than MAX_LOST_DIALS dials are in flight, so that neighbours never wait behind lost peers.
  */
 const MAX_DIALS = 16
 const MAX_LOST = 32
@@ -19,10 +19,10 @@ const MAX_LOST_DIALS = 8
 const RESAMPLE_MS = 10_000
 /** A dial with no reported result after this long counts as failed. */
 const DIAL_TIMEOUT_MS = 30_000
-/** Limits on pending join addresses, and on attempts for one that mDNS discovered. */
+/** The maximum number of pending join addresses, and of dial attempts for an address that mDNS discovered. */
 const MAX_JOIN_TARGETS = 64
 const MAX_DISCOVERED_ATTEMPTS = 5
-/** While members are lost, a join address that answered is dialled again after this long, as it may lead to them. */
+/** How often a working join address is redialled while members are lost, since it may lead back to those members. */
 const REJOIN_INTERVAL_MS = 10 * 60_000
 /** A refused redial within this long after a link broke means that the peer's process has just died. */
 const RECENT_BREAK_MS = 15_000
@@ -58,7 +58,7 @@ export interface RedialInit {
   /** Changes whenever `wanted` or `lost` may have changed. */
   readonly version: () => number
   readonly addressesOf: (node: NodeId) => readonly Address[]
-  /** True for a peer that may need its link although this node does not. */
+  /** Whether to keep a link that this node does not need, because the peer may need it. */
   readonly keep: (node: NodeId) => boolean
   /** True if this node has no link to the fleet. */
   readonly cutOff: () => boolean
@@ -137,7 +137,9 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     attempt.failures += 1
     soon(attempt.nextAt)
   }
-  /** When a join address may be dialled again. A DNS name may by now resolve to nodes that no member knows. */
+  /**
+   * Returns when a join address may be redialled. Redialling helps because a DNS name may now resolve to unknown nodes.
+   */
   const restsUntil = ({ peer, restsUntil }: JoinTarget): number => {
     if (init.cutOff()) return 0
     if (peer !== undefined && links.has(peer)) return Number.POSITIVE_INFINITY
@@ -162,7 +164,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       most = MAX_DIALS,
     ): void => {
       if (now < attempt.nextAt) return soon(attempt.nextAt)
-      // Retried when a dial in flight ends.
+      // Too many dials are in flight. This attempt is retried when one of them ends.
       if (inFlight >= most) return
       if (addresses.length === 0) return failedAttempt(now, attempt)
       attempt.dialling = now
@@ -223,7 +225,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     nextAt: () => (seenVersion === init.version() ? nextAt : 0),
     linkUp(now, peer) {
       for (const seek of joinTargets.values()) {
-        // The input does not say which address answered. Those that did not will still be reported as failed.
+        // `linkUp` does not say which join address answered, so assume that all did. Failures are still reported
+        // separately.
         if (seek.peer !== undefined || seek.dialling === undefined) continue
         seek.dialling = undefined
         seek.restsUntil = millis(now + REJOIN_INTERVAL_MS)
@@ -238,7 +241,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       const attempt = attempts.get(peer)
       if (attempt !== undefined) attempt.dialling = undefined
       attempts.delete(peer)
-      // The peer's record supplies its addresses from now on, which frees room for other join addresses.
+      // Drop the peer's join addresses to make room for others. Its member record supplies its addresses from now on.
       for (const [name, seek] of joinTargets) if (seek.peer === peer) joinTargets.delete(name)
     },
     linkDown(now, peer) {

@@ -3,14 +3,14 @@ import type { IndexedNode, NodeIndex } from '../state/node-index.ts'
 import { grownTo } from '../state/node-index.ts'
 import { type Placement, RINGS } from '../state/placement.ts'
 
-/** A `lost` node would be on the rings if it had not failed. */
+/** A node's role on the hash rings. A `lost` node would be on the rings if it had not failed. */
 export type Role = 'none' | 'live' | 'lost'
-/** 1 is clockwise. */
+/** A direction around a ring: 1 is clockwise and -1 is anticlockwise. */
 export type Direction = 1 | -1
 
 /**
- * Nodes on hash rings. The node index holds the order and this holds each node's role. Nearly all nodes are live, so
- * the next live one is a few steps away.
+ * Stores each node's role on the hash rings; the node index stores their order. Nearly all nodes are live, so finding
+ * the next live node takes only a few steps.
  */
 export interface Rings {
   roleOf(node: NodeId): Role
@@ -33,7 +33,7 @@ const ROLES: readonly Role[] = ['none', 'live', 'lost']
 const LIVE = 1
 const LOST = 2
 
-/** `initial`: each row's index in ROLES. */
+/** Creates the rings. `initial` holds the starting role of each node index row, as an index into ROLES. */
 export function createRings(nodeIndex: NodeIndex, initial = new Uint8Array(0)): Rings {
   let roles = initial
   const roleAt = ({ row }: IndexedNode): number => (row < roles.length ? roles[row]! : 0)

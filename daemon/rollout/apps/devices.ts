@@ -1,4 +1,4 @@
-// What is known of intermittent hosts while they are offline.
+// Computes the app status of intermittent hosts (devices) while they are offline.
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Digest,
@@ -10,14 +10,14 @@ import {
 } from '../../../protocol/index.ts'
 import { type AppState, activePhase, awaited, isOver, type PlanLookup } from '../../../rollout/index.ts'
 
-/** A slow link delays an answer, but is not quiet for this long. */
+/** How long a device that does not answer must have been quiet to count as offline. A slow link causes shorter gaps. */
 const QUIET_MS = 15_000
 
-/** A device stays listed as alive for minutes, so one that is quiet and does not answer is offline too. */
+/** Whether a device is unreachable, or quiet and not answering. Membership keeps listing it as alive for minutes. */
 export const isOffline = (member: MemberSnapshot, isSilent: boolean, now: Millis): boolean =>
   member.heardAt !== undefined && (!isReachable(member) || (isSilent && now - member.heardAt > QUIET_MS))
 
-/** How many of an app's releases are newer than `current`. Undefined if that is not among those that stand. */
+/** Counts an app's releases newer than `current`, ignoring rolled-back ones. Undefined if `current` is not found. */
 export function releasesBehind(value: AppState, plans: PlanLookup, current: Digest | null): number | undefined {
   const standing = value.history.filter(({ end }) => {
     const phase = end?.phase ?? activePhase(value)
@@ -32,8 +32,9 @@ export function releasesBehind(value: AppState, plans: PlanLookup, current: Dige
 }
 
 /**
- * The devices without which a rollout cannot move. Empty if it has a host of another class, which should not be offline
- * for long. A permit holder must be away, since its own update may cut it off for a moment.
+ * Returns the offline devices that block a rollout. Empty if the roster has a host that is not intermittent, since such
+ * a host should not be offline for long. A permit holder counts only if membership lists it as unreachable, because its
+ * own update may disconnect it briefly.
  */
 export function awaitedOffline(
   value: AppState,

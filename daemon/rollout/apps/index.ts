@@ -1,4 +1,4 @@
-// What hosts report about their apps, and the status that is made of it. Nothing here starts or stops a program.
+// Collects the hosts' reports about their apps and builds app status from them. Nothing here starts or stops a program.
 export { observeLayer } from './observe.ts'
 export { type AppPeers, canBeAsked, createAppPeers } from './peers.ts'
 export { createPreflight } from './preflight.ts'

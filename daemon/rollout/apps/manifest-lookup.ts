@@ -1,16 +1,18 @@
 import { type Digest, type Manifest, type NodeId, openManifest, type Random } from '../../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 
-/** How many of the members that have an image are asked for its manifest. */
+/** The maximum number of members that are asked for an image's manifest. */
 const MAX_SOURCES = 3
-/** How long to wait for one of them before the next is asked too. A connected one is more likely busy than gone. */
+/**
+ * How long to wait for a member before also asking the next. A connected member gets longer, as it is probably busy.
+ */
 const HEDGE_MS = { connected: 8_000, other: 2_000 }
 const MAX_CACHED = 256
 
 export interface ManifestLookupInit {
   holders(image: Digest): readonly NodeId[]
   isConnected(node: NodeId): boolean
-  /** Must end by itself if there is no answer. */
+  /** Requests a manifest from a node. The implementation must enforce its own timeout. */
   request(node: NodeId, image: Digest): Promise<Uint8Array | null>
   readonly random: Random
 }
@@ -18,8 +20,8 @@ export interface ManifestLookupInit {
 export type ManifestLookup = (image: Digest, signal: AbortSignal) => Promise<Manifest | undefined>
 
 /**
- * Gets manifests from the members that have their images. In an app's first deploy, the whole group asks one member. So a
- * request outlives its caller, and the next caller waits for the same one.
+ * Fetches manifests from the members that have the images. In an app's first deploy, the whole group asks one member.
+ * To limit that load, a request continues after its caller gives up, and later callers share it.
  */
 export function createManifestLookup({ holders, isConnected, request, random }: ManifestLookupInit): ManifestLookup {
   const cached = new Map<Digest, Manifest>()
@@ -39,7 +41,7 @@ export function createManifestLookup({ holders, isConnected, request, random }: 
     return pending.get(key)!
   }
 
-  /** The first is connected if any is, which saves a handshake. The others are random, in case those are cut off. */
+  /** Picks the members to ask: a connected one first, to save a handshake, then random ones in case it is cut off. */
   function sourcesOf(image: Digest): NodeId[] {
     const all = random.shuffle(holders(image))
     return [...new Set([...all.filter(isConnected).slice(0, 1), ...all])].slice(0, MAX_SOURCES)

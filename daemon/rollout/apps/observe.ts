@@ -34,24 +34,26 @@ const CONCURRENCY = 16
 
 export interface ObservedGroup {
   readonly value: LedgerValue
-  /** Without those that left. */
+  /** The group's members, excluding those that have left. */
   readonly members: readonly MemberSnapshot[]
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly blockersOf: (node: NodeId, layer: string) => Blocked | undefined
 }
 
-/** One host's part in a layer. `report` is set if the host was asked and answered. */
+/** The observed state of a layer on one host. `report` is set if the host was asked and answered. */
 export interface Observed {
   readonly member: MemberSnapshot
   readonly layer: LayerStatus | undefined
   readonly report?: LayerReport
-  /** It was asked and did not answer. */
+  /** True if the host was asked for a report and did not answer. */
   readonly isSilent?: boolean
-  /** Why it is off the target. */
+  /** Why the host does not run the target image. */
   readonly standing?: Standing | undefined
 }
 
-/** The hosts that have a layer or should have it, by name, and the manifest of the image that they should run. */
+/**
+ * Returns the hosts that have or should have a layer, sorted by name, and the manifest of the image they should run.
+ */
 export async function observeLayer(
   name: string,
   group: ObservedGroup,
@@ -93,7 +95,9 @@ export async function observeLayer(
   return { value, manifest, involved: await withConvergence(byName, value, group) }
 }
 
-/** Asks the first of `chosen` directly, because gossip lags by a second or more and has no per-layer reason. */
+/**
+ * Queries up to `MAX_ASKED` of `chosen` directly: gossip lags by a second or more and has no per-layer health reason.
+ */
 async function ask(
   all: readonly Observed[],
   chosen: readonly Observed[],

@@ -36,14 +36,14 @@ const MANIFEST_TIMEOUT_MS = 20_000
 const MAX_WARNINGS = 8
 
 const reportSchema = z.object({
-  /** Fresher than gossip. Null for a layer that the host no longer reports. */
+  /** The layer's status, which is fresher than gossip. Null if the host no longer reports the layer. */
   status: layerStatusSchema.nullable(),
   /** The reason for the layer's health. */
   reason: z.string().max(LIMITS.reason),
-  /** What it is waiting for, or why it has nothing to do. */
+  /** Explains what the layer is waiting for, or why it is idle. */
   explanation: z.string().max(LIMITS.reason),
   warnings: z.array(z.string().max(LIMITS.reason)).max(MAX_WARNINGS).optional(),
-  /** The image in its other slot. */
+  /** The image in the layer's spare slot. */
   previous: z
     .object({
       digest: fields.digest,
@@ -61,14 +61,19 @@ export type LayerReport = z.infer<typeof reportSchema>
 
 /** RPCs about apps, which every member serves. A call to this node skips the network. */
 export interface AppPeers {
-  /** Null if the host has no such layer. */
+  /** Fetches a host's report on a layer. Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
-  /** Needs a host with the feature `deltas`. */
+  /** The rollout progress that hosts push to this node. Only hosts with the `deltas` feature support it. */
   readonly progress: ProgressFeed
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
-  /** With `candidate`, as if that were deployed. Rejects for a host that runs 0.2. */
+  /**
+   * Fetches the users that a host's programs run as, assuming any `candidate` is deployed. Rejects on fleetd 0.2 hosts.
+   */
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
-  /** Undefined if no member that answers has the image. Unlike a fetch, this stores nothing and trusts no signature. */
+  /**
+   * Looks up an image's manifest. Undefined if no responding member has the image. Unlike an image fetch, this stores
+   * nothing and trusts no signature.
+   */
   manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
 }
 
@@ -96,7 +101,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
       const limit = timeLimit(schemas.timeoutMs, signal)
       if (node === network.self) return answer(question, limit)
       const ask = (): Promise<Uint8Array> => network.request(node, service, encode(question), { signal: limit })
-      // The peer may close a connection that it no longer needs while the request is on its way.
+      // Retry once, because the peer may close a connection that it no longer needs while the request is in flight.
       const reply = await ask().catch(error => {
         if (toFleetError(error).code !== 'unavailable') throw error
         return ask()

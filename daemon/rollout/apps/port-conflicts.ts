@@ -16,7 +16,7 @@ interface Neighbours {
   readonly host: Pick<ProgramHost, 'manifestOf' | 'variables'>
 }
 
-/** Why a release cannot run beside the other layers of this host, if one of them has its port. */
+/** Returns an error message if another layer on this host already uses one of the release's ports. */
 export async function portConflict(
   candidate: PortUser,
   { layers, configured, host }: Neighbours,
@@ -25,7 +25,7 @@ export async function portConflict(
   const expanded = ({ runtime, run }: PortUser): PortUser => ({ runtime, run: expandRun(run, variables) })
   for (const each of layers) {
     const { layer, digest, health } = each.status()
-    // Of two apps that already compete for a port, the one that lost must not block the other's deploys.
+    // Skip unhealthy apps: if two apps already compete for a port, the loser must not block the winner's deploys.
     if (digest === null || health !== 'passing') continue
     const other = workloadOf(configured[layer], host.manifestOf(digest))
     const port = other && sharedPort(expanded(candidate), expanded(other), isLocalAddress)

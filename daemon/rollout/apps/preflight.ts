@@ -39,7 +39,7 @@ const refuse = (message: string): never => {
   throw new FleetError('refused', message)
 }
 
-/** Finds out what would keep this host from running a release, before anything is touched. */
+/** Creates the preflight check, which reports why this host could not run a release before anything is changed. */
 export function createPreflight(
   init: PreflightInit,
 ): (question: Preflight, signal: AbortSignal) => Promise<HostVerdict> {
@@ -50,7 +50,7 @@ export function createPreflight(
       refuse(
         config.releases === false
           ? 'it has releases turned off; leave it out with rollout.select, or set "releases: true" on it'
-          : 'an older fleetd made its data directory, so it refuses releases; set "releases: true" in its configuration and restart fleetd',
+          : 'its data directory was created by an older fleetd, so it refuses releases; set "releases: true" in its configuration and restart fleetd',
       )
     const others = layers.filter(each => each.name !== layer && !each.isGone())
     if (others.length >= LIMITS.layers) refuse(`it has ${LIMITS.layers} layers already, the most that a host can have`)
@@ -77,7 +77,8 @@ export function createPreflight(
         )
     }
     const others = (services.offered() ?? []).filter(({ name }) => services.layerOf(name) !== layer)
-    if (others.length + names.length > LIMITS.services) refuse(`it would offer more than ${LIMITS.services} services`)
+    if (others.length + names.length > LIMITS.services)
+      refuse(`it would offer more than ${LIMITS.services} services, which is the limit for one host`)
   }
 
   return async (question, signal) => {
@@ -110,5 +111,7 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
     refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
   if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy`)
-  return [`layer ${layer} is in its own configuration, which wins over the release's run settings and secrets`]
+  return [
+    `layer ${layer} is defined in the host's configuration, which overrides the release's run settings and secrets`,
+  ]
 }

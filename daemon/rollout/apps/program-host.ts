@@ -17,7 +17,7 @@ interface HostSettings {
   readonly interface?: readonly string[]
 }
 
-/** What drivers need from this host to run a program: its variables, data directory and secrets. */
+/** Creates the host interface that drivers use to run a program: variables, data directory and secrets. */
 export function createProgramHost(init: {
   readonly config: HostSettings
   readonly labels: () => Promise<NodeLabels>

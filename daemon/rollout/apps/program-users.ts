@@ -13,13 +13,13 @@ import type { LayerView } from '../layer/layer.ts'
 
 const programSchema = z.object({
   app: fields.label,
-  /** As the settings name it. */
+  /** The user as written in the run settings. */
   user: z.string().max(LIMITS.name),
-  /** Null if only the name is known. */
+  /** The numeric user id, or null if only the name is known. */
   uid: fields.counter.nullable(),
   isContainer: z.boolean(),
   hasSecrets: z.boolean(),
-  /** Whether it is a container with volumes below FLEET_DATA, on a host that is not known to pin them. */
+  /** True for a container with volumes below FLEET_DATA, unless the host is known to pin them against symlink swaps. */
   hasUnpinnedVolumes: z.boolean(),
 })
 export type Program = z.infer<typeof programSchema>
@@ -37,10 +37,10 @@ export interface ProgramUsersInit {
   readonly layers: readonly LayerView[]
 }
 
-/** The user of a container that names none is a matter of its image. */
+/** Placeholder for a container that has no user setting, and so runs as its image's default user. */
 const IMAGE_USER = ''
 
-/** The program that an image brings, if it is a release. */
+/** Describes the program that an image runs. Undefined unless the image is a release that deploys an app. */
 export function programOf(app: string, image: Pick<Manifest, 'kind' | 'release'> | undefined): Program | undefined {
   const release = image?.release
   if (release === undefined || release.undeploy !== undefined) return undefined
@@ -88,7 +88,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
   async function uidOf({ app, user, isContainer }: Program): Promise<number> {
     if (!isRoot()) return process.geteuid!()
     if (!isContainer || /^\d+$/.test(user)) return (await findAccount(user)).uid
-    // Only the image knows its users. A container that has run owns its data directory.
+    // A container's user name resolves only inside its image, so use the owner of the data directory, set on first run.
     return (await stat(host.dataDirectory(app))).uid
   }
 

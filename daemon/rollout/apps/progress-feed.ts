@@ -8,24 +8,27 @@ import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
-// A daemon whose client follows a rollout subscribes to the hosts that are at work, and they push their steps to it.
+// Streams rollout progress. While a client follows a rollout, its daemon subscribes to the hosts that are being
+// updated, and those hosts push their steps to it.
 
 const SERVICE = { subscribe: 'progress-subscribe', push: 'progress' }
 const parse = messageParser('progress message', 2 * LIMITS.manifest)
-/** Long, because a timeout closes the connection, and the next handshake makes a busy host busier. */
+/** The request timeout is long because a timeout closes the connection, and reconnecting adds load to a busy host. */
 const REQUEST_TIMEOUT_MS = 20_000
-/** How long after a request readers stop waiting for its answer. */
+/** The maximum time that `read` waits for a subscription request, counted from when the request was sent. */
 const READ_WAIT_MS = 2_000
 const BACKOFF_MS = { first: 500, most: 16_000 }
-/** How long a host pushes to a subscriber, which relies on that for a little less. */
+/** How long a subscription lasts on the pushing host. The subscriber expires it slightly earlier, after `TRUST_MS`. */
 const LEASE_MS = 65_000
 const TRUST_MS = 60_000
-/** A new reason for the same step is pushed no more often, and a failed push is repeated after this long. */
+/**
+ * The minimum interval between pushes that change only a step's reason, and the delay before retrying a failed push.
+ */
 const SLOW_PUSH_MS = 5_000
 const MAX_SUBSCRIPTIONS = 64
 
 const snapshotSchema = z.object({
-  /** Orders the snapshots of one run of the host's daemon. */
+  /** A sequence number that orders snapshots until the host's daemon restarts. */
   seq: fields.counter,
   /** The plan that `progress` is about. Null if the host has no such layer yet. */
   plan: fields.digest.nullable(),
@@ -43,9 +46,9 @@ type OccasionOf = (report: LayerProgressReport) => string
 
 export interface ProgressFeed {
   /**
-   * What a host last pushed about a layer. It is asked if this node has no subscription with this run of its daemon, or
-   * if `occasionOf` that report is neither empty nor what it was after the last request. A request that failed is
-   * repeated with backoff. Until the host has answered, the report is about no plan.
+   * Returns the progress that a host last pushed for a layer, with a null `plan` until the host first answers.
+   * Subscribes if there is no subscription to the host's current daemon process, and resubscribes if
+   * `occasionOf(report)` is non-empty and has changed since the last request. Failed requests are retried with backoff.
    */
   read(host: Host, layer: string, occasionOf: OccasionOf): Promise<LayerProgressReport>
 }
@@ -62,7 +65,7 @@ interface Subscriber {
 interface Subscription {
   snapshot: Snapshot
   occasion: string
-  /** Resolves when the request has ended, or has kept readers waiting for too long. */
+  /** Resolves when the subscription request ends, or after `READ_WAIT_MS`. */
   ready?: Promise<void>
   /** Set if the request has failed. */
   retry?: { readonly at: number; readonly backoffMs: number }
@@ -98,7 +101,7 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
     clearTimeout(last?.expiry)
     const expiry = setTimeout(() => subscriptions.delete(key), TRUST_MS).unref()
     const backoffMs = last?.epoch === epoch && last.retry ? 2 * last.retry.backoffMs : BACKOFF_MS.first
-    // Listed before the request, because a push may overtake the response.
+    // Register the subscription before sending the request, because a push may arrive before the response.
     const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: occasionOf(NOTHING), epoch, expiry }
     subscriptions.set(key, mine)
     const ended = request(node, layer).then(
@@ -147,7 +150,7 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     subscriber.isSending = false
   }
 
-  /** Runs once a second, so the steps of that second share one push. */
+  /** Pushes changed progress to subscribers. It runs once a second, which batches that second's steps into one push. */
   function check(): void {
     const now = performance.now()
     for (const [key, subscriber] of subscribers) {

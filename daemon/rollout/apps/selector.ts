@@ -3,18 +3,21 @@ import { matcherOf, tagOf } from '../../../protocol/patterns/index.ts'
 
 export type TagMatcher = (tags: Readonly<Record<string, string>>) => boolean
 
-/** Whether a host's tags match all these patterns. A missing tag is empty. Throws `bad-input` for an unusable pattern. */
+/**
+ * Compiles a matcher that requires a host's tags to match every pattern. A missing tag is treated as an empty string.
+ * Throws `bad-input` for an unusable pattern.
+ */
 export async function compileSelector(select: NonNullable<Plan['select']>): Promise<TagMatcher> {
   const patterns = select.map(([, pattern]) => pattern)
   const matches = await matcherOf(patterns, LIMITS.tagPattern)
   return tags => select.every(([key, pattern]) => matches(pattern, tagOf(tags, key)))
 }
 
-/** Whether a release is for a host with these tags. */
+/** Compiles a matcher that tests whether a release selects a host with the given tags. */
 export const selectorOf = ({ select }: Pick<Release, 'select'>): Promise<TagMatcher> =>
   compileSelector(Object.entries(select))
 
-/** The `select` of a plan that must match all these. Undefined if hosts could not evaluate it, as with look-around. */
+/** Combines selectors into a plan's `select`. Undefined if hosts cannot evaluate a pattern, such as a look-around. */
 export async function planSelectOf(...selectors: readonly Release['select'][]): Promise<Plan['select']> {
   const select = selectorSchema.safeParse(selectors.flatMap(each => Object.entries(each))).data
   return (

@@ -3,13 +3,13 @@ import type { Preflight, SharedUser } from '../../../protocol/index.ts'
 import type { AppPeers } from './peers.ts'
 import { type Program, type ProgramUsers, programOf } from './program-users.ts'
 
-/** Not Intl.ListFormat, whose locale data would stay in the daemon's memory. */
+/** Formats names as "a, b and c". Avoids Intl.ListFormat, whose locale data would stay in the daemon's memory. */
 const listed = (names: readonly string[]): string =>
   names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
- * The users of a host under which one app can reach another's secrets or volumes. With a candidate, only the user
- * that it would share. Never rejects.
+ * Finds the OS users that apps share on a host, where this exposes one app's secrets or volumes to another. With
+ * `candidate`, returns only the user that the candidate release would share. Never rejects.
  */
 export async function sharedUsersOn(
   member: Pick<MemberSnapshot, 'id' | 'layers'>,
@@ -17,7 +17,7 @@ export async function sharedUsersOn(
   peers: Pick<AppPeers, 'programUsers' | 'manifest'>,
   signal: AbortSignal,
 ): Promise<SharedUser[]> {
-  /** For a host that is too old to report its users, or does not answer. */
+  /** Infers the users from release manifests, for a host that is too old to report them or does not answer. */
   async function fromReleases(): Promise<ProgramUsers> {
     const others = member.layers.filter(({ layer }) => layer !== candidate?.layer)
     const programs = await Promise.all(
@@ -34,26 +34,27 @@ export async function sharedUsersOn(
 }
 
 export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] {
-  // Most images start as root, which only the host's own programs share.
+  // Ignore containers that run as root: most images do, and only the host's own programs share that user.
   const relevant = programs.filter(({ isContainer, uid }) => !(isContainer && uid === 0))
   const byName = relevant.toSorted((a, b) => a.app.localeCompare(b.app))
   const users = new Set(byName.map(({ uid, user }) => uid ?? user))
   return [...users].flatMap(id => {
     const sharing = byName.filter(({ uid, user }) => (uid ?? user) === id)
-    // A container sees nothing of the host, but a process sees into a container that has its uid.
+    // Only host processes can attack: they can see into a container with their uid, but a container cannot see the
+    // host.
     const processes = sharing.filter(({ isContainer }) => !isContainer)
     const exposureOf = (isAtRisk: (program: Program) => boolean): Exposure => {
       const victims = sharing.filter(victim => isAtRisk(victim) && processes.some(other => other !== victim))
       return { victims, attackers: processes.filter(other => victims.some(victim => victim !== other)) }
     }
     const secrets = exposureOf(({ hasSecrets }) => hasSecrets)
-    // Engines take a volume by its path, and the owner of FLEET_DATA can put a link there after fleetd has checked it.
+    // Container engines mount volumes by path, so the owner of FLEET_DATA can swap in a symlink after fleetd's check.
     const volumes = exposureOf(({ hasUnpinnedVolumes }) => hasUnpinnedVolumes)
     return secrets.victims.length + volumes.victims.length === 0 ? [] : [describe(sharing, secrets, volumes, isRoot)]
   })
 }
 
-/** Each of `attackers`, if it is broken into, can harm another app among `victims`. */
+/** A risk from sharing a user: any of `attackers`, if compromised, can harm another app in `victims`. */
 interface Exposure {
   readonly attackers: readonly Program[]
   readonly victims: readonly Program[]
@@ -74,7 +75,7 @@ function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRo
     ...can(volumes, owners => `redirect the volumes of ${owners} to any path of the host`),
   ].join(', and ')
   const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
-  const basis = uid === null ? ' (going by their releases: the host did not report its users)' : ''
+  const basis = uid === null ? ' (inferred from their releases: the host did not report its users)' : ''
   return {
     apps: appsOf(involved),
     exposed: appsOf(secrets.victims),

@@ -29,12 +29,12 @@ import type { AppPeers } from './peers.ts'
 
 export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
-  /** The clock of the members' times. */
+  /** Returns the current time on the clock that the members' timestamps use. */
   now(): Millis
   readonly memory: MemoryLimits
 }
 
-/** The apps of one group: what its ledger wants, beside what its members run. */
+/** Builds the status of each app in a group, comparing the ledger's desired state with what the members run. */
 export async function appStatuses(
   group: GroupState,
   filter: { readonly app: string | undefined; readonly undeployed: boolean },
@@ -129,7 +129,7 @@ function earlierOf(
   const target = value.target?.image
   const own = value.history
   const isDone = (past: HistoryEntry): boolean => (past.end ?? value).phase === 'done'
-  // A lineage lists only generations that stayed done, since nothing can undo one after the next has started.
+  // Lineage entries need no filter: they list only completed generations, which are final once the next one starts.
   const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
     .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)
@@ -151,7 +151,10 @@ function paceOf(value: AppState, { plan }: GroupState): AppView['pace'] {
 const versionOf = (image: Digest, { history }: AppState): string | null =>
   history.findLast(past => past.image === image)?.version ?? null
 
-/** An unreachable host's last report is stale. An older fleetd reports only the combined health of its layers. */
+/**
+ * Returns a layer's health on a host, or `unknown` if the host is unreachable and its report therefore stale. Falls
+ * back to the host's overall health, which is all that an older fleetd reports.
+ */
 function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Health {
   if (!isReachable(member) || layer === undefined || runsNothing(layer)) return 'unknown'
   return layer.health ?? member.health
@@ -177,11 +180,11 @@ function absenceOf(
   }
 }
 
-/** Until a rollout has completed, a host is meant to run the system that it was installed with. */
+/** Whether the host still runs its originally installed system, which is expected until a rollout has completed. */
 const isAsInstalled = ({ digest, wholeHost, state }: LayerStatus, { target, phase }: AppState): boolean =>
   wholeHost === true && digest === null && state === 'empty' && target === null && isOver(phase)
 
-/** The host already runs the image that a rollout is making the target. */
+/** Whether the host already runs the image of the rollout in progress. */
 const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: AppState): boolean =>
   !isOver(phase) &&
   phase !== 'reversing' &&
@@ -189,7 +192,7 @@ const isUpdated = ({ digest, state }: LayerStatus, { phase, history, target }: A
   digest === history.at(-1)?.image &&
   digest !== target?.image
 
-/** Why a host is not healthy on the target. */
+/** Explains why a host is unhealthy or does not run the target image. Null if there is no problem. */
 function problemOf(
   { member, layer, report, standing }: Observed,
   value: AppState,
@@ -211,7 +214,7 @@ function problemOf(
   if (layer === undefined)
     return report === undefined && !isOver(value.phase)
       ? 'it has not reported the app yet; the rollout is under way'
-      : 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
+      : 'it does not have the app; either the download is still in progress, or the host refuses releases (see the setting "releases")'
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
   if (isUpdated(layer, value)) return null
@@ -222,6 +225,6 @@ function problemOf(
   if (standing === undefined && layer.digest !== target && !isAsInstalled(layer, value))
     return `it runs ${runningName(layer)}: ${report?.explanation || layer.state}`
   if (layer.settingsChanged === true)
-    return `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer.layer}"`
+    return `its configured run settings differ from those in use; apply them with "fleetctl restart ${layer.layer}"`
   return null
 }

@@ -54,7 +54,7 @@ export function createAppJobs({ node, layer, tasks, propose, note, random, log }
     if (result === undefined) return undefined
     const text = `${job} of ${layer} ${describeResult(result)}`
     log[hasSucceeded(result) ? 'info' : 'warn']({ job, ...result, event: 'job-ended' }, text)
-    // Scheduled jobs would crowd everything else out of the audit log.
+    // Audit only pre-deploy commands, because scheduled jobs would crowd everything else out of the audit log.
     if (job === PRE_DEPLOY) note({ kind: 'run', subject: layer, text, detail: { layer, generation: `${due}` } })
     return { type: 'ended', id, result }
   }

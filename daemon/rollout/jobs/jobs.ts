@@ -10,22 +10,25 @@ import type { Layer } from '../layer/layer.ts'
 import type { LayerSet } from '../layer/layer-set.ts'
 import { type AppJobs, createAppJobs } from './app-jobs.ts'
 
-/** Layers change in bursts. */
+/** How long layer changes are batched before the job schedulers are updated, because changes come in bursts. */
 const COALESCE_MS = 20
-/** Each host leaves a scheduled time this much longer to the others than the one before it. */
+/** The stagger between hosts: each waits this much longer than the previous host before it claims a scheduled run. */
 const TURN_MS = 2_000
 const MAX_DELAY_MS = 60_000
-/** A host that leaves must have time left to hand over its vote. A task's runner finishes a slower stop. */
+/**
+ * How long a leaving host waits for its tasks to stop, so that it still has time to hand over its ledger vote. After
+ * that, each task's runner finishes stopping the task.
+ */
 const STOP_TIMEOUT_MS = 30_000
 const REPORT_TIMEOUT_MS = 5_000
 
 /** The pre-deploy commands and scheduled jobs of all apps on this host. */
 export interface Jobs {
-  /** Call when a layer has changed, or whether the host is in service. */
+  /** Call when a layer changes, or when the host goes into or out of service. */
   changed(): void
   /** Stops the runs in progress and reports them, so that their jobs need not wait for a host that is gone. */
   endAll(): Promise<void>
-  /** Leaves the runs in progress to the next daemon. */
+  /** Stops scheduling. Runs in progress continue, and the next daemon process takes them over. */
   stop(): Promise<void>
 }
 
@@ -43,7 +46,9 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
   let isEnding = false
   let isStopped = false
 
-  /** The hosts that serve an app take turns in an order that differs by job, so that its jobs spread over them. */
+  /**
+   * Computes this host's delay before it claims each job. The order of hosts differs by job, which spreads the load.
+   */
   function delaysOf({ group, layer }: AppState, jobs: readonly string[]): JobHost['delayOf'] {
     const serving = (jobs.length === 0 ? [] : directory.inGroup(group))
       .filter(each => isReachable(each) && each.drained === null)
@@ -91,7 +96,7 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     clearTimeout(timer)
     timer = undefined
     if (observed === undefined || isStopped) return
-    // Asked once, since the answer takes the status of every layer.
+    // Compute this once outside the loop, because `isOutOfService` reads the status of every layer.
     const isAvailable = !isEnding && !isOutOfService()
     for (const layer of layers.all) {
       const tasks = layers.drivers.get(layer.name)?.tasks
@@ -106,7 +111,7 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     timer ??= setTimeout(update, COALESCE_MS).unref()
   }
   layers.subscribe(({ all }) => {
-    // A local ledger cannot keep another host from running the same job.
+    // Use only the group's ledger, because a local ledger cannot stop another host from running the same job.
     observed = all.find(({ host }) => host !== undefined)
     changed()
   })

@@ -6,10 +6,10 @@ import type { Ledger } from '../../ledger/index.ts'
 
 const INTERVAL_MS = 1_000
 const PROPOSE_TIMEOUT_MS = 10_000
-/** Each voter waits this much longer than the one before it, so that they do not compete. */
+/** The stagger between voters before they end a lost run, so that their proposals do not conflict. */
 const TURN_MS = 2_000
 
-/** As a voter, ends the runs whose hosts cannot report. */
+/** Runs on ledger voters, and ends the job runs whose hosts can no longer report a result. */
 export interface LostRuns {
   observe(value: LedgerValue): void
   stop(): void
@@ -39,7 +39,8 @@ export function watchForLostRuns(
   async function watch(group: string): Promise<void> {
     watched.add(group)
     let seen: RunWatch | undefined = new Map()
-    // Counts intervals instead of reading a clock: a voter that was suspended has not seen anybody stay away.
+    // Count intervals instead of reading a clock, so that time this voter spent suspended is not counted against a
+    // host.
     for (let watchedMs = 0; !signal.aborted; watchedMs += INTERVAL_MS) {
       const value = ledger.known(group)
       if (value?.voters.includes(network.self) !== true) break

@@ -27,20 +27,22 @@ import { openUsedOrders } from './used-orders.ts'
 
 const SERVICE = 'run'
 const CONNECT_TIMEOUT_MS = 10_000
-/** A long command line takes several audit entries. A character counts twice at most. */
+/** Splits long text into pieces that fit an audit entry. The limit is halved as a character may be two UTF-16 units. */
 const AUDIT_TEXT = new RegExp(`.{1,${LIMITS.reason / 2}}`, 'gsu')
 const MAX_SESSIONS = 32
-/** One member must not use up all sessions with handshakes. */
+/** The maximum sessions for one peer, so that its pending handshakes cannot use up all of this host's sessions. */
 const MAX_SESSIONS_PER_PEER = 16
 
 /** The sessions of `fleetctl run`: served by this host, or relayed to another. */
 export interface OneOffs {
-  /** Reaches a host, and returns what joins a client's stream to it. Throws `unavailable` or `timeout`. */
+  /**
+   * Connects to a host, and returns a function that pipes a client's stream to it. Throws `unavailable` or `timeout`.
+   */
   connect(node: NodeId): Promise<(client: Duplex) => void>
 }
 
 export interface OneOffsInit {
-  /** Reaches members that are not neighbours. */
+  /** A network that can also reach members that are not direct neighbours. */
   readonly network: Network
   readonly layers: Pick<LayerSet, 'drivers'>
   readonly consents: Pick<Consents, 'current'>
@@ -54,7 +56,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
   const use = await openUsedOrders(dataDir, wallClock)
   const sessions: NodeId[] = []
 
-  /** Throws unless this host may carry out the order now. */
+  /** Validates a run order and returns the app's tasks. Throws unless this host may execute the order now. */
   function tasksFor(order: Statement<RunOrder>, caller: PublicKey | undefined): Tasks {
     const { app, group, image, notAfter } = order.body
     if (order.body.node !== network.self || group !== node.labels().group)
@@ -65,7 +67,10 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       throw new FleetError('conflict', `the host does not run release ${image.slice(0, 12)} of ${app}; try again`)
     assertMayStartRun(trust.demand().policy, order, caller, manifest)
     if (driver?.tasks?.settingsOf(image) === undefined)
-      throw new FleetError('refused', `layer ${app} does not run a release on this host, so it takes no commands`)
+      throw new FleetError(
+        'refused',
+        `layer ${app} does not run a release on this host, so it cannot run one-off commands`,
+      )
     assertNotFromTheFuture(order, wallClock())
     if (latest() > notAfter)
       throw new FleetError(
@@ -122,7 +127,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     }
     sessions.push(peer)
     serveSession(stream, dataDir.key, start)
-      .catch(error => log.debug({ err: error, peer }, 'a session of a one-off command broke off'))
+      .catch(error => log.debug({ err: error, peer }, 'the session of a one-off command ended unexpectedly'))
       .finally(() => sessions.splice(sessions.indexOf(peer), 1))
   }
 
@@ -141,13 +146,14 @@ function relay(client: Duplex, host: Duplex): void {
   if (client.destroyed) return void host.destroy()
   client.pipe(host).pipe(client)
   client.once('close', () => host.destroy())
-  // The client may still be writing, and must get the host's last message all the same.
+  // End the stream and discard further input, so that a client that is still writing gets the host's last message.
   host.once('close', () => client.end().resume())
 }
 
 /**
- * A command that ignores its input keeps the host from ever reading as far as the end. So a relay discards that input
- * when it closes, and a host closes when a write fails. A relay reads on then, since the host's last frames may be there.
+ * Wraps a channel as a duplex stream. If a command ignores its input, the host never reads far enough to see the end of
+ * the stream. So a relay discards pending input when it closes, and a host closes when a write fails. A relay keeps
+ * reading after a failed write, because the host's last frames may still be unread.
  */
 function streamOf(channel: Channel, side: 'host' | 'relay'): Duplex {
   const frames = channel.frames[Symbol.asyncIterator]()
@@ -174,6 +180,6 @@ function streamOf(channel: Channel, side: 'host' | 'relay'): Duplex {
       done()
     },
   })
-  // Its users see `close`.
+  // Ignore errors: callers detect a failure through the `close` event.
   return stream.on('error', () => undefined)
 }

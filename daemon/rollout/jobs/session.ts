@@ -25,12 +25,12 @@ import { loadTls } from '../../base/lazy-tls.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
 
-/** For the handshake and the request. */
+/** The time limit for the TLS handshake and the client's first request. */
 const START_TIMEOUT_MS = 15_000
-/** How long a client that was refused has to close. One that reads a command's output may take as long as it likes. */
+/** How long a refused client has to close the connection. A client that is reading a command's output has no limit. */
 const LINGER_MS = 60_000
 
-/** Checks an order, and starts its command. `caller` is the key that the client has proved. */
+/** Validates an order and starts its command. `caller` is the public key that the client has proved it owns. */
 export type StartCommand = (
   order: Uint8Array,
   caller: PublicKey | undefined,
@@ -61,12 +61,14 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
       RUN_HEARTBEAT_MS,
     )
     const run = async (): Promise<RunReply> => {
-      if (first?.type !== 'start') throw new FleetError('corrupt', 'the session does not begin with a command')
+      if (first?.type !== 'start')
+        throw new FleetError('corrupt', 'the first message of the session must start a command')
       const task = await start(first.order, provenKey(first.proof, socket), first.terminal ?? undefined)
       return converse(task, requests, send, closed)
     }
     const last = await run().catch((error): RunReply => ({ type: 'problem', problem: toProblem(toFleetError(error)) }))
-    // The client closes first. Closing a socket with unread input would discard what it has not read yet.
+    // Wait for the client to close first: closing a socket with unread input could discard output the client still
+    // needs.
     await send(last)
     void requests.next().then(
       ({ done }) => done && closed.abort(),
@@ -82,7 +84,7 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
 
 function handshake(stream: Duplex, signal: AbortSignal): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
-    signal.addEventListener('abort', () => reject(new FleetError('unavailable', 'the client has gone')))
+    signal.addEventListener('abort', () => reject(new FleetError('unavailable', 'the client has disconnected')))
     loadTls()
       .createServer({ ...RUN_TLS, pskCallback: () => RUN_PSK.psk })
       .once('secureConnection', resolve)
@@ -109,7 +111,9 @@ async function converse(
   return { type: 'ended', result: (await task.result) ?? { outcome: 'stopped', code: null } }
 }
 
-/** Resolves when the client has closed. Input that the command no longer reads is dropped. */
+/**
+ * Forwards the client's input to the command until the client closes. Drops input once the command's stdin is closed.
+ */
 async function passInput({ stdin, resize }: TaskStreams, requests: AsyncIterable<RunRequest>): Promise<void> {
   for await (const request of requests) {
     if (request.type === 'resize') resize(request)

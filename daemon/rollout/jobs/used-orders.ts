@@ -12,7 +12,7 @@ const usedSchema = z.object({
   orders: z.array(z.tuple([fields.digest, fields.counter])),
 })
 
-/** Records that an order is carried out, on disk when it resolves. Throws `refused` if it may have been before. */
+/** Durably records an order as executed, to prevent replay. Throws `refused` if it may already have been executed. */
 export type UseOrder = (order: Pick<Statement<unknown>, 'id' | 'clock'>) => Promise<void>
 
 export async function openUsedOrders(
@@ -25,7 +25,7 @@ export async function openUsedOrders(
     bytes === undefined
       ? { forgottenUntil: isLost ? now() : 0, orders: [] }
       : usedSchema.parse(decode(bytes, LIMITS.rpcMessage))
-  // The next start would not know of the loss.
+  // Persist the cutoff now, because after the next restart the daemon would not know that the file had been lost.
   if (isLost) await store.writeDurably(FILE, encode(used)).catch(() => undefined)
   const inTurn = createSerialQueue()
   return ({ id, clock }) =>
@@ -33,7 +33,7 @@ export async function openUsedOrders(
       if (used.orders.some(([each]) => each === id))
         throw new FleetError('refused', 'this request has been carried out already, and cannot be replayed')
       if (clock <= used.forgottenUntil)
-        throw new FleetError('refused', 'this host cannot tell whether so old a request was carried out; sign it again')
+        throw new FleetError('refused', 'this request is too old for this host to rule out a replay; sign it again')
       const orders = [...used.orders, [id, clock] satisfies [unknown, unknown]].sort(([, a], [, b]) => a - b)
       const forgottenUntil = orders.splice(0, orders.length - MAX_REMEMBERED).at(-1)?.[1] ?? used.forgottenUntil
       await store.writeDurably(FILE, encode({ forgottenUntil, orders }))

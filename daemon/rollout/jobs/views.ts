@@ -16,7 +16,7 @@ export const runView = ({ node, since, end }: JobRun, nameOf: NameOf): JobRunVie
   end: end && { outcome: end.outcome, code: end.code, at: end.at },
 })
 
-/** The jobs of an app's target, and the others that the ledger remembers. */
+/** Lists the jobs of an app's target release, plus any other jobs that are still recorded in the ledger. */
 export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: NameOf, now: Millis): JobView[] {
   const names = [...new Set([...Object.keys(jobs), ...(app.jobs ?? []).map(({ name }) => name)])].sort()
   return names.map(job => {
@@ -31,6 +31,6 @@ export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: 
   })
 }
 
-/** The hosts that have the output of the runs that the ledger remembers. */
+/** Lists the host and job of each run recorded in the ledger, which is where the run's output is stored. */
 export const jobLogsOf = ({ jobs = [] }: AppState): { node: NodeId; job: string }[] =>
   jobs.flatMap(({ name: job, runs }) => [...new Set(runs.map(({ node }) => node))].map(node => ({ node, job })))

@@ -11,7 +11,9 @@ import { endedTrial, hadPeers } from './system.ts'
 const EVIDENCE_TIMEOUT_MS = 2_000
 /** Time limit for collecting evidence of a slot that was marked after staging. The host is still in service then. */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
-/** After this long, the drain of all apps is reported as busy. Before a reboot that leaves a bad system, it is cut short. */
+/**
+ * How long to wait for all apps to drain before reporting `busy`, or before rebooting anyway to leave a failed system.
+ */
 const HOST_DRAIN_WAIT_MS = 60_000
 
 /** The steps that take a layer out of service. */
@@ -62,7 +64,7 @@ export function createActivation(
       }
       if (token !== quiescedUnder && (driver.surge !== undefined || driver.current().digest !== undefined))
         await init.host.quiesce(signal)
-      // A busy hook is retried under the same permit, and the services stay withdrawn meanwhile.
+      // Remember the permit, so that retrying a busy drain hook does not withdraw the services a second time.
       quiescedUnder = token
       return { type: 'drained', ...forced(await driver.drain(image, signal), driver, shared) }
     },
@@ -85,8 +87,14 @@ export function createActivation(
     async flip(image, actBy) {
       // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
       if (actBy !== null && steady() > actBy)
-        return { type: 'flip-failed', image, why: 'late', reason: 'the permit has to be read again' }
-      // A first install takes no permit, and one for the whole host does not count against this app's budget.
+        return {
+          type: 'flip-failed',
+          image,
+          why: 'late',
+          reason: 'the last permit check is too old; the permit has to be read again',
+        }
+      // Delay a first install while the host is out of service. The ledger would not stop it: a first install needs no
+      // permit, and a whole-host permit does not count against this app's budget.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
         return { type: 'flip-failed', image, why: 'busy', reason: 'waiting for the host to return to service' }
       try {
@@ -138,7 +146,7 @@ export function createActivation(
       try {
         await init.evidence.collect(
           'replaced',
-          'a successor host has replaced it',
+          'a successor host has replaced this host',
           timeLimit(EVIDENCE_TIMEOUT_MS, signal),
         )
         await init.evidence.replicated()
@@ -154,7 +162,10 @@ export function createActivation(
   }
 }
 
-/** Only a step forward applies the configured run settings. A rollback or a repair keeps those that the image had. */
+/**
+ * Builds the options for a flip. Only an update applies the configured run settings; a rollback or a repair keeps the
+ * settings that the image last ran with.
+ */
 function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: string): FlipOptions {
   if (intent?.act !== 'replace') return {}
   const own = planOf(intent.plan)
@@ -169,8 +180,8 @@ function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: stri
 }
 
 /**
- * The hooks of a release can only be fixed by another release, which they would block. So a failing hook is ignored
- * when the plan is forced, or when the program is down anyway.
+ * Treats a release's failed hook as a success if the plan is forced or the program is already failing. Otherwise a
+ * broken hook would block the very release that fixes it.
  */
 export function forced(hook: HookAnswer, driver: Driver, { plan }: Readonly<SharedLayerState>): HookAnswer {
   if (hook.answer !== 'failed' || !driver.settings().fromRelease) return hook

@@ -18,13 +18,16 @@ interface HostConfig {
   readonly layers: Readonly<Record<string, LayerConfig>>
 }
 
-/** `launcher` is the directory that the launcher was given, and `apps` are the layers that hold a release. */
+/**
+ * Decides whether this host gets the built-in agent layer. `launcher` is the directory that was passed to
+ * fleetd-launcher, and `apps` are the layers that hold a release.
+ */
 export function builtInAgent(
   { dataDir, agentLayer, layers }: HostConfig,
   launcher: string | undefined,
   apps: readonly string[],
 ): BuiltInAgent {
-  // The image of a `machine` layer brings its own fleetd.
+  // A `machine` layer also rules out the built-in agent layer, because its image includes fleetd.
   const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent' || driver === 'machine')
   if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
@@ -38,6 +41,6 @@ export function builtInAgent(
   return { config: layerSchema.parse({ driver: 'agent' }), isInUse }
 }
 
-/** What this host announces about its agent layer, whether configured or built in. */
+/** Returns the feature flags that advertise this host's agent layer, whether configured or built in. */
 export const agentFeatures = ({ layers }: HostConfig, { config }: BuiltInAgent): string[] =>
   (config ?? layers[AGENT_LAYER])?.driver === 'agent' ? [agentFeature(process.arch)] : []

@@ -7,10 +7,10 @@ export interface LayerAudit {
   staged(image: Digest): void
   permitTaken(permit: Permit, group: string): void
   permitReturned(release: Extract<ReplacementEffect, { type: 'release' }>): void
-  /** The driver has replaced `from` with `image`, or launched a successor host with it. */
+  /** Records that the driver replaced `from` with `image`, or launched a successor host with `image`. */
   flipped(image: Digest, from: Digest | null): void
   removed(image: Digest, reason: string): void
-  /** The slot that had these marks has been replaced. */
+  /** Records that the slot with these marks (drift, hotfix or taint) has been replaced. */
   unmarked(marks: readonly SlotMark[]): void
   /** At startup, records a flip that the previous daemon process made and may not have recorded. */
   activatedBeforeRestart(): void
@@ -26,7 +26,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
     image === null ? 'nothing' : (init.images.labelOf(image) ?? shortNameOf(image))
   const activatedText = (image: Digest, from: Digest | null): string =>
     from === null ? `started ${name(image)}` : `replaced ${name(from)} with ${name(image)}`
-  /** Adds the permit and the plan, which link the entries of one replacement. */
+  /** Writes an audit entry tagged with the permit and the plan, which link the entries of one replacement. */
   const note = (kind: AuditKind, text: string, detail: Record<string, string> = {}): void => {
     const { intent, plan: latest } = shared
     const plan = intent?.act === 'replace' ? intent.plan : latest?.id
@@ -96,7 +96,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
       const failure = intent.failure ?? (report?.state === 'failed' ? report.reason : null)
       if (failure === null && to === runs)
         note('activated', `${activatedText(to, from)} (found at daemon startup)`, { image: to, from: from ?? '' })
-      // No flip of this daemon will record it.
+      // Record the system's rollback here, because it happened before this daemon started and no flip will record it.
       if (failure !== null && from === runs && driver.system !== undefined)
         note('rolled-back', `rolled back from ${name(to)} to ${name(from)}: ${failure}`, { image: from, from: to })
     },

@@ -13,9 +13,9 @@ import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { Network } from '../../network/index.ts'
 
 const SERVICE = 'confirm'
-/** The caller names one of its layers, and only that layer's health counts. */
+/** The confirmation RPC in which the caller names one of its layers, and only that layer's health is checked. */
 const LAYER_SERVICE = 'confirm-layer'
-/** The caller sends the health of one of its layers, since its health report leaves out the steps of a replacement. */
+/** The confirmation RPC in which the caller sends a layer's health, because gossip omits the steps of a replacement. */
 const REPORT_SERVICE = 'confirm-report'
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see a replaced node alive and healthy before it releases its permit. */
@@ -44,7 +44,7 @@ export function serveConfirmations(network: Network, members: Pick<MemberLookup,
   })
 }
 
-/** The node that a request is about. Throws `corrupt`. */
+/** Parses the id of the node to confirm from a request body. Throws `corrupt`. */
 function subjectOf(body: Uint8Array): NodeId {
   const node = check(fields.nodeId, decode(body, 256))
   if (!node.success) throw new FleetError('corrupt', 'invalid confirm request: expected a node id')
@@ -54,14 +54,17 @@ function subjectOf(body: Uint8Array): NodeId {
 export interface ConfirmationOptions {
   /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
   readonly alone: boolean
-  /** The host had peers before it went down. Neither `alone` nor a quorum of its own vote replaces them. */
+  /**
+   * Requires an answer from a peer, even with `alone` or a one-voter quorum. Set if the host had peers before going
+   * down.
+   */
   readonly needsPeer?: boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
   readonly layer?: { readonly status: ReportedHealth; featuresOf(peer: NodeId): readonly string[] } | undefined
 }
 
-/** The most exact question about a layer that a peer understands, if any. */
+/** Picks the most specific layer confirmation RPC that a peer supports. Returns its name and request body, if any. */
 function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
   if (layer?.featuresOf(peer).includes('deltas') === true) return [REPORT_SERVICE, encode(layer.status)]
   return layer?.featuresOf(peer).includes('releases') === true ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined
@@ -103,7 +106,7 @@ export async function askForConfirmation(
   }
 }
 
-/** Whether any of the first few neighbours answers, whatever it says. */
+/** Whether any of the first few neighbours responds to a request. The content of the response is ignored. */
 export async function reachesAny(
   network: Network,
   neighbours: readonly NodeId[],

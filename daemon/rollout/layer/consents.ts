@@ -28,11 +28,11 @@ const consentSchema: z.ZodType<ConsentView> = z.object({
 
 /** The operators' consent for a rollout to replace this host. A host in a protected group needs it. */
 export interface Consents {
-  /** The input for the replacement machines. Null if no consent is needed. */
+  /** Returns the consent as input for the replacement state machines. Null if no consent is needed. */
   current(): Consent | null
-  /** Null if none was given, or it has expired. */
+  /** Returns the consent for display. Null if none was given or it has expired. */
   report(): ConsentView | null
-  /** Durable when it resolves. Throws `refused` if `until` is in the past or too far ahead. */
+  /** Durably stores a consent. Throws `refused` if `until` is in the past or too far ahead. */
   give(until: Millis, reason: string, by: string): Promise<void>
   /** Binds the consent to this plan, so that no other can use it. Durable when it resolves. */
   use(plan: Digest): Promise<void>
@@ -40,7 +40,7 @@ export interface Consents {
   end(): Promise<void>
 }
 
-/** Throws `corrupt` if the stored consent cannot be read. */
+/** Loads this host's consent from disk. Throws `corrupt` if it cannot be read. */
 export async function createConsents(init: {
   readonly name: string
   /** Undefined until the daemon has joined a fleet. */

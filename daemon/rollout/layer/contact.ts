@@ -4,14 +4,18 @@ import type { EffectRunner } from '../effect-runner.ts'
 import type { LayerMembers } from './members.ts'
 
 const INTERVAL_MS = 1_000
-/** Every check ends with an input, so a longer gap between inputs shows that the host was frozen. */
+/**
+ * A longer gap between state machine inputs means that the host was frozen, since every contact check yields an input.
+ */
 const FROZEN_MS = 8_000
 
 /** While a layer's health is in doubt, keeps checking whether its host is cut off. */
 export interface ContactWatch {
-  /** Call after each input. */
+  /** Starts a contact check if one is needed. Call after each state machine input. */
   update(): void
-  /** Call before each input with its monotonic time, since any of them may be the first after a freeze. */
+  /**
+   * Whether the host was frozen since the last state machine input. Call before every input, with its monotonic time.
+   */
   wasFrozen(atMs: number): boolean
 }
 

@@ -23,7 +23,7 @@ export async function prepareLayerDirectories(
   const released = acceptsReleases
     ? (await storedReleaseLayers(root)).filter(name => configured[name] === undefined)
     : []
-  // An older fleetd unpacked private files as world-readable, so its layers stay closed unless they name a user.
+  // An older fleetd unpacked private files as world-readable, so share its layers only if they have a `user` setting.
   const isShared = (name: string): boolean =>
     released.includes(name) || (acceptsReleases && dataDir.acceptsReleases) || 'user' in (configured[name] ?? {})
   if (isRoot() && (acceptsReleases || Object.keys(configured).some(isShared)))

@@ -3,12 +3,14 @@ import type { DriftMonitor } from '../../host/drift/index.ts'
 import type { EvidenceStore } from '../../host/evidence/index.ts'
 import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
 
-/** How long overwriting a slot waits for peers to copy its evidence. A node without peers continues after this. */
+/** The maximum wait for peers to copy a slot's evidence before the slot is overwritten, even if no peer has a copy. */
 const REPLICATION_TIMEOUT_MS = 20_000
 
 /** Saves evidence of a layer's slot before it is overwritten. */
 export interface LayerEvidence {
-  /** Never rejects, and returns when the signal aborts. `image` is for one that the layer has already left. */
+  /**
+   * Collects evidence. Pass `image` if the layer no longer runs it. Never rejects, and returns when the signal aborts.
+   */
   collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal, image?: Digest): Promise<void>
   /** Resolves when peers have copies of all evidence, or after a timeout. */
   replicated(): Promise<void>

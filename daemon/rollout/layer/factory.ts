@@ -29,7 +29,9 @@ export interface StopRequest {
 }
 
 export interface LayerFactory {
-  /** Adds a layer to the set, once its driver has found what it runs. Without `config` the layer runs releases. */
+  /**
+   * Adds a layer to the set once its driver has detected what is running. Without `config`, the layer runs releases.
+   */
   add(name: string, config?: LayerConfig): Promise<Layer>
   start(layer: Layer): void
   /** Adds and starts a layer while the daemon runs. */
@@ -67,9 +69,9 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
   const { dataDir, network, directory, audit, latest, random, log } = node
   const { config, launched, layers, directories, ledger, shared, consents, hostLock, requestStop } = init
 
-  /** The drift monitor recognizes a layer by the identity of its entry. */
+  /** Keeps one entry object per layer, because the drift monitor compares entries by identity. */
   const monitored = new Map<string, MonitoredLayer>()
-  // A corrected time can open a window or make a plan valid, so the layers must decide again.
+  // Re-evaluate every layer after a clock correction, which can open a rollout window or make a plan valid.
   latest.onCorrected(() => {
     for (const layer of layers.all) layer.marksChanged()
   })

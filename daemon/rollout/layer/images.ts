@@ -13,16 +13,18 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 
-/** A fetch without progress looks for a holder this often. */
+/** How often a stalled fetch checks whether any member has the image. */
 const HOLDER_CHECK_MS = 2_000
-/** A smaller download is over before unpacking would have begun. */
+/**
+ * The minimum download size for unpacking during the download. Smaller downloads finish before unpacking would start.
+ */
 const MIN_OVERLAPPED_BYTES = 8 * 1024 * 1024
 
 export interface LayerFetchOptions {
   readonly onProgress?: (fraction: number) => void
-  /** Gets the details while the image has no holder, and undefined afterwards. */
+  /** Called with details while no member has the image, and with undefined afterwards. */
   readonly onMissing?: (missing: MissingImage | undefined) => void
-  /** Asks to unpack the image while it arrives. Called at most once, and only if the download is large. */
+  /** Signals that unpacking can start during the download. Called at most once, and only if the download is large. */
   readonly onUnpackable?: (() => void) | undefined
 }
 
@@ -53,7 +55,8 @@ export function createLayerImages(
   return {
     async fetch(image, signal, { onProgress, onMissing, onUnpackable } = {}) {
       let hasBegun = false
-      // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
+      // Report a missing image only when the fetch stalls, because peers with partial copies may together have all of
+      // it.
       const stalled = setInterval(() => onMissing?.(holders.missing(image, labelOf(image))), HOLDER_CHECK_MS)
       try {
         await images.fetch(image, {
@@ -87,7 +90,7 @@ export function createLayerImages(
   }
 }
 
-/** Whether hosts must pass through this image on their way to the plan's. */
+/** Whether hosts must install this image before they can install the plan's target image. */
 const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
   lineage.some(past => past.barrier && past.image === image)
 

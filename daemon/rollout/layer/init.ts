@@ -14,13 +14,15 @@ import type { LayerMembers } from './members.ts'
 
 /** The collaborators of one layer. */
 export interface LayerInit {
-  /** The built-in agent layer. The host does not report it while it has no image. */
+  /** True for the built-in agent layer, which the host does not report until it has an image. */
   readonly isBuiltIn?: boolean
-  /** It runs releases, and has no configuration on this host. */
+  /** True if the layer runs releases and is not in this host's configuration. */
   readonly removable?: boolean
-  /** It is an agent layer: without an image, the packaged fleetd runs. */
+  /** True for an agent layer, which falls back to the packaged fleetd when it has no image. */
   readonly hasFallback?: boolean
-  /** `exclusive`: replacing it restarts the daemon or ends the host. `system`: it may reboot the host. */
+  /**
+   * `exclusive` if replacing the layer restarts the daemon or terminates the host; `system` if it may reboot the host.
+   */
   readonly lockMode?: Exclude<LockMode, 'shared'> | undefined
   readonly layer: string
   readonly node: NodeId
@@ -50,7 +52,7 @@ export interface LayerHost {
   siblings(): Readonly<Record<string, Digest | null>>
   /** The health of each other layer. Null if it runs nothing. */
   siblingsHealth(): Readonly<Record<string, { health: Health; reason: string } | null>>
-  /** Drains every app for a reboot, and undoes that. */
+  /** Drains every app before a reboot, and resumes the apps afterwards. */
   readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'isQuiet' | 'waitingFor'>
   /** The apps that go down with the host. */
   apps(): readonly string[]
@@ -58,9 +60,9 @@ export interface LayerHost {
   quiesce(signal: AbortSignal): Promise<void>
   /** The layer's status or health has changed. */
   onChange(): void
-  /** The layer's health has changed, on which that of a new system depends. */
+  /** Called when the layer's health changes, because a new system image is judged by the health of the other layers. */
   onHealth(): void
-  /** The layer runs another image now, which other layers may have been waiting for. */
+  /** Called when the layer has switched images, which other layers may have been waiting for. */
   onFlip(): void
   /** Resolves when the host's replicas run elsewhere, or could not be moved. */
   beforeLeave(): Promise<void>
@@ -69,18 +71,18 @@ export interface LayerHost {
   onRetired(): void
 }
 
-/** A ledger as the layers that follow it get it. */
+/** A ledger's state, in the form that is passed to the layers that follow it. */
 export interface ObservedLedger extends EffectiveLedger {
-  /** Absent for a local ledger, under which the host follows only the current plan. */
+  /** This host's labels. Absent for a local ledger, under which the host follows only the current plan. */
   readonly host?: HostLabels
-  /** The roster entry of a host that is gone, if this one is to try the image in its place. */
+  /** Returns the absent roster member, if any, in whose place this host should try the plan's image. */
   standIn?(app: AppState, plan: Plan): NodeId | undefined
 }
 
 export interface ObservedLedgers {
   /** The group's ledger if it is known, and the local ones. */
   readonly all: readonly ObservedLedger[]
-  /** The one that a layer follows. */
+  /** Returns the ledger that a layer follows. */
   of(layer: string): ObservedLedger | undefined
 }
 
@@ -91,10 +93,10 @@ export interface SharedLayerState {
   intent: Intent | null
   /** The last known value of the ledger. */
   value: LedgerValue | undefined
-  /** The plan of its app's rollout. */
+  /** The plan of the rollout of this layer's app. */
   plan: Statement<Plan> | undefined
-  /** Looks up a plan of the ledger's generations. */
+  /** Looks up the plan of one of the ledger's generations by its id. */
   planOf(id: Digest): Statement<Plan> | undefined
-  /** Added to proposals. `seat` is the roster position that this node has inherited or stands in for. */
+  /** Extra fields for ledger proposals. `seat` is the roster member that this node has replaced or substitutes for. */
   position: { readonly seat?: NodeId }
 }

@@ -16,10 +16,10 @@ const attemptsSchema = z.object({
 
 /** Stores what a layer is doing under its permit, so that a restarted daemon can continue. */
 export interface IntentStore {
-  /** What was on disk at startup. */
+  /** The intent that was on disk at startup. */
   readonly initial: Intent | null
   readonly attempts: Attempts | null
-  /** Also spends the operators' consent, if the intent needs it. Durable when it resolves. */
+  /** Durably stores the intent, and uses up the operators' consent if the intent requires consent. */
   save(intent: Intent | null): Promise<void>
 }
 
@@ -33,7 +33,7 @@ export async function openIntentStore(
   const bytes = await dataDir.intent.load(layer)
   const attemptsFile = join(directory, 'attempts.json')
 
-  /** A reinstall that no operator ordered needs consent, like a replacement. */
+  /** Whether a reinstall is due that no operator ordered. Such a reinstall needs consent, like a replacement. */
   const isUnorderedReinstall = (): boolean => {
     const mark = markOf(driver.current().marks, latest())
     return mark?.due === true && !mark.ordered

@@ -13,7 +13,7 @@ export interface LayerSet {
   add(layer: Layer, driver: Driver): void
   /** Call when all layers that exist at startup have been added. */
   markLoaded(): void
-  /** Passes its ledger to every layer, and then all ledgers to the subscribers. */
+  /** Passes each layer the ledger that it follows, and then passes all ledgers to the subscribers. */
   observe(ledgers: ObservedLedgers): void
   subscribe(listener: (ledgers: ObservedLedgers) => void): void
   /** Passes the last observed ledger to a layer that was added after it. */
@@ -22,15 +22,15 @@ export interface LayerSet {
   /** The image that each layer other than this one runs. */
   siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
   healthBeside(layer: string): ReturnType<LayerHost['siblingsHealth']>
-  /** Call when the health of a layer has changed, or whether the host is in service. */
+  /** Call when a layer's health changes, or when the host goes into or out of service. */
   healthChanged(layer?: string): void
-  /** Tells the other layers that this one runs another image. */
+  /** Notifies the other layers that `layer` has switched images. */
   flipped(layer: string): void
-  /** Not counting a permit that the layer gives up for a newer plan. */
+  /** Whether the layer holds a permit, excluding a permit that it would give up for a newer plan. */
   holdsPermit(layer: string): boolean
   /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
   imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
-  /** Without `leave` the programs keep running. */
+  /** Stops all layers. Their programs keep running unless `leave` is set. */
   stop(options: { leave: boolean }): Promise<void>
 }
 
@@ -92,7 +92,7 @@ export function createLayerSet(): LayerSet {
       for (const layer of others(name)) layer.siblingsHealthChanged()
     },
     flipped(name) {
-      // An idle layer looks at its siblings once it has staged an image.
+      // Skip idle layers, which check the other layers' images anyway after they stage an image.
       for (const layer of others(name)) if (layer.wanted() !== null) layer.siblingsChanged()
     },
     holdsPermit: name => all.some(layer => layer.name === name && layer.holdsPermit() && !layer.awaitsContact()),

@@ -28,7 +28,9 @@ export type { LayerView }
 export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>
-  /** Takes a cached ledger value. That can start a replacement, but never counts as a grant. */
+  /**
+   * Passes a cached ledger value to the layer. The value can start a replacement, but never counts as a permit grant.
+   */
   observe(ledger: ObservedLedger): void
   /** Gives up the layer's permit, and asks for no other. Call before the host leaves the fleet. */
   leave(): void
@@ -36,7 +38,7 @@ export interface Layer extends LayerView {
   marksChanged(): void
   /** Call when the operators' consent, or the need for it, may have changed. */
   consentChanged(): void
-  /** Call when another layer of the host runs another image. */
+  /** Call when another layer on this host has switched images. */
   siblingsChanged(): void
   siblingsHealthChanged(): void
   /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
@@ -125,7 +127,7 @@ export function createLayer(init: LayerInit): Layer {
     input({ type: 'health', health, reason })
     return health
   }
-  /** The health of a system depends on the other layers, and on those that its intent names. */
+  /** Re-evaluates a system layer's health, which depends on the other layers and on which of them its intent lists. */
   const judgeSystem = (): void => void (isStarted && driver.system !== undefined && judge())
   const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
   const { audit, progress, staging, activation } = steps
@@ -173,7 +175,8 @@ export function createLayer(init: LayerInit): Layer {
         reportExit()
         host.onHealth()
         host.onChange()
-        // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.
+        // Releasing a permit normally makes a slot permanent. A first install has no permit, so do it once it is
+        // healthy.
         const { slot } = driver.current()
         if (health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
         spawn(async () => {

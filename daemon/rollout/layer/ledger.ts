@@ -14,12 +14,15 @@ export type PermitRequest = Effect<'ask-permit'>
 type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
-/** A new fleetd or system waits only this long for the voters, so that its deadline comes before that of its timer. */
+/**
+ * The time limit for re-reading a permit after restarting into a new fleetd or system. It is short so that the
+ * replacement's deadline is handled before the automatic rollback timer fires.
+ */
 const RESUME_TIMEOUT_MS = 10_000
 
 /** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
 export interface LayerLedger {
-  /** Takes the host's lock, which the caller ends. */
+  /** Takes the host lock and requests a permit. The caller must release the lock. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
   /** Reads the permit by quorum, to check that it is still held. */
   reread(token: number | null, asked: Millis, isResuming: boolean): Promise<ReplacementInput>
@@ -44,7 +47,8 @@ export function createLayerLedger(
       const mode = init.lockMode ?? lockModeFor(shared.value, node)
       const reason = init.hostLock.take(layer, mode)
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
-      // A host that does not run the app yet takes nothing down, and may be replacing the one that is.
+      // Ignore unavailable members if this host serves no traffic: it takes nothing down, and may be replacing a down
+      // host.
       const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
       const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
@@ -77,7 +81,7 @@ export function createLayerLedger(
     async release(release) {
       const { token, outcome, reason, inconclusive } = release
       const intent = shared.intent?.act === 'release' ? shared.intent : undefined
-      // Settle the slot first: without the permit, the driver must not roll back by itself.
+      // Make the slot permanent first, because the driver must not roll back by itself once the permit is released.
       try {
         if (intent?.fallsBack === true && driver.current().digest !== undefined) await driver.remove(signal)
         await driver.settle(outcome === 'rolledback' || inconclusive === true)
@@ -91,7 +95,7 @@ export function createLayerLedger(
           `layer ${layer}: ${driver.surge !== undefined && outcome === 'ok' ? 'its successor is in service' : 'in service again'}, releasing permit ${token}: ${reason}`,
         )
       loggedToken = token
-      // A hook's output may be longer than the voters accept.
+      // Truncate the reason, because a hook's output may be longer than the voters accept.
       const cause = reason.slice(0, LIMITS.reason)
       const answer = await ledger.propose({ ...release, node, reason: cause, now: now() }, signal)
       if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
@@ -111,7 +115,8 @@ export function createLayerLedger(
         while (pending !== undefined && !signal.aborted) {
           const sent: Report = pending
           const { type } = await ledger.propose({ ...sent, node, ...shared.position, now: now() }, signal)
-          // The lost network may be why the checks fail. The machine reports again if they still do later.
+          // Do not retry a failure report without a quorum, since a network outage may be why the checks fail. The
+          // state machine reports again if they keep failing.
           if (type === 'no-quorum' && pending.type === 'unwell') return { type: 'cut-off' }
           if (type === 'no-quorum') await pause(REPORT_RETRY_MS, signal)
           else if (pending === sent) pending = undefined

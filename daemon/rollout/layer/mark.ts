@@ -8,8 +8,8 @@ export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string):
   plan?.body.purpose === 'restart' && plan.body.layer === layer ? plan.id : undefined
 
 /**
- * Why a layer has to be replaced even by a plan for the image that it runs: its slot is marked, its run settings have
- * changed, or the plan is a restart. Marks of the slot and changed variables make it ask for a permit without a plan.
+ * Returns why a layer must be replaced even if it already runs the plan's image: its slot is marked, its run settings
+ * have changed, or the plan is a restart. For slot marks and changed variables, it requests a permit without a plan.
  */
 export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now: Millis): Mark | null {
   const { outdated } = driver.settings()
@@ -18,7 +18,7 @@ export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now
     (outdated === undefined ? null : { reason: outdated, due: true, ordered: false })
   const waiting = (reason: string): Mark => marked ?? { reason, due: false, ordered: false }
   if (driver.settings().changed) return { ...waiting('its run settings have changed'), reconfigures: true }
-  if (restartPlan !== undefined && restartPlan !== driver.restartedFor()) return waiting('it is to be restarted')
+  if (restartPlan !== undefined && restartPlan !== driver.restartedFor()) return waiting('a restart was requested')
   return marked
 }
 

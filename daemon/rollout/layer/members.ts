@@ -12,7 +12,7 @@ import type { RosterPosition } from './roster-position.ts'
 const CONNECTING_SECONDS = 10
 const RECHECK_MS = 250
 
-/** What one layer needs from the other members. */
+/** The membership queries and operations that one layer uses. */
 export interface LayerMembers {
   /** The members that count against the budget when this layer is replaced. Undefined if they are not known yet. */
   unavailable(
@@ -28,9 +28,9 @@ export interface LayerMembers {
     needsPeer?: boolean,
   ): Promise<{ enough: boolean; reason: string }>
   hasPeers(): boolean
-  /** Whether this host has lost most of its group's voters, or all of its neighbours. Not while it is connecting. */
+  /** Whether this host has lost contact with a quorum of voters or with all neighbours. False just after startup. */
   isCutOff(signal: AbortSignal): Promise<boolean>
-  /** Like `isCutOff`, but waits for a daemon that has just started to connect, and for at least `waitMs`. */
+  /** Like `isCutOff`, but keeps trying to make contact until the startup grace period and `waitMs` have both passed. */
   staysCutOff(signal: AbortSignal, options: { needsPeer: boolean; waitMs?: number | undefined }): Promise<boolean>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
@@ -45,7 +45,7 @@ export function createLayerMembers(
   layer: string,
 ): LayerMembers {
   const featuresOf = (peer: NodeId): readonly string[] => directory.find(peer)?.features ?? []
-  // A device that follows a local plan often starts without a network.
+  // There is no startup grace period under a local plan, because such devices often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
@@ -57,7 +57,7 @@ export function createLayerMembers(
     async unavailable(driver, byApp, signal) {
       const isLocal = host.localKeyOf(layer) !== undefined
       if (!isLocal && !(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
-      // A surge takes no host down before its successor serves.
+      // In a surge, count only hosts that are down, because the old host keeps serving until its successor does.
       if (driver.surge !== undefined) return directory.down(labels().group)
       if (byApp) return directory.notServingByApp(labels().group, network.self)
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)

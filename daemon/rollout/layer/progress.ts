@@ -22,24 +22,26 @@ const STAGES: Partial<Record<LayerState, HostStage>> = {
 
 const MAX_REASON = 1024
 const OUTPUT_LINES = 20
-/** Bytes of earlier output by which the start of the new program's output is recognised. */
+/** How many trailing bytes of the old program's output are kept to locate where the new program's output starts. */
 const BOUNDARY_BYTES = 512
 
 /** Records what a layer has done for one plan, for clients that follow the rollout. */
 export interface LayerProgress {
-  /** Another plan has begun. */
+  /** Clears the recorded progress. Call when a new plan begins. */
   reset(): void
   entered(state: LayerState, reason: string): void
   unpacking(): void
-  /** Why the image could not be fetched or unpacked; undefined once it was. */
+  /** Records why the image could not be fetched or unpacked. Pass undefined to clear the problem. */
   blocked(problem: string | undefined): void
-  /** The program is about to be replaced, so what it has written so far is not the new one's. */
+  /**
+   * Marks the end of the old program's output, so that it is not attributed to the new program. Call before the flip.
+   */
   flipping(): Promise<void>
   /** Keeps the new program's first exit, with the last lines that it wrote. */
   exited(reason: string): Promise<void>
   /** Keeps the first failure, with the last lines that the program wrote. */
   failed(reason: string): Promise<void>
-  /** A missing image takes the place of any other problem. */
+  /** Returns the recorded progress. If `missing` is set, it is reported instead of any other problem. */
   report(missing: MissingImage | undefined): HostProgress
 }
 

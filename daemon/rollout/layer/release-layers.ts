@@ -10,10 +10,12 @@ import type { AppPeers } from '../apps/peers.ts'
 import { selectorOf } from '../apps/selector.ts'
 import type { ObservedLedgers } from './init.ts'
 
-/** Between attempts to get a manifest. Gossip about who has a new image takes a moment. */
+/**
+ * The backoff range between attempts to fetch a manifest. Gossip about who has a new image takes a moment to arrive.
+ */
 const RETRY_MS = { first: 50, last: 10_000 }
 
-/** Creates a layer when the group's ledger wants a release, or a fleetd, in it that is for this host. */
+/** Creates a layer when the group's ledger names a release or a fleetd image that this host should run. */
 export interface ReleaseLayers {
   observe(ledgers: ObservedLedgers): void
   stop(): Promise<void>
@@ -41,7 +43,7 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   const named = new Set<string>()
   let isStopped = false
 
-  /** True once there is nothing more to do for this image. A host that is not selected retries: its tags may change. */
+  /** Tries to create the layer for an image. Returns false to retry, including if the host's tags do not match yet. */
   async function attempt(layer: string, image: Digest, signal: AbortSignal): Promise<boolean> {
     const manifest = await peers.manifest(image, signal)
     if (manifest === undefined) return false

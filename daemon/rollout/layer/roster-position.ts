@@ -23,7 +23,7 @@ export function createRosterPosition(
     const { node, seat } = launched.launch.body
     // The position passes on only when the predecessor is gone.
     if (isReachable(members.find(node))) return undefined
-    // The plan may be older than the predecessor, and name an earlier one.
+    // Search earlier predecessors too, because the plan may predate the host that this node replaced.
     return [node, seat, ...predecessors(node, members)].find(isInRoster)
   }
 

@@ -14,11 +14,11 @@ import type { LayerProgress } from './progress.ts'
 
 /** Fetches an image and unpacks it into a spare slot. A request for another image cancels the one in progress. */
 export interface LayerStaging {
-  /** Undefined if the image is already being staged, or staging was cancelled. */
+  /** Fetches and unpacks an image. Resolves to undefined if it is already being staged, or if staging was cancelled. */
   stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
   /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
-  /** Set while the fetch of this image stands still because nobody has it. */
+  /** Returns details while the fetch of this image is stalled because no member has it. */
   missing(image: Digest | null): MissingImage | undefined
 }
 
@@ -26,7 +26,7 @@ interface Attempt {
   readonly image: Digest
   readonly abort: AbortController
   missing?: MissingImage | undefined
-  /** Set if a slot is being filled during the fetch. Resolves to whether that has worked. */
+  /** Set if the image is being unpacked during the fetch. Resolves to true if unpacking succeeded. */
   early?: Promise<boolean>
 }
 
@@ -55,7 +55,8 @@ export function createStaging(
     const onUnpackable = (): void => {
       attempt.early = fillEarly().catch(() => false)
     }
-    // A slot that holds an image is a way back, so it is overwritten only once the whole new image is here.
+    // Unpack during the fetch only if no slot holds an image: a rollback target must survive until the download
+    // completes.
     const isEmpty = driver.system === undefined && driver.holds().length === 0
     return init.images.fetch(attempt.image, signal, {
       onUnpackable: isEmpty ? onUnpackable : undefined,
@@ -88,7 +89,7 @@ export function createStaging(
           init.images.authorize(image, plan)
         }
         parts.progress.unpacking()
-        // Whatever has stopped an early start either has passed or is reported now.
+        // Unpack now unless that succeeded during the fetch. If the earlier error persists, this attempt reports it.
         if ((await mine.early) !== true) await fill(image, either)
         audit.staged(image)
         parts.progress.blocked(undefined)

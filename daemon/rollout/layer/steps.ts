@@ -75,7 +75,7 @@ export function createLayerSteps(
       case 'undrain':
         return activation.undrain()
       case 'reread':
-        // This comes before the drain, which withdraws all of the host's services.
+        // Move the replicas away before the drain, which withdraws all of the host's services.
         if (stage === 'handing-over') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':

@@ -2,7 +2,7 @@ import { type Digest, type Health, INSTALLED_SYSTEM } from '../../../protocol/in
 import { type HostCondition, type Intent, type SystemInit, systemHealth } from '../../../rollout/index.ts'
 import type { LayerInit } from './init.ts'
 
-// What the replacement machine needs to know about a layer whose flip may reboot the host.
+// Provides the replacement state machine's inputs for a system layer, whose flip may reboot the host.
 
 type Seen = { health: Health; reason: string }
 
@@ -20,11 +20,11 @@ export function conditionOf({ host, members }: LayerInit): HostCondition {
   return { healthy: healthy.map(([name]) => name), hadPeers: members.hasPeers() }
 }
 
-/** The health by which a rollout judges the layer. During a surge, that is the successor's. */
+/** Returns the health by which a rollout judges the layer. If a successor host was launched, its health is used. */
 export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null): Seen {
   const own = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
   if (driver.system === undefined) return own
-  // The checks of an `exec` layer run in its slot, so the installed system has none.
+  // The originally installed system has no slot, so an `exec` layer's checks, which run in a slot, cannot test it.
   const isUnchecked = driver.current().slot === undefined && driver.state().state === 'running'
   const system: Seen = isUnchecked ? { health: 'passing', reason: 'the installed system is up' } : own
   const whole = systemHealth(system, host.siblingsHealth(), intent)
@@ -36,7 +36,7 @@ export function judgedHealth({ driver, host }: LayerInit, intent: Intent | null)
 export const hadPeers = (intent: Intent | null): boolean =>
   intent?.act === 'replace' && intent.before?.hadPeers === true
 
-/** The image whose trial the boot loader has ended, if this intent is about one. */
+/** Returns the intent's image and the failure reason if the boot loader has abandoned that image's trial boot. */
 export function endedTrial(
   { driver }: LayerInit,
   intent: Intent | null,

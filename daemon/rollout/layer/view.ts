@@ -17,29 +17,34 @@ export interface LayerView {
   readonly name: string
   status(): LayerStatus
   health(): { health: Health; reason: string }
-  /** What an operator should know about its program, even if that is healthy. */
+  /** Warnings for the operator about the layer's program, which may exist even if the program is healthy. */
   warnings(): Promise<string[]>
-  /** What the layer is waiting for, or why it has nothing to do. */
+  /** Explains what the layer is waiting for, or why it is idle. */
   explain(): string
   missingImage(): MissingImage | undefined
-  /** What the layer has done for its app's newest plan. */
+  /** Returns the layer's progress on its app's newest plan. */
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
-  /** The image that it ran before, if a slot still holds it. */
+  /** The image that the layer ran before the current one, if a slot still holds it. */
   previous(): { readonly digest: Digest; readonly version: string | null } | null
   /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
   isGone(): boolean
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
-  /** How many hosts its rollout has updated. Undefined unless one that names this host is going forward. */
+  /** How many hosts the layer's rollout has updated. Undefined unless it is moving forward and includes this host. */
   updatedHosts(): number | undefined
-  /** Its replacement is over, and only the release of its permit is left. */
+  /** Whether the layer has finished its replacement and only has to release its permit. */
   isReleasing(): boolean
-  /** A flip that may reboot the host is running. */
+  /** Whether the layer is switching images in a way that may reboot the host. */
   isRebooting(): boolean
-  /** It keeps a local permit only because its image cannot be judged offline, and gives it up for a newer plan. */
+  /**
+   * Whether the layer holds a local permit only because its new image cannot be verified while the host is offline. The
+   * layer gives up such a permit for a newer plan.
+   */
   awaitsContact(): boolean
-  /** Set while it has unpacked its plan's image, and waits for nothing but the pre-deploy command. */
+  /**
+   * Returns the pending update if the layer has unpacked the plan's image and waits only for the pre-deploy command.
+   */
   awaitsPreDeploy(): ({ generation: number; image: Digest } & SharedLayerState['position']) | undefined
   /** The image being staged, which must not be garbage-collected. */
   wanted(): Digest | null
@@ -55,7 +60,7 @@ export function createLayerView(
   }: { machine: Pick<Replacement, 'view'>; staging: LayerStaging; progress: LayerProgress },
 ): LayerView {
   const { layer, driver, images } = init
-  // A fetch goes on after its rollout has ended.
+  // Report only the image that is still wanted, because a fetch continues after its rollout has ended.
   const missingImage = (): MissingImage | undefined => staging.missing(machine.view().wanted)
   return {
     name: layer,

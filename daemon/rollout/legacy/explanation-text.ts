@@ -1,6 +1,8 @@
 import { type ExplanationPart, missingImagesInText } from '../../../protocol/index.ts'
 
-/** Splits the answer of fleetd 0.1 or 0.2, which is `LAYER: text; LAYER: text` or about the whole host. */
+/**
+ * Splits an explanation from fleetd 0.1 or 0.2 by layer. It is either `LAYER: text; LAYER: text` or one host-wide text.
+ */
 export function partsOfText(whole: string, layers: readonly { readonly layer: string }[]): ExplanationPart[] {
   const parts: ExplanationPart[] = []
   for (const sentence of whole.split('; ')) {

@@ -1,7 +1,10 @@
 import { FleetError, type Manifest, type Plan } from '../../../protocol/index.ts'
 import type { AppState } from '../../../rollout/index.ts'
 
-/** fleetctl 0.1 and 0.2 do not know `preDeploy`, so their plan would start a new release without its migration. */
+/**
+ * Rejects a plan that omits a new release's `preDeploy` command. fleetctl 0.1 and 0.2 do not know that setting, so
+ * their plans would start the release without its migration.
+ */
 export function assertKeepsPreDeploy(plan: Plan, manifest: Manifest | undefined, { history }: AppState): void {
   const release = manifest?.release
   if (release?.layer !== plan.layer || release.run.preDeploy === undefined) return

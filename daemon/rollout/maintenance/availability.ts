@@ -1,16 +1,18 @@
 import type { Health, LayerState } from '../../../protocol/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
-/** The states from the drain until the new image is verified. The host is out of service, and the rollout judges it. */
+/**
+ * The layer states from drain to verification, in which the host is out of service and the rollout checks its health.
+ */
 const REPLACING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
 
 /** Tells service discovery and host promises whether this host is in service. */
 export interface HostAvailability {
-  /** Undefined if the host has no such layer. */
+  /** Returns a layer's health and state, or undefined if the host has no such layer. */
   layer(name: string): { health: Health; state: LayerState } | undefined
   /** Whether the whole host is out of service: drained or written off by an operator, or handing over to a successor. */
   isOutOfService(): boolean
-  /** Why the host promises of this layer, or of no layer, are suspended. Null if they apply. */
+  /** Why a layer's host promises (or the host-wide ones, for undefined) are suspended. Null if they are active. */
   promisesSuspended(layer: string | undefined): string | null
 }
 

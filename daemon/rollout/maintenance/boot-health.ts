@@ -3,13 +3,15 @@ import type { Driver } from '../../host/drivers/index.ts'
 
 /** A driver whose health takes the host's last shutdown into account. */
 export interface BootingDriver extends Driver {
-  /** Why the layer could not be undrained; undefined once it was. Until then it is failing, whatever its checks say. */
+  /**
+   * Records why the undrain failed, or clears that with undefined. While set, the layer is failing despite its checks.
+   */
   setUndrainFailure(reason: string | undefined): void
 }
 
 /**
- * A program fails its checks while it starts after a boot. Peers must know that, but a rollout must not hold it against
- * the image: `judgedHealth` is `unknown` until the program has passed once, or its time is up.
+ * Wraps a driver with a grace period after boot, when a starting program fails its checks. Peers see the failure, but a
+ * rollout must not blame the image, so `judgedHealth` is `unknown` until the checks pass once or the period ends.
  */
 export function withBootHealth(driver: Driver, hasBooted: boolean): BootingDriver {
   let isStarting = hasBooted
@@ -30,7 +32,7 @@ export function withBootHealth(driver: Driver, hasBooted: boolean): BootingDrive
     judgedHealth() {
       const seen = health()
       if (seen.health === 'passing') isStarting = false
-      // An undrain hook is not a check. It may fail because a load balancer is still down after the same power cut.
+      // Do not blame the image for a failed undrain hook: a load balancer may still be down after the same power cut.
       return isStarting || undrainFailure !== undefined ? { ...seen, health: 'unknown' } : seen
     },
     onHealth(next) {

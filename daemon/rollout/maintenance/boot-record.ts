@@ -5,7 +5,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import { bootId, type DataDir } from '../../base/state/index.ts'
 
 const FILE = 'boot'
-/** Without one of these, nobody knows whether the drain hooks have run. */
+/** If any of these files is lost, the daemon cannot tell whether the drain hooks have run. */
 const OUT_OF_SERVICE_FILES = ['state/boot', 'state/reboot', 'state/intent/']
 
 /** `drained`: the drain hooks may have run. `halted`: the programs were stopped too. */
@@ -13,13 +13,13 @@ const stageSchema = z.enum(['serving', 'drained', 'halted'])
 export type BootStage = z.infer<typeof stageSchema>
 const recordSchema = z.object({ boot: z.string(), stage: stageSchema })
 
-/** How far the host has come in shutting down, kept on disk for the next daemon. */
+/** The progress of the host's shutdown, stored on disk for the next daemon process. */
 export interface BootRecord {
   /** The host has booted or its programs were halted since the last daemon ran, so all programs start anew. */
   readonly hasBooted: boolean
   /** The last daemon drained the host for a shutdown. */
   readonly wasDrained: boolean
-  /** Never rejects: a full disk must not keep a host from shutting down. */
+  /** Stores the shutdown stage. Never rejects, because a full disk must not prevent a shutdown. */
   save(stage: BootStage): Promise<void>
 }
 
@@ -41,7 +41,7 @@ export async function openBootRecord(
   return { hasBooted: before !== undefined && (before.boot !== boot || before.stage === 'halted'), wasDrained, save }
 }
 
-/** A damaged record counts as `halted`: undraining once too often is harmless, and once too seldom is an outage. */
+/** Parses the record. A damaged one counts as `halted`: an extra undrain is harmless, but a missed one is an outage. */
 function parse(bytes: Uint8Array, boot: string): z.infer<typeof recordSchema> {
   try {
     return recordSchema.parse(decode(bytes, LIMITS.record))

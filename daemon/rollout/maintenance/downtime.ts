@@ -7,7 +7,7 @@ import type { BootRecord } from './boot-record.ts'
 
 const BUSY_RETRY_MS = 2_000
 const UNDRAIN_RETRY_MS = { first: 500, last: 15_000 }
-/** How long the undrain hook waits for the checks after a boot. Not for ever: they may fail until it has run. */
+/** The maximum wait for health checks before the undrain hook runs after a boot. They may not pass until it has run. */
 const STARTUP_WAIT_MS = 10_000
 const STARTUP_POLL_MS = 100
 
@@ -18,16 +18,16 @@ const STARTUP_POLL_MS = 100
 export interface Downtime {
   /** Adds a layer's driver, and returns the driver that the layer must use. */
   add(name: string, driver: Driver): Driver
-  /** Returns a host that was drained to service, unless it has yet to reboot and `isRebootDue`. */
+  /** At startup, returns a drained host to service, unless `isRebootDue` is set and the host has not rebooted yet. */
   start(isRebootDue: boolean): void
   /**
-   * Withdraws the services, waits for their clients to leave and runs the drain hooks, busy ones repeatedly. Resolves
-   * with the reasons of those that failed. Calls share one drain, until `resume`.
+   * Withdraws the services, waits for their clients to leave and runs the drain hooks, retrying busy ones. Resolves
+   * with the hooks' failure reasons. Repeated calls share one drain until `resume` is called.
    */
   drain(): Promise<readonly string[]>
-  /** The host is going down: from now on `resume` does nothing. */
+  /** Makes the shutdown irreversible: from now on, `resume` does nothing. */
   commit(): void
-  /** Stops the programs until the next daemon starts. Resolves with the reasons of those that could not be stopped. */
+  /** Stops the programs until the next daemon starts. Resolves with an error message for each that failed to stop. */
   halt(): Promise<readonly string[]>
   /** Undoes `drain`, retrying until it has succeeded. */
   resume(): Promise<void>
@@ -56,12 +56,12 @@ class HostDowntime implements Downtime {
   private readonly drivers = new Map<string, BootingDriver>()
   private readonly waits = new Map<string, string>()
   private quiet: boolean
-  /** The programs were started after the last drain, so they need no restart to undo it. */
+  /** True if the programs were started after the last drain, so undraining does not need to restart them. */
   private isRestarted: boolean
   private isCommitted = false
   private draining: Promise<readonly string[]> | undefined
   private resuming: Promise<void> | undefined
-  /** Cancels the drain or the return that is in progress. */
+  /** Cancels the drain or undrain in progress. */
   private current = new AbortController()
 
   constructor(private readonly init: DowntimeInit) {
@@ -115,7 +115,7 @@ class HostDowntime implements Downtime {
   waitingFor(): string {
     return (
       [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') ||
-      (this.draining === undefined ? 'it is being undrained' : 'clients are moving away')
+      (this.draining === undefined ? 'it is being undrained' : 'waiting for clients to move to other hosts')
     )
   }
 
@@ -154,7 +154,7 @@ class HostDowntime implements Downtime {
     this.setQuiet(true)
     await Promise.all([this.init.record.save('drained'), this.init.quiesce(signal).catch(() => undefined)])
     return this.forEachLayer(async (name, driver) => {
-      // A program that is down has no clients, and its hook may well need it.
+      // Ignore a hook failure if the program is down: there are no clients to drain, and the hook may need the program.
       const isDown = driver.health().health === 'failing'
       const { answer, reason } = await this.runDrainHook(name, driver, signal)
       return answer === 'ok' || (isDown && !signal.aborted) ? undefined : reason
@@ -179,7 +179,7 @@ class HostDowntime implements Downtime {
     await this.init.record.save('serving')
     if (signal.aborted) return
     this.setQuiet(false)
-    this.init.log.info({ event: 'shutdown-undrain' }, 'the drain for the shutdown is over')
+    this.init.log.info({ event: 'shutdown-undrain' }, 'the host is no longer drained for a shutdown')
   }
 
   private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {

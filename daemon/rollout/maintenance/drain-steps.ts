@@ -19,12 +19,14 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
     failure: z.string(),
   })
   .nullable()
-/** Stored beside the intent's fields, where an older fleetd ignores it. */
+/**
+ * Marks a drain whose host still serves. The flag is stored beside the intent's fields, so an older fleetd ignores it.
+ */
 const servingSchema = z.object({ serving: z.literal(true) })
 
 /** Performs the drain machine's effects on this host's disk, services and layers. */
 export interface DrainSteps {
-  /** What was on disk at startup. */
+  /** The drain intent that was on disk at startup. */
   readonly stored: DrainIntent | null
   /** Call when a host that is in service gets the permit for a drain. */
   begin(): void
@@ -32,7 +34,7 @@ export interface DrainSteps {
   /** Waits for replicas to move, then withdraws the services and runs the drain hooks. */
   leave(signal: AbortSignal): Promise<DrainInput>
   comeBack(signal: AbortSignal): Promise<DrainInput>
-  /** The drain has taken nothing out of service yet, because replicas move first. */
+  /** Whether the host is still serving because the drain is waiting for its replicas to move. */
   isServing(): boolean
   /** Names the replicas that are moving; '' if none is. */
   waitingFor(): string

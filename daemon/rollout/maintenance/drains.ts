@@ -37,7 +37,9 @@ export interface Drains {
   isQuiet(): boolean
   /** Takes a cached value of the group's ledger. */
   observe(value: LedgerValue): void
-  /** Gives up the permit of a host that leaves the fleet. Should it return, it is still drained and takes a new one. */
+  /**
+   * Releases the drain permit when the host leaves the fleet. If it rejoins, it stays drained and takes a new permit.
+   */
   leave(signal: AbortSignal): Promise<void>
   stop(): Promise<void>
 }
@@ -55,7 +57,7 @@ export interface DrainsInit extends DrainStepsInit {
   readonly random: Random
 }
 
-/** Throws `corrupt` if the stored drain state cannot be read. */
+/** Creates the drain manager from its stored state. Throws `corrupt` if that state cannot be read. */
 export async function createDrains(init: DrainsInit): Promise<Drains> {
   const { node, store, permits, hostLock, layers, note, now, log } = init
   const steps = await openDrainSteps(init)
@@ -80,7 +82,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     const { intent, asking, quiet } = machine.view()
     if (intent === null && !asking) hostLock.end(HOST)
     if (intent !== null) failure = intent.failure
-    // Each change is gossiped to the whole fleet, so report only real ones.
+    // Call `onChange` only if the state differs, because each call is gossiped to the whole fleet.
     const summary = `${quiet} ${intent?.reason}`
     if (summary !== reported) init.onChange()
     reported = summary
@@ -147,10 +149,10 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
         if (permit !== undefined) {
-          // The machine releases a permit that it finds in the ledger and is not waiting for.
+          // The permit does not cover every app. Pass it to the state machine as unexpected, so that it is released.
           input({ type: 'not-granted' })
           input({ type: 'ledger', value: answer.value })
-          throw new FleetError('conflict', 'the host cannot be drained: it has just got another app; try again')
+          throw new FleetError('conflict', 'the host cannot be drained: it has just received another app; try again')
         }
         if (answer.type === 'refused')
           throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
@@ -174,7 +176,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     isQuiet: () => machine.view().quiet && !steps.isServing(),
     observe(value) {
       const held = value.permits.find(permit => permit.node === node)
-      // The permit is all that is left of a lost drain. Releasing it would count a drained host as serving.
+      // The drain's state file was lost, so restore the drain from its permit. Releasing the permit would make a
+      // drained host count as serving.
       if (isForgotten && held?.kind === 'drain' && machine.view().intent === null) {
         hostLock.resume(HOST)
         input({ type: 'drain', reason: 'the record of this drain was lost', by: '' })
@@ -186,7 +189,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
       const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
       if (!isUnrecorded || !stays || renewing || isLeaving) return
-      // The ledger was recovered, or this host had left. Have the drain recorded again, or rollouts would wait for it.
+      // Renew the drain permit, which was lost in a ledger recovery or when this host left the fleet. Otherwise
+      // rollouts would wait for this host.
       renewing = true
       spawn(async () => {
         await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, effects.signal)).finally(() => {

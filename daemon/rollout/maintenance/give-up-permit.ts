@@ -21,23 +21,25 @@ export interface GiveUpInit {
 }
 
 /**
- * Releases the permit of a host that is about to leave the fleet, since a permit never expires. That of a reboot is
- * kept: the host will be back, and counts as down meanwhile. Never throws, because the host leaves in any case.
+ * Releases the permits of a host that is about to leave the fleet, since permits never expire. A reboot permit is kept:
+ * the host will be back, and counts as down meanwhile. Never throws, because the host leaves in any case.
  */
 export async function giveUpPermit(init: GiveUpInit): Promise<void> {
   const { layers, drains, hostLock, log } = init
   const signal = timeLimit(TIMEOUT_MS)
-  await drains.leave(signal).catch(error => log.debug({ err: error }, 'failed to release the permit of the drain'))
-  // Repeated, because a request that is in flight may still be granted.
+  await drains.leave(signal).catch(error => log.debug({ err: error }, 'failed to release the drain permit'))
+  // Keep polling, because a permit request that is in flight may still be granted.
   for (; !signal.aborted; await pause(POLL_MS, signal)) {
     for (const layer of layers) layer.leave()
     if (layers.every(layer => !hostLock.isHeldBy(layer.name) || layer.status().surges === true))
-      return releaseUnknown(init, signal).catch(error => log.debug({ err: error }, 'failed to look for a permit'))
+      return releaseUnknown(init, signal).catch(error =>
+        log.debug({ err: error }, 'failed to check the ledger for leftover permits before leaving'),
+      )
   }
   log.warn('leaving with a permit that could not be released; if this host does not return, write it off')
 }
 
-/** A request that timed out may have been granted all the same. */
+/** Releases permits that the ledger lists but no layer knows about: a request that timed out may have been granted. */
 async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
   if (layers.every(layer => layer.wanted() === null) || layers.some(layer => layer.holdsPermit())) return
   const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))

@@ -6,8 +6,8 @@ import type { Layer } from '../layer/layer.ts'
 const FILE = 'group'
 
 /**
- * Stores this host's group, and stops the apps of the group that it was in. Throws `conflict` if the group has changed
- * while the host is out of service for `busyWith`, because a permit must be released in the ledger that granted it.
+ * Stores this host's group and, if it has changed, stops the old group's apps. Throws `conflict` on a change while the
+ * host is out of service (`busyWith` says why), because a permit must be released in the ledger that granted it.
  */
 export async function enterGroup(
   store: Pick<DataDir, 'readFile' | 'writeDurably'>,
@@ -23,7 +23,7 @@ export async function enterGroup(
       'conflict',
       `cannot move to group ${group}: ${busyWith}, under a permit of group ${before}; start fleetd in group ${before}, put the host back into service, and then change its group`,
     )
-  // The apps stop first, so that a daemon that is killed meanwhile still sees the change of group.
+  // Stop the apps before storing the group, so that a daemon killed in between detects the change again on restart.
   if (before !== undefined)
     await Promise.all(layers.map(layer => layer.evict(`the host has moved from group ${before} to ${group}`)))
   await store.writeDurably(FILE, encode(group))

@@ -13,14 +13,14 @@ export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: 
 
 /** Permits for the whole host. They count against the budget of each of its apps, and outlive the daemon. */
 export interface HostPermits {
-  /** Idempotent. If no permit was granted, `answer` says why. */
+  /** Requests a permit for the whole host. Idempotent. If none was granted, `answer` says why. */
   take(
     purpose: HostPermitPurpose,
     signal: AbortSignal,
   ): Promise<{ permit: Permit | undefined; answer: ProposerOutcome }>
   /** Whether the permit counts against every app that the host has now. */
   covers(permit: Permit): boolean
-  /** `gone`: a quorum confirms that the ledger no longer has the permit. */
+  /** Releases a permit. `gone` is true if a quorum confirms that the ledger no longer has it. */
   release(token: number, reason: string, signal: AbortSignal): Promise<{ gone: boolean; answer: ProposerOutcome }>
 }
 
@@ -38,12 +38,16 @@ export interface HostPermitsInit {
   readonly log: Logger
 }
 
-/** The first layer that runs an image and does not pass its checks. While there is one, the host is not in service. */
+/**
+ * Finds the first layer that runs an image but does not pass its checks. Such a layer keeps the host out of service.
+ */
 export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>(
   layers: readonly One[],
 ): One | undefined => layers.find(layer => layer.status().digest !== null && layer.health().health !== 'passing')
 
-/** The apps that go down with the host. fleetd itself serves nobody, so the pace of its last upgrade is no budget. */
+/**
+ * Lists the apps that go down with the host. Excludes fleetd, which serves no traffic, so its budget does not apply.
+ */
 export const appsOn = (layers: HostPermitsInit['layers']): string[] =>
   layers
     .filter(layer => layer.name !== AGENT_LAYER && !layer.isGone())

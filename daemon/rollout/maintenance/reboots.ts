@@ -14,11 +14,11 @@ const FILE = 'reboot'
 const UNDRAIN_WAIT_MS = 5_000
 const holderSchema = z.string().nullable()
 
-/** Permits for rebooting this host. One is held until its holder reports the host up, or an operator writes it off. */
+/** Manages this host's reboot permit, which is held until its holder unlocks it or an operator writes the host off. */
 export interface Reboots {
   /**
-   * Resolves once a quorum confirms the holder's permit and the host is drained. Idempotent. Throws `conflict` (retry
-   * later) or `no-quorum`. A drain that outlasts the signal continues. One that fails is undone.
+   * Takes a reboot permit for `holder` and drains the host. Idempotent. Throws `conflict` (retry later) or `no-quorum`.
+   * The drain continues if the signal aborts, and is undone if it fails.
    */
   lock(holder: string, signal: AbortSignal): Promise<void>
   /**
@@ -42,9 +42,9 @@ export interface RebootsInit {
 }
 
 /**
- * The holder is also stored on disk, and the layers are blocked until it unlocks. If the ledger is recovered meanwhile,
- * this host's `recover` permit covers the reboot and must not be released before it. Throws `corrupt` if the stored
- * holder cannot be read.
+ * Creates the reboot lock. Its holder is stored on disk as well as in the ledger, and layers cannot update until it
+ * unlocks. If the ledger is recovered meanwhile, this host's `recover` permit covers the reboot and must be kept until
+ * the reboot is over. Throws `corrupt` if the stored holder cannot be read.
  */
 export async function createReboots(init: RebootsInit): Promise<Reboots> {
   const { node, group, groups, permits, store, hostLock, layers, downtime } = init
@@ -63,8 +63,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
   }
 
   /**
-   * Releasing the permit lets another host go down, so this one should be healthy first. If it stays unhealthy the
-   * permit is released anyway, because the rollout that could repair it needs the budget.
+   * Throws `unavailable` while this host is unhealthy, because releasing its permit lets another host go down. Stops
+   * throwing after `UNHEALTHY_HOLD_MS`, because a rollout that could repair the host needs the budget.
    */
   const assertHealthy = (): void => {
     const unhealthy = unhealthyLayer(layers)
@@ -83,7 +83,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
     if (failures === undefined)
       throw new FleetError('conflict', `this host is still being drained: ${downtime.waitingFor()}; try again`)
     if (failures.length === 0) return
-    // If the host is not healthy at once, it keeps the permit until the client's next request.
+    // Undo the failed drain. If the host is not healthy immediately, it keeps the permit until the client's next
+    // request.
     void downtime.resume()
     await reboots.unlock(holder, signal).catch(() => undefined)
     throw new FleetError('conflict', `this host cannot be drained: ${failures.join('; ')}; fix the hook`)
@@ -100,10 +101,11 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
           'conflict',
           answer.type === 'refused' ? answer.refusal.reason : 'no reboot permit was granted; try again',
         )
-      // Once the holder is stored, no new app starts here.
+      // Check that the permit covers every app. Only the first call needs this: no app starts once the holder is
+      // stored.
       if (permit !== undefined && holder !== storedHolder && !permits.covers(permit)) {
-        await permits.release(permit.token, 'the host got another app after the grant', signal)
-        throw new FleetError('conflict', 'this host has just got another app; try again')
+        await permits.release(permit.token, 'the host received a new app after the permit was granted', signal)
+        throw new FleetError('conflict', 'this host has just received another app; try again')
       }
       await remember(holder)
       await drain(holder, signal)

@@ -5,7 +5,7 @@ import type { Downtime } from './downtime.ts'
 const DRAIN_TIMEOUT_MS = 120_000
 const HALT_TIMEOUT_MS = 180_000
 
-/** Drains the host, then stops its programs. Resolves with what went wrong on the way. */
+/** Drains the host, then stops its programs. Resolves with the error messages from both steps. */
 export async function shutDown(
   downtime: Pick<Downtime, 'commit' | 'drain' | 'halt' | 'waitingFor'>,
   onStep: (step: string) => void,

@@ -28,7 +28,7 @@ import type { MemberDirectory } from '../../cluster/members/directory.ts'
 import { failingLayers } from '../../cluster/members/member-index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
-/** How many hosts a message names, and how many the API lists. */
+/** The maximum number of blocking hosts named in a message, and listed in an API response. */
 const MAX_NAMED = 3
 const MAX_LISTED = 64
 
@@ -46,13 +46,15 @@ export interface BlockerScope {
   readonly value: AppState
   readonly plan: Plan
   readonly members: BlockerLookup
-  /** Whether hosts that fail the checks of other layers count too. If that is unknown here, none is blamed. */
+  /**
+   * Whether hosts that fail other layers' checks also count against this layer's budget. Treated as false if unknown.
+   */
   readonly countsAllLayers?: (layer: string) => boolean
-  /** The state of another app, whose budget may hold up a new system. */
+  /** Looks up another app's state, because that app's budget can block the rollout of a system image. */
   readonly appOf?: (layer: string) => AppState
 }
 
-/** The states of a layer on its way to a permit. */
+/** The states that a layer passes through before it gets a permit. */
 const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
 
 /** Whether a permit will be released without an operator's help. */
@@ -61,7 +63,7 @@ const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
 
 const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({ node }) => node))
 
-/** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
+/** Returns the hosts that block an active or paused rollout. Undefined if any host can make progress. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   const { value, plan, members } = scope
   if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
@@ -87,7 +89,10 @@ export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | und
   return budgetBlockers(scope, [node], value.budget.hosts) ?? systemBlockers(scope, [node])
 }
 
-/** Undefined if the ledger would give a permit to one of `candidates`, or to a failing host that goes before them. */
+/**
+ * Returns the hosts that use up the budget. Undefined if the ledger would grant a permit to one of `candidates`, or to
+ * a failing host that has priority over them.
+ */
 function budgetBlockers(
   { value, plan, members, countsAllLayers }: BlockerScope,
   candidates: readonly NodeId[],
@@ -107,7 +112,7 @@ function budgetBlockers(
   const holders = holdersOf(value)
   const isCandidate = new Set(candidates)
   const roomByZone = new Map<string, boolean>()
-  /** Whether the permits alone leave room for a host that has none. */
+  /** Whether the budget allows a permit for this node, counting existing permits but not unavailable hosts. */
   const hasRoom = (node: NodeId): boolean => {
     const zone = zoneIn(plan, node) ?? zoneOf(node)
     if (!roomByZone.has(zone)) roomByZone.set(zone, refusalOf(node, []) === undefined)
@@ -121,7 +126,7 @@ function budgetBlockers(
     if (holders.has(node) || !hasRoom(node)) return false
     return isCandidate.has(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
   }
-  // The hosts of a zone get the same answer.
+  // Check one candidate per zone, because the budget gives the same result for all hosts in a zone.
   const byZone = new Map<string, NodeId>()
   for (const node of candidates.toReversed()) {
     const zone = zoneOf(node)
@@ -149,7 +154,9 @@ function budgetBlockers(
   )
 }
 
-/** Undefined unless the layer is the system, and each candidate has an app without room in its budget. */
+/**
+ * Returns the hosts that block a system layer. Undefined unless every candidate runs an app whose budget is used up.
+ */
 function systemBlockers(scope: BlockerScope, candidates: readonly NodeId[]): Blocked | undefined {
   const { value, members, appOf } = scope
   if (appOf === undefined || !value.hasOwnBudget) return undefined

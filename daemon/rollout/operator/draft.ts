@@ -37,7 +37,7 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly waitsFor?: { app: string; generation: number; cause: string }
   readonly stopping?: readonly { node: NodeId; name: string }[]
   readonly denied: readonly Digest[]
-  /** What the layer has run in this group, oldest first. */
+  /** The images that the layer has run in this group, oldest first. */
   readonly past: readonly { image: Digest; version: string }[]
   readonly roster: readonly {
     node: NodeId
@@ -57,7 +57,7 @@ export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
   /** How many members have the layer but do not match the selector. */
   readonly unselected: number
-  /** The layer is the hosts' system, so one that is not selected never installs the image. */
+  /** Set if the layer is the hosts' operating system. A host that is not selected then never installs the image. */
   readonly wholeHost?: true
   /** Members of the group that are down, and so count against the budget of any plan. */
   readonly down: readonly { node: NodeId; name: string }[]
@@ -68,11 +68,11 @@ export interface DraftScope {
   /** Tags that a member must have, as regular expressions. */
   readonly select: Readonly<Record<string, string>>
   readonly coordination: Coordination
-  /** The image of the plan. The draft lists it if it is denied, however long ago. */
+  /** The plan's image. If it was ever denied, the draft includes it in `denied`. */
   readonly image?: Digest
-  /** The default is the placement that the app has. */
+  /** The requested placement. Defaults to the app's current placement. */
   readonly placement?: Plan['placement']
-  /** Set for a release, for which a selected host creates the layer if it lacks it. */
+  /** Set when deploying a release. Selected hosts that lack the layer then create it. */
   readonly release?: ReleaseNeeds | undefined
 }
 
@@ -97,7 +97,8 @@ export async function draftOf(
   const drains = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))
   const isDrained = (id: NodeId): boolean => drains.has(id)
   const byId = new Map(members.map(member => [member.id, member]))
-  // A device that is away runs a local plan when it gets it. If all are away, the first to return tries a release.
+  // Offline devices join the roster in two cases: a local plan, which each runs on receipt, and a release for which no
+  // host is online, which the first device to return then tries.
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isFenced(value, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
@@ -106,7 +107,7 @@ export async function draftOf(
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
-  // The ledger of 0.1 and 0.2 knows no way back from a first image.
+  // Requires the per-app ledger, because the ledger format of fleetd 0.1 and 0.2 cannot roll back a first image.
   let isRestorable = perApp
   await mapInTurns(members, member => {
     if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) return
@@ -188,7 +189,9 @@ function surgeExclusion(member: Member, byId: ReadonlyMap<NodeId, Member>): stri
     : undefined
 }
 
-/** The images of the layer's completed generations. An image that was rolled out twice has its later position. */
+/**
+ * Lists the images of the layer's completed generations. An image that was rolled out twice keeps only its last entry.
+ */
 function pastOf({ history, phase }: AppState): Draft['past'] {
   const kept = history.filter(past => (past.end?.phase ?? phase) === 'done')
   return kept

@@ -40,7 +40,10 @@ type Member = NonNullable<ReturnType<BlockerLookup['find']>>
 
 const SERVICE = 'explain'
 const REQUEST_TIMEOUT_MS = 3_000
-/** fleetd 0.1 and 0.2 send an empty request, and always answer with one text. */
+/**
+ * The request body that asks for an explanation split by layer. fleetd 0.1 and 0.2 send an empty body instead, and
+ * always answer with a single string.
+ */
 const ASK_FOR_PARTS = Uint8Array.of(1)
 const answerSchema = z.union([z.string(), z.array(explanationPartSchema)])
 
@@ -71,7 +74,9 @@ export function createExplanations(init: {
   }
   network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 
-  /** What a host's own account of a layer lacks: the hosts that it waits for, and the command that moves it. */
+  /**
+   * Returns advice to append to a host's own explanation: the hosts that block it, and the command that unblocks it.
+   */
   async function adviceOn(member: Member, status: LayerStatus, whole: LedgerValue): Promise<string[]> {
     const plans = ledger.plans.get
     const value = asShown(whole, appState(whole, status.layer, plans))
@@ -84,7 +89,7 @@ export function createExplanations(init: {
     return [
       ...(blockers === undefined ? [] : [blockers.message]),
       ...(command === undefined ? [] : [`run: ${command}`]),
-      // The remedy for a stall is this explanation.
+      // Omit the remedy for a stall, which would only tell the operator to run `explain` again.
       ...(phase === 'paused' && cause?.code !== 'stalled' && remedy !== undefined ? [remedyText(remedy)] : []),
     ]
   }
@@ -111,7 +116,7 @@ export function createExplanations(init: {
     const parts = await ask(member, signal)
     const whole = ledger.known(member.group)
     if (whole === undefined) return parts
-    // The permit may be for any app.
+    // Use the whole group's permits, because the member's permit may belong to any app.
     const value = { ...newestRollout(whole), permits: whole.permits }
     const permit = whole.permits.find(({ node }) => node === member.id)
     const diagnosis = { text: hostText(blockerOf(member.id, value, members)) }

@@ -6,7 +6,10 @@ import type { Draft } from './draft.ts'
 
 /** How long to wait for peers to send a manifest. */
 const MANIFEST_TIMEOUT_MS = 3_000
-/** For an image that a plan needs and a member offers: long enough to pass over a silent holder, within fleetctl's 10 s. */
+/**
+ * How long to wait for the manifest of an image that a member advertises. Long enough to skip an unresponsive member,
+ * but within fleetctl's 10 s timeout.
+ */
 const OFFERED_TIMEOUT_MS = 8_000
 
 /** The barrier and reversible flags of a layer's past images. Without a manifest, they are false and null. */
@@ -22,7 +25,7 @@ export const lineageOf = (
     }),
   )
 
-/** An image of this host, or one that a peer has if `reference` is a whole digest. Throws `not-found` or `conflict`. */
+/** Finds an image on this host, or also on peers if `reference` is a full digest. Throws `not-found` or `conflict`. */
 export async function findImage(
   images: Pick<Images, 'get' | 'learn' | 'resolve' | 'isOffered'>,
   reference: string,

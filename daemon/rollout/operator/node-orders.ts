@@ -26,17 +26,19 @@ import type { Drains } from '../maintenance/drains.ts'
 
 const FILE = 'mark-orders'
 const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
-/** How long an order is valid after it was signed. It is delivered at once or not at all. */
+/** How long an order is valid after signing. It can be short because orders are delivered immediately, never queued. */
 const ORDER_TTL_MS = 10 * 60_000
-/** How many executed orders are remembered against replay. More than are signed within ORDER_TTL_MS. */
+/** How many executed orders are remembered to prevent replay. Must exceed the number signed within ORDER_TTL_MS. */
 const MAX_REMEMBERED = 256
 const REQUEST_TIMEOUT_MS = 10_000
-/** A drift scan reads whole slots, which may be large. */
+/** The time limit for a drift scan. It is long because a scan reads whole slots, which may be large. */
 const SCAN_TIMEOUT_MS = 30 * 60_000
 
 const doneSchema = z.array(fields.digest)
 
-/** Operators' orders for one node (drain, consent, marks) and requests for its drift status, through any member. */
+/**
+ * Routes operators' orders (drain, consent, slot marks) and drift status requests from any member to their target node.
+ */
 export interface NodeOrders {
   /**
    * Delivers an order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`.
@@ -46,7 +48,7 @@ export interface NodeOrders {
   scan(node: NodeId, signal: AbortSignal): Promise<DriftReport>
 }
 
-/** Throws `corrupt` if the stored list of executed orders cannot be read. */
+/** Creates the node order service. Throws `corrupt` if the stored list of executed orders cannot be read. */
 export async function createNodeOrders(init: {
   readonly network: Network
   readonly trust: Pick<Trust, 'demand'>
@@ -84,7 +86,7 @@ export async function createNodeOrders(init: {
     if (order.clock < forgottenUntil)
       throw new FleetError(
         'refused',
-        'this node has lost its list of executed orders since this one was signed; sign it again',
+        'this node has lost its list of executed orders since the order was signed, so it cannot rule out a replay; sign it again',
       )
     if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(

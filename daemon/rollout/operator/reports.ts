@@ -31,7 +31,7 @@ import { archivedOutcome, historyOf, remediesOf, statusOf } from './status.ts'
 /** How long to wait for the voters when this node can continue without them. */
 export const OPTIONAL_READ_TIMEOUT_MS = 5_000
 
-/** What operators read about rollouts. Without `app`, each means the group's newest. */
+/** Rollout status and history for operators. Without `app`, a status method reports the group's newest rollout. */
 export interface RolloutReports {
   status(group: string, signal: AbortSignal, app?: string): Promise<RolloutStatusView>
   statusIn(value: LedgerValue, app?: string): RolloutStatusView
@@ -79,7 +79,10 @@ export function createRolloutReports(
   const countsAllLayers = (layer: string): boolean => layers.drivers.get(layer)?.settings().fromRelease === false
   const activeIn = (value: LedgerValue): AppState[] => rolloutsIn(value, plans).filter(({ phase }) => !isOver(phase))
 
-  /** A host says so itself while it fetches, but one that lacks even the manifest of a new app has no layer that could. */
+  /**
+   * Returns the rollout's image if no member has it. Hosts normally report this while fetching, but a host that lacks a
+   * new app's manifest has no layer yet to report it from.
+   */
   const missingIn = ({ phase, pending, image }: RolloutStatusView): MissingImage | undefined =>
     isForward(phase) && pending > 0 && image !== null ? holders.missing(image.digest, image.version) : undefined
 
@@ -97,7 +100,7 @@ export function createRolloutReports(
         appOf: layer => appState(whole, layer, plans),
       })
     const missingImage = missingIn(status)
-    // A local rollout that only waits for devices must not make the orders for later rollouts ambiguous.
+    // Omit local rollouts that only wait for devices, or they would make it ambiguous which rollout an order is for.
     const otherActive = activeIn(whole)
       .filter(other => !isOver(settled(other).phase))
       .map(({ layer }) => layer)

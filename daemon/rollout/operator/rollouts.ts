@@ -54,12 +54,14 @@ import { repeatOf } from './status.ts'
 /** A plan that arrives expired is audited only if it was signed this recently. */
 const RECENT_MS = 60 * 60_000
 
-/** What operators do with rollouts: submit plans and orders, and ask for their status. */
+/** The operator's interface to rollouts: submitting plans and orders, and reading status. */
 export interface Rollouts extends RolloutReports {
   draft(group: string, scope: DraftScope, signal: AbortSignal): Promise<Draft>
   submit(plan: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   order(order: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
-  /** Where a plan with this placement would put an app. Throws `refused` if that cannot be met. */
+  /**
+   * Computes the hosts that an app would run on under this placement. Throws `refused` if the placement cannot be met.
+   */
   place(
     value: LedgerValue,
     layer: string,
@@ -67,11 +69,13 @@ export interface Rollouts extends RolloutReports {
     release?: ReleaseNeeds,
   ): Promise<PlacementDraft>
   /**
-   * Takes a plan from a peer or from this node's disk. One that may not start is logged and has no effect. Throws
-   * unless enough operators signed it.
+   * Stores a plan from a peer or from this node's disk. A plan that is not allowed to start is logged and has no
+   * effect. Throws unless enough operators signed it.
    */
   acceptPlan(bytes: Uint8Array, fromDisk: boolean): Statement<Plan>
-  /** Throws `refused` for a plan that this node would have to run locally and may not, whatever the ledger says. */
+  /**
+   * Throws `refused` if this node would have to run the plan locally but is not allowed to. Does not use the ledger.
+   */
   assertPossible(plan: Statement<Plan>): void
   /** Call when this host's tags have changed, since they decide which apps it runs. */
   tagsChanged(): void
@@ -90,7 +94,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   const reports = createRolloutReports(node, init)
   const observer = createLedgerObserver(node, init)
 
-  /** A joining node receives all the old plans of its group. Those are not replay attempts. */
+  /**
+   * Whether to audit a rejected plan. Old plans are skipped: every joining node receives them, so they are not attacks.
+   */
   const isWorthAuditing = (plan: Statement<Plan>, { refused }: PlanRejection): boolean =>
     refused !== 'replayed' && (wallClock() <= plan.body.notAfter || wallClock() - plan.clock < RECENT_MS)
 
@@ -99,7 +105,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       ? openStoredPlan(trust.demand(), bytes)
       : openSentPlan(trust.demand(), bytes, ledger.isCurrent)
     const value = ledger.known(plan.body.group)
-    // While stored plans are loaded, there is no member list to check them against.
+    // Skip validation while stored plans are loading at startup, because there is no member list to check them against.
     const shouldCheck = plans.get(plan.id) === undefined && members.all().length > 0
     const rejection = shouldCheck ? validator.check(plan, value) : undefined
     if (rejection !== undefined) {
@@ -191,7 +197,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const app = value.plan === null ? undefined : value.layer
     assertMayOrder(trust.demand(), order, app)
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
-    // No write-off of the node would be accepted before that time.
+    // Reject a future-dated readmit order, which would block write-offs of the node until its timestamp.
     if (verb === 'readmit') assertNotFromTheFuture(order, wallClock())
     const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`
@@ -260,7 +266,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   }
 }
 
-/** Throws `refused` for a repeat: the ledger would call it rolled back while every host stays on its image. */
+/**
+ * Throws `refused` if the plan redeploys the previous image, since an undo would report a rollback but change no host.
+ */
 function assertUndoable(value: AppState, plan: Plan): void {
   if (repeatOf(value, plan) === null) return
   const { group, generation, history } = value

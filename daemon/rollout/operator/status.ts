@@ -31,7 +31,7 @@ import {
 } from '../../../rollout/index.ts'
 import { runView } from '../jobs/views.ts'
 
-/** An app's rollout as the API shows it. `plan` is its plan, if this node has it. */
+/** Builds the API view of an app's rollout. `plan` is undefined if this node does not have the rollout's plan. */
 export function statusOf(
   value: AppState,
   plan: Statement<Plan> | undefined,
@@ -71,7 +71,10 @@ export function statusOf(
 const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean =>
   hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
 
-/** Null unless an undo order would leave the plan's image in place. For an unfinished restart or move, that is meant. */
+/**
+ * Returns the plan's settings if it redeploys the previous image, so that an undo order would not change the image.
+ * Otherwise null, including for an unfinished restart or placement change, where an undo is meant to keep the image.
+ */
 export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
   const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan
   const keepsImage = purpose === 'restart' || plan.placement !== undefined
@@ -79,7 +82,9 @@ export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutSt
   return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
 }
 
-/** What an operator can do about a paused or aborted rollout. It offers only orders that the ledger would accept. */
+/**
+ * Suggests what an operator can do about a paused or aborted rollout, using only orders that the ledger would accept.
+ */
 export function remediesOf(
   value: AppState,
   plans: PlanLookup,
@@ -97,7 +102,7 @@ export function remediesOf(
   const ends = [...(canUndo ? [orderRemedy('undo', { group, app })] : []), orderRemedy('abort', { group, app })]
   if (isGoingForward && hasFailed(value, plan)) return { remedy: ends[0]!, alternatives: ends.slice(1) }
   if (value.reason.code !== 'stalled') return { remedy: orderRemedy('resume', { group, app }), alternatives: ends }
-  // A stall ends by itself once a host can move.
+  // A stalled rollout resumes by itself once a host can proceed, so suggest diagnosing the next host first.
   const [next] = isBlocked ? [] : awaited(value, plan).map(nameOf)
   if (next === undefined) return { alternatives: ends }
   const remedy = { advice: `to see what ${next} waits for`, command: `fleetctl rollout explain ${next}` }
@@ -105,7 +110,7 @@ export function remediesOf(
   return { remedy, alternatives: [retry, ...ends] }
 }
 
-/** The stages of a plan that has several: its canaries and the rest, or its waves. */
+/** Describes a plan's stages: the canaries and the rest, or its waves. Empty if the plan has a single stage. */
 function wavesOf(value: AppState, plan: Plan): WaveView[] {
   const ends = stagesOf(plan)
   if (ends.length < 2) return []
@@ -161,7 +166,7 @@ export const permitView = (
   ...(app === undefined ? {} : { app }),
 })
 
-/** How an app's last rollout ended, if only its history has it. A client may still be following it. */
+/** Returns the outcome of an app's last rollout from the history, for clients that still follow an archived rollout. */
 export function archivedOutcome(
   { history, target }: App,
   nameOf: (node: NodeId) => string,

@@ -9,23 +9,23 @@ import { lacksMemoryToDeploy } from './memory.ts'
 import { memoryRefusal } from './memory-report.ts'
 
 export interface PlacementDraft {
-  /** The plan's fields. Empty if the app keeps its placement and its hosts. */
+  /** The placement fields to put in the plan. Empty if the app keeps its placement and its hosts. */
   readonly change: Pick<Plan, 'placement' | 'assignment'>
   /** The members that run the app once the plan is done. */
   readonly hosts: ReadonlySet<NodeId>
 }
 
-/** What a release asks of its hosts. */
+/** A release's requirements for the hosts that run it. */
 export interface ReleaseNeeds {
-  /** In bytes. 0 if it declares none. */
+  /** The release's memory limit in bytes, or 0 if it declares none. */
   readonly memory: number
   selects(tags: MemberSnapshot['tags']): boolean
 }
 
 /**
- * Where a plan would put an app. Without `asked` it stays where it is. Throws `bad-input` for an unusable pattern, and
- * `refused` for a new placement that cannot be met. A deploy or a scale, which always asks, is also refused for lack
- * of memory. A rollback is not.
+ * Computes the hosts that a plan would run an app on. If `asked` is undefined, the app stays on its current hosts.
+ * Throws `bad-input` for an unusable pattern, and `refused` for a new placement that cannot be met. Deploys and scales
+ * always pass `asked`, and are also refused for lack of memory. Rollbacks are not.
  */
 export async function draftPlacement(
   view: PlacementView,
@@ -33,7 +33,7 @@ export async function draftPlacement(
   asked: Placement | null | undefined,
   release?: ReleaseNeeds,
 ): Promise<PlacementDraft> {
-  // An undeployed app returns to where it ran, and so to its data.
+  // Redeploy an undeployed app to its former hosts, which still have its data.
   const former = asked === null ? null : stored.undeployedFrom
   const app = former === null ? stored : { ...stored, assignment: former.assignment }
   const wanted = former === null ? asked : (asked ?? former.placement)
@@ -60,10 +60,10 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
   const { replicas, failover } = placement
   const lacksMemory = lacksMemoryToDeploy(view, app, replicas === null ? 0 : need)
-  // A replica with data leaves a host that was written off only here, when an operator deploys or scales.
+  // Exclude written-off hosts. A stateful replica moves off such a host only here, when an operator deploys or scales.
   const hosts = replicaHosts(view, app, placement, lacksMemory).filter(({ node }) => !isFenced(view.value, node))
   const wanted = { replicas: replicas ?? 1, pinned: failover === null }
-  // An app that gets its first assignment has its data on the hosts that run it, even on one that is down.
+  // For an app's first assignment, start from the hosts that already run it, even if down, because they have its data.
   const current =
     app.assignment ??
     hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
@@ -74,7 +74,7 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
     throw full.length > 0 ? memoryRefusal(view, app, need, full) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
-  // Other moves are left to the voters, but a larger release must not start where it does not fit.
+  // Reassign now only if replicas are pinned or the release no longer fits a current host. Voters make all other moves.
   const movesNow = wanted.pinned || hosts.some(host => host.lacksMemory && current.includes(host.node))
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
@@ -84,7 +84,7 @@ const MAX_NAMED = 10
 const refusal = ({ value: { group } }: PlacementView, problem: string): FleetError =>
   new FleetError('refused', `${problem}; see "fleetctl members --group ${group}"`)
 
-/** The members of the matching hosts that pass a test. */
+/** Returns the members whose hosts match the placement and pass `test`. */
 function membersAmong(
   { members }: PlacementView,
   hosts: readonly ReplicaHost[],
@@ -116,7 +116,7 @@ function assertEnoughMatch(view: PlacementView, placement: Placement, hosts: rea
   const replicas = placement.replicas ?? 1
   if (matching < replicas)
     fail(
-      `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and each runs one at most`,
+      `cannot place ${replicas} replicas: only ${matching} of group ${group}'s hosts match, and a host can run only one replica`,
     )
 }
 

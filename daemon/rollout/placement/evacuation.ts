@@ -8,27 +8,35 @@ import type { MemoryLimits } from './memory-limits.ts'
 
 const POLL_MS = 100
 const DRAIN_TIMEOUT_MS = 300_000
-/** A daemon that leaves has three minutes in all, and has yet to hand off its votes and stop its programs. */
+/**
+ * How long a leaving host waits for its replicas to move. The whole leave is limited to three minutes, which must also
+ * cover handing off ledger votes and stopping programs.
+ */
 const LEAVE_TIMEOUT_MS = 60_000
-/** A move that has begun may look impossible for a moment: a host is suspect, or this daemon has just restarted. */
+/**
+ * How long to keep waiting when no replica seems movable, which can be temporary after a suspicion or a daemon restart.
+ */
 const STALL_MS = 5_000
 
-/** Keeps a host that is drained or leaves in service until its replicas serve elsewhere. The voters move them. */
+/** Keeps a draining or leaving host in service until the ledger voters have moved its replicas to other hosts. */
 export interface Evacuation {
   /** The apps whose replica can move to another host, or has moved and is being stopped here. */
   pending(): string[]
-  /** Waits for the moves, for a limited time. The drain's permit is what asks the voters for them. */
+  /** Waits, with a timeout, for the replicas to move. The voters start moving them when they see the drain permit. */
   beforeDrain(signal: AbortSignal): Promise<void>
-  /** Asks for the moves through `reason`, and waits for them for a limited time. */
+  /** Announces through `reason` that the host is leaving, and waits, with a timeout, for its replicas to move. */
   beforeLeave(): Promise<void>
-  /** Calls off `beforeLeave`. */
+  /** Cancels the announcement made by `beforeLeave`. */
   stay(): void
-  /** The health report carries this as the reason of a drain. Every release reads that, and it withdraws no service. */
+  /**
+   * The announcement that this host is leaving. It is sent as the health report's drain reason, a field that every
+   * fleetd version reads and that does not withdraw any service.
+   */
   reason(): string | undefined
 }
 
 export interface EvacuationInit {
-  /** The last known value of this host's group. */
+  /** The last known ledger value of this host's group. */
   value(): LedgerValue | undefined
   readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
   readonly memory: MemoryLimits
@@ -60,13 +68,13 @@ export function createEvacuation(
       .map(({ layer }) => layer)
   }
 
-  /** Without the limits, a replica that fits nowhere would be waited for. */
+  /** Loads the apps' memory limits, so that the evacuation does not wait for a replica that fits on no other host. */
   async function loadLimits(): Promise<void> {
     const value = init.value()
     if (value !== undefined) await init.memory.load(value)
   }
 
-  /** Resolves with whether every replica has moved. */
+  /** Waits for this host's replicas to move, and resolves to true if all of them did. */
   async function untilMoved(limit: AbortSignal): Promise<boolean> {
     await loadLimits()
     log.info({ apps: pending(), event: 'evacuating' }, "serving until this host's replicas run on other hosts")
@@ -94,7 +102,7 @@ export function createEvacuation(
     async beforeLeave() {
       if (pending().length === 0) return
       announce('it is leaving the fleet')
-      // While a replica is still here, the voters would take the end of the announcement for a return to service.
+      // Keep the announcement while any replica remains, or the voters would assume that the host is back in service.
       if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
     },
     stay: () => announce(undefined),

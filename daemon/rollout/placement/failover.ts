@@ -9,10 +9,12 @@ import type { MemoryLimits } from './memory-limits.ts'
 
 const INTERVAL_MS = 500
 const PROPOSE_TIMEOUT_MS = 5_000
-/** Each voter waits this much longer than the live one before it, so that two member lists do not compete. */
+/**
+ * The stagger between live voters before they move a replica, so that voters with different member lists do not race.
+ */
 const TURN_MS = 2_000
 
-/** As a voter, moves the replicas of hosts that are lost, drained, overcommitted or no longer match. */
+/** Runs on ledger voters. Moves replicas off hosts that are lost, drained, overcommitted or outside the placement. */
 export interface Failover {
   observe(value: LedgerValue): void
   stop(): void
@@ -31,7 +33,9 @@ export function createFailover(
   const namesOf = (nodes: readonly NodeId[]): string =>
     nodes.map(node => directory.find(node)?.name ?? node).join(', ') || 'no host'
 
-  /** Proposes the moves that have been due for `delayMs`. `dueSince` is by app. */
+  /**
+   * Proposes the replica moves that have been due for `delayMs`. `dueSince` maps each app to when its move became due.
+   */
   async function moveReplicas(
     value: LedgerValue,
     watchingSince: Millis,
@@ -44,7 +48,7 @@ export function createFailover(
     let latest = value
     for (const app of appsOf(value)) {
       const { layer, placement, assignment: from } = app
-      // The cache may have been emptied meanwhile, and no host matches a pattern that is not compiled.
+      // Skip the app if the selector cache was cleared during an await: an uncompiled selector would match no host.
       if (placement !== null && !isCompiled(placement.tags)) continue
       const view = { value: latest, members: directory.all(), labelsOf, memory, now: now(), watchingSince }
       const to = reassignment(view, app)
@@ -76,7 +80,7 @@ export function createFailover(
       const value = ledger.known(group)
       if (!isResponsible(value)) break
       const live = value.voters.filter(voter => directory.find(voter)?.status === 'alive')
-      // To a voter that is cut off, every other host looks down.
+      // Restart the failover clock while this voter sees no majority: if it is cut off, every other host looks down.
       if (live.length < majorityOf(value.voters.length)) watchingSince = now()
       else
         await moveReplicas(value, watchingSince, TURN_MS * live.indexOf(network.self), dueSince).catch(error =>

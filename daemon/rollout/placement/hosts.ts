@@ -19,7 +19,7 @@ import { lacksMemoryFor, type MemoryView } from './memory.ts'
 export interface PlacementView extends MemoryView {
   readonly members: readonly MemberSnapshot[]
   readonly now: Millis
-  /** Since when this node has been able to tell who is down. */
+  /** The time since which this node has had a reliable view of which members are down. */
   readonly watchingSince: Millis
 }
 
@@ -42,7 +42,7 @@ export function replicaHosts(
       .reverse()
       .map(permit => [permit.node, permit]),
   )
-  // A health report may not show the steps of a replacement.
+  // Use permits to find the hosts that are updating the app, because health reports may omit replacement steps.
   const replacing = new Set(value.permits.flatMap(({ node, app }) => (app === layer ? [node] : [])))
   const listed = members
     .filter(({ id, group }) => group === value.group || assigned.has(id))
@@ -52,7 +52,8 @@ export function replicaHosts(
       const apps = [...layers.map(each => each.layer), ...(otherApps.get(node) ?? [])]
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const isServing = isUp && !replacing.has(node)
-      // A downgraded daemon keeps its program running, so a replica with data must not start a second time elsewhere.
+      // Keep a stateful replica on a host with a downgraded fleetd: it still runs there and must not also start
+      // elsewhere.
       const mayRun = features.includes(RUNS_RELEASES) || (placement.failover === null && assigned.has(node))
       return {
         ...{ node, zone, state: stateOf(view, member, placement, hostPermits.get(node)) },
@@ -65,7 +66,7 @@ export function replicaHosts(
   const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
   const known = new Set(listed.map(({ node }) => node))
   const unlisted = [...assigned].filter(node => !known.has(node))
-  // Their names and tags are forgotten, so they are known to match only what they were assigned under.
+  // Hosts missing from the member list have no known name or tags, so they match only if the selector is unchanged.
   const before = (app.undeployedFrom ?? app).placement
   const matches = isDeepStrictEqual([before?.tags, before?.hosts], [placement.tags, placement.hosts])
   return [
@@ -77,7 +78,7 @@ export function replicaHosts(
 const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failover }: Placement): boolean =>
   failover !== null && now - Math.max(since, watchingSince) >= failover
 
-/** `whole` is the member's permit for the whole host, if it has one. */
+/** Classifies a member's availability for replicas. `whole` is its whole-host permit, if it has one. */
 function stateOf(
   view: PlacementView,
   { id, status, since, drained, layers }: MemberSnapshot,
@@ -101,7 +102,7 @@ export function reassignment(view: PlacementView, app: App): NodeId[] | undefine
   const { placement, assignment: current } = app
   if (placement?.replicas == null || current === null) return undefined
   const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
-  // This runs twice a second, and the other members matter only while a replica needs a host.
+  // Examine only the assigned hosts unless a replica needs a new host, because this runs twice a second.
   const own = replicaHosts({ ...view, members: membersIn(view, current) }, app, placement)
   const { assignment, outgoing } = assignReplicas(
     wanted,

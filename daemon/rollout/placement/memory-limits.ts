@@ -7,12 +7,16 @@ import { compileSelectors } from '../host-labels.ts'
 import type { MemoryLookup } from './memory.ts'
 
 const LOAD_TIMEOUT_MS = 3_000
-/** Until then, nobody waits a second time for a manifest that could not be had. */
+/**
+ * The minimum interval between attempts to fetch an unavailable manifest. Callers do not wait for it again meanwhile.
+ */
 const RETRY_MS = 2_000
 const CONCURRENCY = 8
 const MAX_IMAGES = 4_096
 
-/** `run.resources.memory` in bytes, or 0. Other settings are not read, so it works for those of a later version too. */
+/**
+ * Returns `run.resources.memory` in bytes, or 0. It parses no other setting, so it also accepts newer release formats.
+ */
 export function memoryLimitOf({ run }: Release): number {
   const { memory } = settings.isRecord(run.resources) ? run.resources : {}
   return settings.resourcesSchema.safeParse({ memory }).data?.memory ?? 0
@@ -20,7 +24,7 @@ export function memoryLimitOf({ run }: Release): number {
 
 /** The memory limits of the releases that a group runs, from their manifests. */
 export interface MemoryLimits extends MemoryLookup {
-  /** Fetches those that are not known yet. Waits for a few seconds at most, and does not reject. */
+  /** Fetches the memory limits that are not cached yet. Waits a few seconds at most, and never rejects. */
   load(value: LedgerValue): Promise<void>
 }
 

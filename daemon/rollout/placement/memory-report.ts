@@ -9,7 +9,7 @@ const MAX_NAMED = 10
 
 const mebibytes = (bytes: number): string => `${Math.max(0, Math.floor(bytes / 2 ** 20))} MiB`
 
-/** The `refused` error for a deploy whose release needs more than `full` hosts have left. */
+/** Builds the `refused` error for a release that needs more memory than the hosts in `full` have free. */
 export function memoryRefusal(
   view: PlacementView,
   app: App,
@@ -22,14 +22,16 @@ export function memoryRefusal(
     const left = users.length === 0 ? '' : `, and ${mebibytes(memoryLeft(view, member, others))} left beside `
     return `${member.name} has ${mebibytes(member.memory ?? 0)}${left}${users.slice(0, MAX_NAMED).join(', ')}`
   })
-  const more = full.length > MAX_NAMED ? [`${full.length - MAX_NAMED} more hosts have too little`] : []
+  const more = full.length > MAX_NAMED ? [`${full.length - MAX_NAMED} more hosts have too little memory`] : []
   return new FleetError(
     'refused',
     `too little memory for ${app.layer}, which needs ${mebibytes(need)} on each host: ${[...hosts, ...more].join('; ')}; lower a run.resources.memory, change the placement, or add a host`,
   )
 }
 
-/** Undefined unless memory keeps a replica from starting, or the app runs on an overcommitted host. */
+/**
+ * Describes an app's memory shortage: a replica cannot start, or a host is overcommitted. Undefined if there is none.
+ */
 export function memoryShortage(view: PlacementView, app: App): AppView['memory'] {
   const needed = needOf(view, app)
   if (needed === 0) return undefined

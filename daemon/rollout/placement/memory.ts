@@ -1,4 +1,5 @@
-// How much of a host's memory its apps have declared, in bytes. It follows from the ledger, which stores no sizes.
+// Computes how many bytes of a host's memory its apps reserve. The ledger stores no sizes, so they are derived from the
+// releases that it places on the host.
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import {
@@ -20,18 +21,18 @@ export interface MemoryLookup {
 export interface MemoryView {
   readonly value: LedgerValue
   labelsOf(member: MemberSnapshot): HostLabels
-  /** Without it, memory is not considered. */
+  /** The source of memory limits. If absent, placement ignores memory. */
   readonly memory?: MemoryLookup | undefined
 }
 
-/** Whether an app's rollout in progress brings its image to a host. */
+/** Whether an app's rollout in progress will install its image on this node. */
 function isComing({ plans }: MemoryLookup, { plan: id, incoming, assignment }: App, node: NodeId): boolean {
   const plan = id === null ? undefined : plans(id)?.body
   if (incoming?.includes(node) || (plan?.placement === undefined && assignment?.includes(node))) return true
   return plan !== undefined && rosterIndex(plan, node) >= 0
 }
 
-/** The images that a host runs of an app between its rollouts. One that is no longer placed there is about to stop. */
+/** Returns the app's images that a host runs outside a rollout. Empty if the app is no longer placed on the host. */
 function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Digest[] {
   const { target } = app
   if (app.undeployedFrom !== null || (target === null && app.stopped) || !isPlaced(app, member.id, host)) return []
@@ -42,29 +43,29 @@ function settledImages(app: App, member: MemberSnapshot, host: HostLabels): Dige
 
 const activeImages = ({ phase, terms }: App): Digest[] => (isOver(phase) || terms === null ? [] : [terms.image])
 
-/** What an app has of a host. During a rollout that is the larger of two releases, since it may go back. */
+/** The memory that an app reserves on a host. A rollout may be undone, so it reserves the larger of both releases. */
 export function claimOf({ memory, labelsOf }: MemoryView, app: App, member: MemberSnapshot): number {
   if (memory === undefined) return 0
   const coming = activeImages(app).filter(() => isComing(memory, app, member.id))
   return Math.max(0, ...[...settledImages(app, member, labelsOf(member)), ...coming].map(memory.limitOf))
 }
 
-/** What a new replica of an app needs. */
+/** The memory that a new replica of an app needs, in bytes. */
 export const needOf = ({ memory }: MemoryView, app: App): number =>
   Math.max(0, ...[app.target?.image ?? [], activeImages(app)].flat().map(image => memory?.limitOf(image) ?? 0))
 
 export const otherApps = ({ value, memory }: MemoryView, { layer }: App): App[] =>
   appsOf(value, memory?.plans).filter(other => other.layer !== layer)
 
-/** What `apps` leave of a host's memory. It may be negative. A host whose fleetd reports none has no limit. */
+/** A host's free memory after `apps` reserve theirs. May be negative, and is infinite if the host reports no total. */
 export const memoryLeft = (view: MemoryView, member: MemberSnapshot, apps: readonly App[]): number =>
   apps.reduce((left, app) => left - claimOf(view, app, member), member.memory ?? Number.POSITIVE_INFINITY)
 
 const canMove = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
 
 /**
- * For the voters: whether a host lacks the memory for an app's replica. Two writes at once, or a rollback, can
- * overcommit a host. Its replicas then give way in the reverse order of their names, so that not all of them move.
+ * Returns the voters' test of whether a host lacks memory for an app's replica. Concurrent ledger writes or a rollback
+ * can overcommit a host. Its replicas then move away in reverse order of app name, until the rest fit.
  */
 export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnapshot) => boolean {
   const need = needOf(view, app)
@@ -78,7 +79,7 @@ export function lacksMemoryFor(view: MemoryView, app: App): (member: MemberSnaps
   }
 }
 
-/** The same for a release that is being deployed. One that needs no more than the app has on a host always fits. */
+/** Like `lacksMemoryFor`, for a new release. It always fits if it needs no more than the app already reserves there. */
 export function lacksMemoryToDeploy(view: MemoryView, app: App, need: number): (member: MemberSnapshot) => boolean {
   if (need === 0) return () => false
   const others = otherApps(view, app)
