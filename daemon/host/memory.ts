@@ -1,7 +1,7 @@
 import { totalmem } from 'node:os'
 import type { LayerConfig } from './drivers/index.ts'
 
-/** The bytes that releases may declare on this host: its memory, less the limits of its configured layers. */
+/** Returns the memory available to releases, in bytes: the host's total minus the limits of its configured layers. */
 export function memoryForReleases(layers: Readonly<Record<string, LayerConfig>>): number {
   // In a container, or under a unit's MemoryMax, the cgroup has less than the machine.
   const total = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY)

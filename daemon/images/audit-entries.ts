@@ -2,7 +2,7 @@ import type { Digest } from '../../protocol/index.ts'
 import type { StoredImage } from '../../rollout/index.ts'
 import type { AuditWriter } from '../cluster/audit/index.ts'
 
-/** `how` is a past participle, such as "fetched". */
+/** Writes the audit entry for a new image. `how` is a past participle, such as "fetched". */
 export function auditImageAdded(
   note: AuditWriter,
   { digest, manifest }: Pick<StoredImage, 'digest' | 'manifest'>,
@@ -21,7 +21,7 @@ export function auditImageRemoved(note: AuditWriter, image: Digest): void {
   note({
     kind: 'image-removed',
     subject: image,
-    text: `image ${image.slice(0, 12)} is removed from this node`,
+    text: `image ${image.slice(0, 12)} was removed from this node`,
     detail: { image },
   })
 }

@@ -8,7 +8,7 @@ type Needed = Iterable<readonly [Digest, RetentionReason]>
 
 /** What layers and rollouts need from the image store. */
 export interface ImageDemand {
-  /** Undefined until every layer has found what it runs. */
+  /** The images that layers use. Undefined during startup, until every layer has loaded its current image. */
   inUse(): Needed | undefined
   beingRolledOut(): readonly Digest[]
 }
@@ -28,7 +28,10 @@ export function neededImages(
   return inUse && all(inUse)
 }
 
-/** The replicas that the fleet should hold. Explicit orders come first, since a node advertises only so many images. */
+/**
+ * Lists the replicas that the fleet should hold. Operators' orders come before registry pushes, because a node can
+ * advertise only a limited number of images.
+ */
 export const wantedReplicas = (orders: ReplicaOrders, pushes: Pushes): WantedCopies[] => [
   ...orders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body])),
   ...pushes

@@ -1,4 +1,4 @@
-/** The zone in the record of a host that was given none. */
+/** The zone of a host that has no zone configured. */
 const DEFAULT_ZONE = 'default'
 
 export interface Place {
@@ -6,12 +6,16 @@ export interface Place {
   readonly isBehindNat: boolean
 }
 
-/** `near`: at the same site. `remote`: elsewhere, and both ends are behind NAT, so two uplinks carry the traffic. */
+/**
+ * `near`: the same site. `far`: another site. `remote`: another site, with both ends behind NAT, so that the traffic
+ * crosses two uplinks.
+ */
 export type Distance = 'near' | 'far' | 'remote'
 
 /**
- * Zones say where sites end. Among hosts without one, NAT does. Addresses cannot, since most routers give out the same
- * ones, but two hosts behind NAT need a relay exactly if they are at different sites.
+ * Classifies the distance to a peer by zone or, for hosts without a zone, by NAT. Private addresses cannot identify a
+ * site, since most routers use the same ranges. Instead, two hosts behind NAT are at different sites if and only if
+ * their connection needs a relay.
  */
 export function distanceBetween(self: Place, peer: Place, isRelayed: boolean): Distance {
   const bothBehindNat = self.isBehindNat && peer.isBehindNat

@@ -9,10 +9,10 @@ import {
 } from '../../protocol/index.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 
-/** Decides which signatures on an image count, and which of them is stored. */
+/** Validates the signatures on an image, and decides which signature to store. */
 export interface Endorsements {
   counts(image: Digest, endorsement: Uint8Array): boolean
-  /** Stores one that counts. A deployer's never replaces another that counts. */
+  /** Stores a valid endorsement. A deployer's endorsement never replaces an existing valid one. */
   save(image: Digest, endorsement: Uint8Array): Promise<void>
 }
 
@@ -27,7 +27,7 @@ export function createEndorsements(
       const statement = open(ENDORSEMENT, current.fleet, endorsement)
       if (statement.body.image !== image) return undefined
       if (isPublisher(current, statement)) return 'publisher'
-      // A peer's image is checked twice: before its manifest is stored, and again before its endorsement is.
+      // Without the manifest, accept any deployer for now. The full check runs again before the endorsement is stored.
       const manifest = store.image(image)?.manifest
       const { signers } = statement
       const isDeployer =

@@ -1,4 +1,4 @@
-// Predicts the size of a download by running the encoders of a real one, and discarding their output.
+// Predicts the size of a download by running the real transfer encoders and discarding their output.
 
 import pLimit from 'p-limit'
 import { FleetError, makePatch as makeChunkPatch, type TransferEstimate, toFleetError } from '../../protocol/index.ts'
@@ -10,10 +10,10 @@ import { compress, looksCompressible } from './transfer/compression.ts'
 import { SAMPLE_BYTES as ALWAYS_COMPRESSED_BYTES } from './transfer/compression-policy.ts'
 import { createDeltaHints } from './transfer/delta-hints.ts'
 
-/** Limit on the chunks outside a patch that are encoded. The size of more is extrapolated from this many. */
+/** The maximum number of unpatched chunks to encode as a sample. The total size is extrapolated from the sample. */
 const MAX_SAMPLED_CHUNKS = 256
 
-/** A patch takes a thread and its memory. */
+/** Runs one estimate at a time, because computing a patch takes a worker thread and its memory. */
 const oneAtATime = pLimit(1)
 
 interface Upgrade {
@@ -24,8 +24,8 @@ interface Upgrade {
 }
 
 /**
- * The bytes that a host which has only `base` receives for `image`, from a peer that has both. It costs at most the
- * patch that such a peer computes, and a sample. Null if a chunk of either image is missing or damaged.
+ * Estimates the bytes transferred to upgrade a host from `base` to `image`, from a peer that has both. The work is at
+ * most one patch and a sample of chunks. Returns null if a chunk of either image is missing or damaged.
  */
 export function estimateTransfer(upgrade: Upgrade): Promise<TransferEstimate | null> {
   const { store, base, image, signal } = upgrade
@@ -49,14 +49,14 @@ async function estimate(upgrade: Upgrade): Promise<TransferEstimate> {
   return { bytes: scarce.minBytes, fastLink: free }
 }
 
-/** The receiver has to ask for a patch, and the sender has to agree. */
+/** Whether a real transfer would use a patch, which both the receiver and the sender must consider worthwhile. */
 async function isPatched({ store, base, image }: Upgrade, scarce: boolean): Promise<boolean> {
   const [added, replaced] = [bytesNotIn(image.index, base.index), bytesNotIn(base.index, image.index)]
   if (!isWorthPatching(added, scarce) || !isWorthComputing(added, replaced, scarce)) return false
   return (await basesFor(holding(store, base), image, added)).length > 0
 }
 
-/** The receiver's store, as far as the choice of bases and hints is concerned. */
+/** Simulates a receiver's store that lists only the image `base`, for choosing patch bases and delta hints. */
 const holding = (store: ChunkReader, base: StoredImage) => ({
   has: store.has.bind(store),
   read: store.read.bind(store),
@@ -88,7 +88,10 @@ async function withPatch(upgrade: Upgrade, added: readonly number[]): Promise<Ra
   return { minBytes: patchBytes + minBytes, maxBytes: patchBytes + maxBytes }
 }
 
-/** From the size with hints and compression, to the size that is left if the link is too fast for them. */
+/**
+ * Estimates the bytes needed to send these chunks. The minimum uses delta hints and compression; the maximum applies to
+ * a link so fast that both are skipped.
+ */
 async function asChunks({ store, base, image, signal }: Upgrade, positions: readonly number[]): Promise<Range> {
   const hints = createDeltaHints(image, holding(store, base))
   const encodedSize = async (at: number, chunk: Uint8Array): Promise<number> => {

@@ -6,24 +6,24 @@ import type { NodeContext } from '../cluster/node-context.ts'
 const SERVICE = 'image-hint'
 const parse = messageParser('image hint', 128)
 const REQUEST_TIMEOUT_MS = 5_000
-/** Hints that are kept for each neighbour, and images that this node remembers having told of. */
+/** The maximum number of image hints remembered per neighbour, and of images remembered as already announced. */
 const MAX_IMAGES = 32
 const MAX_PEERS = 64
-/** By then the neighbour's health report lists the image, unless it has removed it. */
+/** How long a hint stays valid. By then the neighbour's health report lists the image, if it still has the image. */
 const HINT_MS = 6 * 60_000
 
 /**
- * Tells the neighbours in this node's group of an image that its health report does not list yet, so that the image
- * spreads along existing links while the hosts keep their steps to themselves.
+ * Announces an image to neighbours in this node's group before the health report lists it. The image can then spread
+ * over existing links, without hosts gossiping each step of a rollout.
  */
 export interface ImageHints {
-  /** Does nothing for an image that it has told of. */
+  /** Announces an image to the neighbours, unless it was already announced. */
   tell(image: Digest): void
-  /** The neighbours that have told this node of the image. */
+  /** Returns the neighbours that have announced the image to this node. */
   holders(image: Digest): NodeId[]
 }
 
-/** Adds a key to a map that keeps only its newest. */
+/** Sets a map entry, and evicts the oldest entry if the map then has more than `most`. */
 function remember<K, V>(map: Map<K, V>, key: K, value: V, most: number): V {
   map.delete(key)
   map.set(key, value)
@@ -34,7 +34,7 @@ function remember<K, V>(map: Map<K, V>, key: K, value: V, most: number): V {
 export function createImageHints(node: Pick<NodeContext, 'network' | 'directory' | 'labels' | 'now'>): ImageHints {
   const { network, directory, labels, now } = node
   const told = new Map<Digest, true>()
-  /** By neighbour and image, until when the hint counts. */
+  /** The expiry time of each received hint, by neighbour and image. */
   const heard = new Map<NodeId, Map<Digest, number>>()
   const hasHinted = (peer: NodeId, image: Digest): boolean => (heard.get(peer)?.get(image) ?? 0) > now()
 
@@ -52,7 +52,7 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
         const member = directory.find(peer)
         if (member?.group !== labels().group || !isReachable(member) || !member.features.includes('deltas')) continue
         if (member.whole.includes(image) || hasHinted(peer, image)) continue
-        // A neighbour that misses the hint dials a member whose report lists the image.
+        // Ignore failures: a neighbour that misses the hint dials a member whose health report lists the image.
         network.request(peer, SERVICE, encode(image), { signal: timeLimit(REQUEST_TIMEOUT_MS) }).catch(() => undefined)
       }
     },

@@ -12,14 +12,16 @@ export interface HoldersInit {
   readonly isWhole: (image: Digest) => boolean
   /** The members with a complete replica. They may keep more images than their health report lists. */
   readonly replicas: (image: Digest) => readonly NodeId[]
-  /** The neighbours that had it a moment ago. They may have removed it since, so they count as no copy. */
+  /**
+   * The neighbours that recently announced the image. They may have removed it since, so they do not count as copies.
+   */
   readonly hinted: (image: Digest) => readonly NodeId[]
 }
 
-/** Who has the whole of an image. */
+/** Finds the members that have a complete copy of an image. */
 export interface Holders {
   live(image: Digest): readonly Holder[]
-  /** Undefined while a live member has it. */
+  /** Describes an unavailable image and its unreachable holders. Returns undefined if a live member has the image. */
   missing(image: Digest, label: string | null): MissingImage | undefined
 }
 

@@ -10,7 +10,7 @@ export interface TransferPeers {
   providers(image: Digest): NodeId[]
   /** Whether the peer has the whole image. */
   isSeed(peer: NodeId, image: Digest): boolean
-  /** Whether the peer is in this node's zone, or without zones at its site. An unknown peer is assumed to be. */
+  /** Whether the peer is in this node's zone or, if no zones are set, at the same site. True for an unknown peer. */
   isNear(peer: NodeId): boolean
   /** Whether this node and the peer are behind different NATs. */
   isRemote(peer: NodeId): boolean

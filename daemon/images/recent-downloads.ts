@@ -1,10 +1,10 @@
 import type { Digest } from '../../protocol/index.ts'
 import { Arrivals, type ChunkReader, type StoredImage } from '../../rollout/index.ts'
 
-/** Long enough for the plan that follows a spare copy. */
+/** How long a finished download is remembered: long enough for a rollout to start after its image was copied here. */
 const REMEMBER_MS = 60_000
 
-/** The downloads that are running or have just ended, for the unpacking of their images. */
+/** Tracks running and recently finished downloads, so that unpacking an image can follow its chunks as they arrive. */
 export class RecentDownloads {
   readonly #store: Pick<ChunkReader, 'has'>
   readonly #arrivals = new Map<Digest, Arrivals>()
@@ -21,7 +21,7 @@ export class RecentDownloads {
   async during(image: StoredImage, download: (progressed: () => void) => Promise<void>): Promise<void> {
     const { digest } = image
     const arrivals = new Arrivals(this.#store, image)
-    // Fetching a complete image must not displace the download that has brought it.
+    // If the image is already complete, keep the record of the earlier download that fetched it.
     if (arrivals.missingBytes() > 0) this.#arrivals.set(digest, arrivals)
     try {
       await download(() => arrivals.progressed())

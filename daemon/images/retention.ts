@@ -29,7 +29,7 @@ export interface CollectionReport extends Collection {
 
 /** Decides which images stay in the store, and garbage-collects the rest. */
 export interface Retention {
-  /** A snapshot of the reasons to keep each image. There are none if it may be collected when space is needed. */
+  /** Takes a snapshot of the reasons to keep each image. An image without reasons may be garbage-collected. */
   whyKept(): (image: Digest) => readonly RetentionReason[]
   isPinned(image: Digest): boolean
   pin(image: Digest, pinned: boolean): Promise<void>

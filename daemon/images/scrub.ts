@@ -7,7 +7,7 @@ import type { Database } from '../base/state/index.ts'
 const PASS_INTERVAL_MS = 60_000
 /** Bytes read per pass: 23 GiB a day, at about 30 ms of hashing a minute. */
 const PASS_BYTES = 16 * 1024 * 1024
-/** Damaged chunks tracked for repair. Any beyond this limit are found again by `fleetctl image verify`. */
+/** The maximum number of damaged chunks tracked for repair. `fleetctl image verify` finds any others. */
 const MAX_DAMAGED = 4_096
 const PREFIX = 'damaged/'
 

@@ -9,9 +9,13 @@ import type { ImagesInit } from './types.ts'
 
 /** Serves manifests and chunks to peers. */
 export interface ImageServer {
-  /** Announces a chunk to the peers that are downloading its image. `holds` tells which have it already. */
+  /**
+   * Announces a chunk to the peers that are downloading its image. `holds` tests whether a peer already has the chunk.
+   */
   offer(image: StoredImage, index: number, holds?: (peer: NodeId) => boolean): void
-  /** Announces every chunk. Peers that are stuck on a partial copy here would not hear of those that a build added. */
+  /**
+   * Announces every chunk of an image, so that peers that are already downloading it learn of chunks added by a build.
+   */
   offerAll(image: Digest): void
   /** The peers that are downloading an image from this node. */
   downloaders(image: Digest): NodeId[]

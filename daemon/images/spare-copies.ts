@@ -21,7 +21,7 @@ import type { Holders } from './holders.ts'
 import type { ImageFetcher } from './types.ts'
 
 const SERVICE = 'spare-copy'
-/** A request is answered when the copy is complete, or after this long with its progress. */
+/** How long a request waits for the copy to finish before it is answered with the current progress. */
 const ANSWER_AFTER_MS = 500
 const REQUEST_TIMEOUT_MS = 3_000
 /** A copy that makes no progress for this long is given up. */
@@ -35,17 +35,23 @@ const answerSchema = z.object({ done: fields.counter, total: fields.counter, isW
 type Answer = z.infer<typeof answerSchema>
 
 /**
- * Gives an image a second holder before it is rolled out, so that the rollout survives the loss of the first. Unlike a
- * replica, the copy needs no signed order and is collected like any other image.
+ * Copies an image to a second member before a rollout, so that the rollout survives the loss of the only holder. Unlike
+ * a replica, the copy needs no signed order and is garbage-collected like any other image.
  */
 export interface SpareCopies {
-  /** Resolves when two live members have the image, or that cannot be done. `prefer`: hosts that need it anyway. */
+  /**
+   * Resolves once two live members have the image, or all attempts have failed. `prefer` lists hosts that need it
+   * anyway.
+   */
   ensure(
     image: Digest,
     prefer: readonly NodeId[],
     options: { signal: AbortSignal; onProgress(progress: SpareCopyProgress): void },
   ): Promise<SpareCopy>
-  /** The member that asked this node for a copy. It likely has the image, which gossip may not have told yet. */
+  /**
+   * Returns the member that asked this node to copy the image. It probably has the image, even if gossip has not said
+   * so.
+   */
   requesters(image: Digest): readonly NodeId[]
 }
 
@@ -78,7 +84,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
       options.onProgress({ name, done, total })
       if (done > best.done) best = { done, at: performance.now() }
       if (performance.now() - best.at > STALL_MS)
-        throw new FleetError('timeout', `it received nothing for ${STALL_MS / 1000} s`)
+        throw new FleetError('timeout', `the copy made no progress for ${STALL_MS / 1000} s`)
     }
   }
 
@@ -97,7 +103,7 @@ export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
           options.signal.throwIfAborted()
           const { code, message } = toFleetError(error)
           problems.push(`${member.name}: ${message}`)
-          // The cause is likely on the holder's side, so other members would only wait as long.
+          // Give up if a retry times out: the source is probably at fault, so other members would time out too.
           if (code === 'timeout' && problems.length > 1) break
         }
       }
@@ -138,7 +144,7 @@ interface Copy {
   readonly complete: Promise<true>
 }
 
-/** The side that makes the copy. It accepts only images that the fleet trusts, as every fetch does. */
+/** Handles copy requests on the receiving node. Like every fetch, it accepts only images that the fleet trusts. */
 function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
   const copies = new Map<Digest, Copy>()
 
@@ -151,7 +157,8 @@ function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
   }
 
   function begin(requester: NodeId, image: Digest): Copy {
-    if (copies.size >= MAX_CONCURRENT_COPIES) throw new FleetError('unavailable', 'it is busy with other copies')
+    if (copies.size >= MAX_CONCURRENT_COPIES)
+      throw new FleetError('unavailable', 'it is already replicating the maximum number of images')
     const cancel = new AbortController()
     const abandoned = setTimeout(() => {
       cancel.abort()

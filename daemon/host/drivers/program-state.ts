@@ -5,15 +5,15 @@ import type { Exit } from '../../../rollout/index.ts'
 export interface ProgramState {
   readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping'
   readonly reason: string
-  /** The leader of its process group, while it runs. */
+  /** The pid of the program's process group leader, while the program runs. */
   readonly pid: number | undefined
-  /** The last time that a program which fleetd supervises ended unasked, since fleetd was told to start it. */
+  /** The last unexpected exit of a supervised program since fleetd was told to start it. */
   readonly lastExit?: ProgramExit | undefined
 }
 
 export interface ProgramExit extends Exit {
   /** Increases with each start of the program. */
   readonly run: number
-  /** By the driver's monotonic clock. */
+  /** The time of the exit, on the driver's monotonic clock. */
   readonly at: Millis
 }

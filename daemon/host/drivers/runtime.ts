@@ -8,19 +8,19 @@ import type { Workload } from './workload.ts'
 
 export type { Variables }
 
-/** What the host gives to the programs that it supervises, and what it allows them. */
+/** The variables, directories, secrets and permissions that the host provides to supervised programs. */
 export interface ProgramHost {
   /** The FLEET_ variables that describe the host. */
   variables(): Promise<Record<string, string>>
-  /** The addresses at which other hosts can reach this one. Without any, no program moves to another address. */
+  /** The addresses at which other hosts can reach this one. If there are none, programs keep their current address. */
   usableAddresses?(): readonly string[]
-  /** FLEET_DATA of a layer. */
+  /** Returns a layer's data directory (FLEET_DATA). */
   dataDirectory(layer: string): string
   manifestOf(image: Digest): Manifest | undefined
   /** The users that releases may run as. Undefined: any but root. */
   readonly releaseUsers: readonly string[] | undefined
   readonly secrets: {
-    /** The values of these versions, from this host's disk or else from its peers. */
+    /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
     redact(text: string): string
   }
@@ -30,7 +30,7 @@ export interface ProgramHost {
 export interface ProgramInstance {
   readonly image: Digest
   readonly slot: string
-  /** With this host's values in place of variables. */
+  /** The run settings, with variables expanded for this host. */
   readonly run: RunSettings
   readonly fromRelease: boolean
   /** `run.env`, the secrets and the FLEET_ variables. */
@@ -46,53 +46,59 @@ export interface RuntimeInit {
   readonly log: Logger
 }
 
-/** A command that runs to its end in a release, beside the program and without disturbing it. */
+/** A command that runs to completion in a release's environment, without disturbing the release's running program. */
 export interface OneOff {
-  /** Runs `instance.run.command`, also in a slot that is not current. `stopCommand` stops it in place of a signal. */
+  /**
+   * Builds the invocation of `instance.run.command`, even in a slot that is not current. `stopCommand`, if returned,
+   * replaces the stop signal.
+   */
   invocation(
     instance: ProgramInstance,
     streams: { readonly hasInput: boolean; readonly hasTerminal: boolean },
   ): Promise<Invocation & { readonly stopCommand?: readonly string[] }>
-  /** Never rejects. */
+  /** Reports whether the command ran out of memory. Never rejects. */
   exitCause(): Promise<'out-of-memory' | undefined>
-  /** Ends and deletes what it has left, also after a restart of the daemon. */
+  /** Stops and deletes everything that the command left behind, even after a daemon restart. */
   remove(): Promise<void>
 }
 
 /** Turns the content of a slot into a process: directly, or through a container engine. Every step may be repeated. */
 export interface Runtime {
   /**
-   * Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. `run` has its variables
-   * expanded.
+   * Throws `refused`, with the remedy, if this host cannot or may not run the workload. Changes nothing. The variables
+   * in `run` are already expanded.
    */
   verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
-  /** Whether the program can never change its slot, apart from private files and the paths that it may write to. */
+  /** Whether the program is unable to modify its slot, except for its writable paths and non-world-readable files. */
   isConfined(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<boolean>
-  /** Slow work on a slot that was just unpacked, while the old program still serves. */
+  /** Does any slow preparation of a newly unpacked slot, while the old program is still serving. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
   /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */
   activate(instance: ProgramInstance, slot?: { readonly mayHavePrivateFiles: boolean }): Promise<void>
-  /** Called before each start of the program, while none of it runs. */
+  /** Builds the program's command and environment. Called before each start, while none of its processes run. */
   invocation(instance: ProgramInstance): Promise<Invocation>
-  /** `id` is unique, and `directory` is for this command alone. */
+  /** Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. */
   oneOff(id: string, directory: string): OneOff
   /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
   limit?(run: RunSettings): Promise<string | undefined>
-  /** Why `run.resources` would not be enforced on this host, or is not for the running program with this pid. */
+  /** Explains why `run.resources` cannot be enforced on this host, or is not enforced for the running process `pid`. */
   limitProblem?(run: RunSettings, pid?: number): Promise<string | undefined>
-  /** How its hooks and `exec` checks run. Must not disturb a running program. */
+  /** Returns the environment in which hooks and `exec` checks run. Must not disturb a running program. */
   shell(instance: ProgramInstance): Promise<Shell>
-  /** The checks that the image brings. They run besides those of the release. Must not disturb a running program. */
+  /**
+   * Returns the image's built-in health checks, which run alongside the release's. Must not disturb a running program.
+   */
   checks?(instance: ProgramInstance): Promise<RunSettings['checks']>
   /**
-   * Stops the program, also an adopted one, in place of a signal to the supervised process. Resolves when the program
-   * has ended or `run.stopTimeout` has passed. It is repeated while the process lives. If it rejects, the signal is sent.
+   * Stops the program, even an adopted one, without signalling the supervised process. Resolves when the program has
+   * exited or `run.stopTimeout` has passed. Called repeatedly until the process exits. If a call rejects, the
+   * supervisor falls back to the stop signal.
    */
   stop?(run: RunSettings): Promise<void>
-  /** Asked after the program has exited by itself, before it is started again. */
+  /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
   exitCause?(): Promise<ExitCause | undefined>
   /** Called after the supervised process was stopped, to end whatever outlives it. */
   stopped(): Promise<void>
-  /** No slot holds the image any more. */
+  /** Releases the runtime's resources for an image once no slot holds it. */
   unload(image: Digest): Promise<void>
 }

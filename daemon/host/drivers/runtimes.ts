@@ -5,13 +5,13 @@ import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime
 import { fillTemplates, inheritedByContainer, inheritedByProgram } from './variables/env-templates.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 
-/** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
+/** Selects the runtime for a layer's workload, and prepares the workload to run on this host. */
 export interface Runtimes {
-  /** Undefined for an undeployed app. */
+  /** Returns the workload's runtime, or undefined for an undeployed app. */
   of(workload: Pick<Workload, 'runtime'>): Runtime | undefined
-  /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
+  /** Throws `refused`, with the remedy, if this host cannot or may not run the workload. Changes nothing. */
   verify(workload: Workload): Promise<void>
-  /** For the operator: that the workload's limits are not enforced here, and why. `pid`: of its running program. */
+  /** Returns warnings about resource limits that this host does not enforce. `pid` is the running program, if any. */
   warnings(workload: Workload, pid?: number): Promise<string[]>
   instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>
 }
@@ -21,7 +21,7 @@ export interface RuntimePlacement {
   readonly slot: string
   /** The FLEET_ variables that describe the layer. */
   readonly variables: Variables
-  /** Values to use in place of the host's present ones. */
+  /** Overrides for the current values of the host variables. */
   readonly given: Variables
 }
 
@@ -45,7 +45,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
           `the release uses \${${missing}}, and this host has no such tag; set it with "fleetctl tags"`,
         )
       if (runtime === 'process') {
-        // These have no values yet. A container's image is not here yet either, so it is checked before the flip.
+        // Validate the templates with blanks for values that are not known yet. A container's templates need its image,
+        // so they are validated later, before the flip.
         const later = [...settings.HOST_VARIABLES, ...Object.keys(secrets)].map(name => [name, ''])
         fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
       }
@@ -61,7 +62,7 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }
       const filled =
         run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
-      // They stay out of `run.env`, so that a container runtime treats them as secrets.
+      // Keep the expanded templates out of `run.env`, so that a container runtime treats them as secrets.
       const env = { ...ofHost, ...run.env, ...filled, ...overriding }
       return { image, slot, run, fromRelease, env }
     },

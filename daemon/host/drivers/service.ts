@@ -22,8 +22,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
     const unit = createUnit(config.unit, config.scope, config.timeout)
     const link = config.link ?? join(init.directory, 'current')
     /**
-     * This file exists from before the link moves until the unit is restarted, as systemd cannot tell which slot it
-     * runs.
+     * A marker file for a pending restart, created before the link changes and removed once the unit has restarted. It
+     * is needed because systemd cannot report which slot the unit is running from.
      */
     const due = join(init.directory, 'restart-due')
     const life = new AbortController()
@@ -99,8 +99,8 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       },
       async halt() {
         if (slots.current().directory === undefined) return
-        // While the system shuts down, systemd stops the unit itself, and a unit that is ordered before fleetd only after
-        // fleetd has exited. Waiting for it would be a deadlock.
+        // During a system shutdown, leave stopping the unit to systemd. A unit ordered before fleetd stops only after
+        // fleetd has exited, so waiting for it here would deadlock.
         if (!(await isSystemStopping())) await unit.stop()
       },
       async restart() {

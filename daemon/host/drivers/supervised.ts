@@ -31,7 +31,7 @@ import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmedi
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
 const VARIABLES_POLL_MS = 2_000
-/** Exists during a removal, so that the next daemon neither adopts a drained program nor starts a stopped one. */
+/** A marker file that exists during a removal, so that a restarted daemon neither adopts nor restarts the program. */
 const REMOVAL_FILE = 'removing'
 
 export interface SupervisedInit extends DriverInit {
@@ -39,8 +39,8 @@ export interface SupervisedInit extends DriverInit {
 }
 
 /**
- * The driver of programs that fleetd runs itself, as processes or in containers. `configured` is the layer in the
- * host's configuration. Without it, each image is a release that brings its own settings.
+ * Creates the driver for programs that fleetd runs itself, as processes or containers. `configured` holds the layer's
+ * settings from the host's configuration. If it is undefined, each image is a release with its own settings.
  */
 export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
   createBaseDriver(configured?.run ?? DEFAULT_RUN, init, context => new SupervisedRunner(configured, init, context))
@@ -62,7 +62,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   private readonly program: Program
   private readonly runtimes: Runtimes
   private readonly follower: VariableFollower
-  /** What the current run was started with. */
+  /** The settings and environment that the current run was started with. */
   private started: Started | undefined
   private outdated: string | undefined
   private following: NodeJS.Timeout | undefined
@@ -96,7 +96,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       await this.program.endLeftover(stopTimeout)
       return this.context.changed()
     }
-    // A program that is adopted is not started, and its checks still need their shell.
+    // Resolve the settings now: an adopted program skips the normal start, but its checks still need their environment.
     const recorded = await this.program.leftoverVariables()
     await this.resolve(recorded).catch(error =>
       this.init.log.error({ err: error }, "cannot resolve the program's settings"),
@@ -160,7 +160,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const pin = this.pins.get(image)
     const had = this.pinned(image)
     const wanted = keepSettings && had !== undefined ? had : this.desired(image)
-    // Data that was put here after a purge must survive a return to it, and its install on a host that is new to the app.
+    // Skip the purge when rolling back to a purging release, or when installing it on a host that is new to the app.
+    // Any data there was added after the original purge and must be kept.
     const sparesData = keepSettings || (within === undefined && this.pins.isEmpty())
     const workload = wanted.purge === true && sparesData ? { ...wanted, purge: false } : wanted
     const isSame = pin !== undefined && had !== undefined && isSameWorkload(had, workload)
@@ -168,7 +169,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async remove(drain: () => Promise<void>): Promise<void> {
-    // A full disk must not keep the program running.
+    // Only warn if the marker cannot be written, so that a full disk does not prevent the removal.
     await writeDurably(join(this.init.directory, REMOVAL_FILE), '').catch(error =>
       this.init.log.warn({ err: error }, 'cannot record that the program is being removed'),
     )
@@ -183,18 +184,18 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async settle(): Promise<void> {
-    // An emptied layer keeps its pinned settings, by which the next daemon finds the layer with its data and logs.
+    // Keep the pinned settings of an emptied layer: a restarted daemon needs them to find the layer's data and logs.
     const { digest } = this.context.slots.current()
     if (digest === undefined) return
     const workload = this.current()
-    // The next deploy may have begun already.
+    // Clean up after an undeploy, unless the next deploy is already running its pre-deploy command.
     if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
       await this.context.slots.clearOthers()
     }
     if (workload?.purge === true) {
       await erase(this.init.host.dataDirectory(this.init.layer))
-      // Only once: the operator may restore a backup before the next deploy.
+      // Clear the flag so that the data is purged only once: the operator may restore a backup before the next deploy.
       await this.pins.set(digest, { workload: { ...workload, purge: false }, proven: true })
     }
     const held = this.context.slots.list().flatMap(({ digest }) => digest ?? [])
@@ -202,8 +203,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Settings that never worked are not worth keeping. If the program fails with them and the configuration has others,
-   * those apply at once: the operator has corrected a mistake, and no permit is needed for a program that is down.
+   * Marks the run settings as proven once the program stays healthy. If it fails with unproven settings and the
+   * configuration has changed, applies the new settings at once: the operator has probably corrected a mistake, and
+   * restarting a program that is down needs no permit.
    */
   healthChanged(health: Health): void {
     const { digest } = this.context.slots.current()
@@ -279,11 +281,14 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   private async pollVariables(): Promise<void> {
     await this.context
       .inTurn(() => this.followVariables())
-      .catch(error => this.init.log.warn({ err: error }, "cannot follow the host's variables"))
+      .catch(error => this.init.log.warn({ err: error }, "cannot check for or apply changes to the host's variables"))
     this.following?.refresh()
   }
 
-  /** Restarts a program that has lost its address. One that still serves is only reported, since it needs a permit. */
+  /**
+   * Restarts the program if its address is gone. Other variable changes are only reported, because restarting a
+   * reachable program needs a permit.
+   */
   private async followVariables(): Promise<void> {
     const change = await this.follower.check()
     const { state } = this.program.state()
@@ -313,7 +318,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
 
   private pinned(image: Digest): Workload | undefined {
     const workload = this.pins.get(image)?.workload
-    // What was taken out of the configuration does not come back because a release has the same name.
+    // Ignore settings left by a layer that was removed from the configuration, in case an app now has the same name.
     if (this.configured === undefined) return workload?.fromRelease === true ? workload : undefined
     return workload && withImmediate(workload, this.configured)
   }
@@ -324,7 +329,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   /**
-   * Slots of an older fleetd have no pinned settings, and a layer may have moved between configuration and releases.
+   * Records the run settings of the current and previous slots if they are missing. That happens with slots from an
+   * older fleetd, or when a layer switches between host configuration and releases.
    */
   private async pinMissing(): Promise<void> {
     const { digest, previous } = this.context.slots.current()
@@ -339,7 +345,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   private async isConfined(workload: Workload): Promise<boolean> {
-    // Some settings of a configured layer apply at once, also to a release that it still runs.
+    // A configured layer never counts as confined: some of its settings apply at once, even while it still runs a
+    // release.
     const fromRelease = workload.fromRelease && this.configured === undefined
     return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }
@@ -358,7 +365,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
           const [slot, { runtime, run }] = [slots.directoryOf(image), workloadOf(image)]
           return slot === undefined || runtime === 'nothing' ? undefined : { slot, runtime, run }
         } catch {
-          // The slot holds what this layer ran while it was in the host's configuration.
+          // The image is not a release: it is left over from when this layer was in the host's configuration.
           return undefined
         }
       },
@@ -393,7 +400,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (cwd === undefined || workload === undefined || runtime === undefined) return undefined
     const { stopSignal: signal = DEFAULT_STOP.signal, killMode: mode = DEFAULT_STOP.mode } = workload.run
     const invocation: ProgramSpec['invocation'] = async () => {
-      // The host's configuration may have taken the layer over since its slot was filled.
+      // Copy hard-linked files if the program could modify them, as when the layer has since moved into the host's
+      // config.
       if (!(await this.isConfined(workload))) await this.context.slots.unshare()
       const instance = await this.resolve()
       return { ...(await runtime.invocation(instance)), cgroup: await runtime.limit?.(instance.run) }
@@ -446,7 +454,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
         mayHavePrivateFiles: slots.mayHavePrivateFiles(image),
       })
     const isInPlace = slot === slots.current().directory
-    // As much as possible happens while the old program still serves.
+    // Activate a separate slot before stopping the old program, to minimize downtime.
     if (!isInPlace) await activate()
     await this.stopProgram()
     try {
@@ -454,7 +462,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
       if (pin !== this.pins.get(image)) await this.pins.set(image, pin)
       await slots.use(image)
     } finally {
-      // If the disk refuses the change, the old program is better than none.
+      // Start the program even if the switch failed, so that a disk error leaves the old version running.
       await this.startProgram()
     }
   }

@@ -31,9 +31,7 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
   const job = async (verb: 'start' | 'restart' | 'stop'): Promise<void> => {
     await run('systemctl', [`--${scope}`, verb, name], timeout)
   }
-  /**
-   * Resets the failed state first. After StartLimitBurst=, systemd would refuse to start any image, even a rollback.
-   */
+  /** Clears the unit's failed state and restarts it. Otherwise StartLimitBurst= could block even a rollback. */
   const restart = async (): Promise<void> => {
     await run('systemctl', [`--${scope}`, 'reset-failed', name], timeout).catch(() => undefined)
     await job('restart')

@@ -17,13 +17,13 @@ export interface Workload {
   /** The version of each secret. */
   readonly secrets: Readonly<Record<string, Digest>>
   readonly fromRelease: boolean
-  /** For `nothing`: FLEET_DATA is deleted too. */
+  /** Whether an undeploy (runtime `nothing`) also deletes FLEET_DATA. */
   readonly purge?: boolean
 }
 
 export const DEFAULT_RUN: RunSettings = settings.runSchema.parse({})
 
-/** Throws `refused` for run settings that this version does not understand. */
+/** Converts a release to a workload. Throws `refused` for run settings that this version does not understand. */
 export function releaseWorkload(kind: Manifest['kind'], release: Release): Workload {
   const { secrets, undeploy } = release
   if (undeploy !== undefined)
@@ -36,8 +36,8 @@ export function configuredWorkload({ driver, ...run }: ProcessConfig | Container
 }
 
 /**
- * The settings of a configured layer that apply as soon as the daemon starts. They do not change how the program runs,
- * and a broken hook must be fixable: it would block the rollout that applies the others.
+ * Selects the settings of a configured layer that apply at daemon start, without a rollout. They do not change how the
+ * program runs. Hooks are included because a broken hook would block the rollout that fixes it.
  */
 const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSettings> => ({
   hooks,
@@ -46,11 +46,11 @@ const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSett
   maxAge,
 })
 
-/** What an image was started with, and the immediate settings of `configured`. */
+/** Overlays an image's pinned settings with the configured settings that apply without a rollout. */
 export const withImmediate = (pinned: Workload, configured: Workload): Workload =>
   pinned.runtime === 'nothing' ? pinned : { ...pinned, run: { ...pinned.run, ...immediate(configured.run) } }
 
-/** Compared as they are stored, where `undefined` and an absent key are the same. */
+/** Compares two workloads as JSON, so that `undefined` equals an absent key. */
 export const isSameWorkload = (a: Workload, b: Workload): boolean =>
   isDeepStrictEqual(JSON.parse(JSON.stringify(a)), JSON.parse(JSON.stringify(b)))
 
@@ -92,7 +92,7 @@ export const expandRun = (run: RunSettings, variables: Readonly<Record<string, s
     }),
   )
 
-/** The variables of tags that the settings use and this host lacks. */
+/** Returns the tag variables that the settings use but this host does not define. */
 export function missingTags(run: RunSettings, variables: Readonly<Record<string, string>>): string[] {
   const used = new Set(settings.variablesIn(JSON.stringify(run)))
   return [...used].filter(name => settings.isTagVariable(name) && variables[name] === undefined)

@@ -4,7 +4,9 @@ import type { Logger } from 'pino'
 import { type Digest, type Evidence, type NodeId, openEvidence, sha256 } from '../../../protocol/index.ts'
 import { diskError, writeDurably } from '../../base/state/index.ts'
 
-/** Retention limits: bundles per node, and bytes in total. The oldest bundle of the node with the most goes first. */
+/**
+ * Retention limits: bundles per node, and total bytes. Eviction starts with the oldest of the node with most bundles.
+ */
 const RETENTION = { ofNode: 64, bytes: 64 * 1024 * 1024 }
 
 export interface EvidenceBundle {
@@ -25,7 +27,7 @@ export interface EvidenceBundles {
 
 const NAME = /^([0-9a-f]{64})\.json$/
 
-/** Damaged bundles are logged and left on disk. */
+/** Opens the bundle store in `folder`. Damaged bundles are logged and left on disk. */
 export async function openBundles(folder: string, log: Logger): Promise<EvidenceBundles> {
   const known = new Map<Digest, EvidenceBundle>()
   const pathOf = (digest: Digest): string => join(folder, `${digest}.json`)
@@ -51,7 +53,10 @@ export async function openBundles(folder: string, log: Logger): Promise<Evidence
       .filter(({ evidence }) => evidence.node === node)
       .sort((a, b) => a.evidence.at - b.evidence.at)[0]
   const countOf = (node: NodeId): number => [...known.values()].filter(({ evidence }) => evidence.node === node).length
-  /** The bundle to evict: the newcomer's oldest if it is over its limit, else the oldest of the node with the most. */
+  /**
+   * Picks the bundle to evict, if any: the oldest of node `newcomer` if that node exceeds its limit, or else, if the
+   * store is too large, the oldest of the node with the most bundles.
+   */
   const victim = (newcomer: NodeId): EvidenceBundle | undefined => {
     if (countOf(newcomer) > RETENTION.ofNode) return oldestOf(newcomer)
     const total = [...known.values()].reduce((sum, { bytes }) => sum + bytes, 0)

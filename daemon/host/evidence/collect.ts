@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers'
 import { type Evidence, LIMITS } from '../../../protocol/index.ts'
 import { type Drift, openBeneath } from '../../../rollout/index.ts'
 
-/** Bytes of the program's last output. */
+/** How many bytes from the end of the program's log are saved as evidence. */
 export const LOG_TAIL_BYTES = 16 * 1024
 /** Limits on the saved content of changed files: per file, and in total. */
 const MAX_CONTENT_BYTES = { each: 16 * 1024, all: 96 * 1024 }
@@ -42,10 +42,11 @@ async function smallFile(slot: string, path: string): Promise<Buffer | undefined
   if (file === undefined) return undefined
   try {
     const { info } = file
-    // Slots share only files that every user can read, so this one may be a hard link to a file of root's.
+    // Skip hard links that are not world-readable: slots never share such files, so the link may expose a file of
+    // root's.
     const mayBeForeign = info.nlink > 1 && (info.mode & 0o004) === 0
     if (!info.isFile() || info.size > MAX_CONTENT_BYTES.each || mayBeForeign) return undefined
-    // It may have grown since.
+    // Limit the read, because the file may have grown since its size was checked.
     return await buffer(createReadStream(file.path, { end: MAX_CONTENT_BYTES.each }))
   } finally {
     file.close()

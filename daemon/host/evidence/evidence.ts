@@ -56,8 +56,8 @@ const listSchema = z
 /** Stores evidence locally and on two peers, because whatever broke a host may destroy its disk too. */
 export interface EvidenceStore {
   /**
-   * Resolves once stored locally; copying continues in the background. Errors are logged, so that they block no
-   * rollout.
+   * Stores evidence locally, then copies it to peers in the background. Errors are only logged, so that they cannot
+   * block a rollout.
    */
   keep(evidence: Evidence): Promise<void>
   /** Waits for one attempt to copy the bundles that lack copies, for at most `timeoutMs`. */
@@ -83,7 +83,7 @@ export async function createEvidence(init: {
   const bundles = await openBundles(join(init.directory, 'evidence'), log)
   const pace = createTokenBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
   const stopping = new AbortController()
-  /** This node's bundles that lack copies, with the peers that have one. */
+  /** Maps each of this node's under-replicated bundles to the peers that already have a copy. */
   const lacking = new Map<Digest, Set<NodeId>>()
   let offering: Promise<void> | undefined
   let again: NodeJS.Timeout | undefined
@@ -117,7 +117,7 @@ export async function createEvidence(init: {
   network.serve(SERVICE.get, async (_from, body) => {
     const digest = check(fields.digest, decode(body, 128))
     const bytes = digest.success ? await bundles.get(digest.data) : undefined
-    if (bytes === undefined) throw new FleetError('not-found', 'no such evidence here')
+    if (bytes === undefined) throw new FleetError('not-found', 'this node does not have the requested evidence bundle')
     return bytes
   })
 

@@ -3,9 +3,9 @@ import type { Millis } from '../../../protocol/index.ts'
 import type { UserEvent } from '../../cluster/event-bus.ts'
 
 /**
- * Coalesces user events: of those with one name that asked for it within the periods, only the last is yielded. An
- * event that cannot be coalesced flushes the pending ones first (Serf lets it overtake them). So cursors only grow, and
- * every event before a yielded one was either yielded or superseded.
+ * Coalesces user events: of several coalescable events with the same name within `periods`, only the last is yielded. A
+ * non-coalescable event flushes the pending events first, whereas Serf lets it overtake them. So cursors only grow, and
+ * every event before a yielded event was either yielded or superseded.
  */
 export async function* coalesced(
   events: AsyncIterable<UserEvent>,
@@ -34,7 +34,7 @@ export async function* coalesced(
     }
     yield* coalescer.flush()
   } finally {
-    // Not awaited: it would wait for an event that may never come. The caller ends the source with its signal.
+    // Do not await `return`, which blocks until the next event arrives. The caller ends the source with its signal.
     iterator.return?.().catch(() => undefined)
   }
 }

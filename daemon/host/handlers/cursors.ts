@@ -2,19 +2,21 @@ import * as z from 'zod'
 import { decode, encode, FleetError, sha256 } from '../../../protocol/index.ts'
 import type { HandlerSpec } from './spec.ts'
 
-/** `history` is the position in the events from before this node joined, which run only on request. */
+/**
+ * Selects a handler's cursor: `news` for live events, `history` for a requested replay of events from before the join.
+ */
 type Track = 'news' | 'history'
 
 /**
  * Each handler's position in the user event log. Stored on disk, so that a restart neither repeats nor skips events.
  */
 export interface Cursors {
-  /** Undefined for a handler that has had no event yet. */
+  /** Returns a handler's cursor, or undefined if it has had no event yet. */
   get(spec: HandlerSpec, track?: Track): number | undefined
-  /** Resolves once it is on disk. Throws `no-space` or `unavailable`. */
+  /** Saves a handler's cursor durably. Throws `no-space` or `unavailable`. */
   set(spec: HandlerSpec, cursor: number, track?: Track): Promise<void>
   /**
-   * Durably drops the cursors of all other handlers. One that is added again starts with new events. Throws like `set`.
+   * Durably drops the cursors of handlers not in `specs`. A re-added handler gets only new events. Throws like `set`.
    */
   keep(specs: readonly HandlerSpec[]): Promise<void>
 }
@@ -57,7 +59,7 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
   }
 }
 
-/** A handler is identified by its text. An edited handler is a new one, and starts with new events. */
+/** Returns a cursor's key, a hash of the handler's text. An edited handler therefore gets only new events. */
 const keyOf = (spec: HandlerSpec, track: Track = 'news'): string =>
   sha256(Buffer.from(spec.text)) + (track === 'news' ? '' : `:${track}`)
 

@@ -30,7 +30,7 @@ export interface EventLog {
   history(signal: AbortSignal): AsyncIterable<UserEvent>
 }
 
-/** What handlers have done since the daemon started. */
+/** Counters of handler activity since the daemon started. */
 export interface HandlerCounts {
   started: number
   failed: number
@@ -49,7 +49,7 @@ export interface HandlerInit {
   readonly log: Logger
   /** Kills the running script. */
   readonly kill: AbortSignal
-  /** Brings an event that has waited up to date. Undefined if nothing of it is left to report. */
+  /** Removes outdated entries from a queued event. Returns undefined if nothing is left to report. */
   refresh(occurrence: BusEvent): BusEvent | undefined
   run(spec: HandlerSpec, occurrence: BusEvent, signal: AbortSignal): Promise<ScriptResult>
 }
@@ -88,14 +88,16 @@ export function createHandler(init: HandlerInit): EventHandler {
   let lastRead = 0
   let lastMatched = 0
 
-  /** Saves the cursor when no script is about to start and save it. */
+  /** Saves the cursor outside a script run, which normally saves it. A failure is only logged. */
   const saveCursor = async (place: number): Promise<void> => {
     await cursors
       .set(spec, place)
       .catch(error => log.warn({ err: error, handler: spec.text }, "failed to save an event handler's cursor"))
   }
 
-  /** Runs the script after this handler's earlier ones, once the pool has room. If `first` throws, it does not run. */
+  /**
+   * Queues the script behind this handler's earlier runs and the pool limit. If `first` throws, the script is skipped.
+   */
   const inTurn = (occurrence: BusEvent, first?: () => Promise<void>): Promise<void> =>
     scripts(() =>
       pool(async () => {

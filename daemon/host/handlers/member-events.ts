@@ -11,8 +11,8 @@ import type { BusEvent, MembersEvent } from '../../cluster/event-bus.ts'
 type MemberBatch = Extract<BusEvent, { type: 'members' }>
 
 /**
- * Drops from a failure, leave or reap the members whose name another living member has taken while the event waited in
- * a batch or a queue. Undefined if none remains.
+ * Filters a queued failure, leave or reap event, dropping each member whose name now belongs to a different live
+ * member. Returns undefined if no members remain.
  */
 export function withoutStaleAbsences(occurrence: BusEvent, all: () => readonly MemberSnapshot[]): BusEvent | undefined {
   if (occurrence.type !== 'members' || occurrence.event === 'join' || occurrence.event === 'update') return occurrence

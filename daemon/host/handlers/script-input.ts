@@ -97,7 +97,7 @@ const NEWLINE = 0x0a
 const withNewline = (payload: Uint8Array): Uint8Array =>
   payload.length === 0 || payload.at(-1) === NEWLINE ? payload : Buffer.concat([payload, Buffer.of(NEWLINE)])
 
-/** `name\taddress\trole\ttags\n`; tags as `k=v,k=v`, in the order of their keys. */
+/** Formats a member as `name\taddress\trole\ttags\n`. Tags are written as `k=v,k=v`, sorted by key. */
 function memberLine({ name, addresses, tags }: MemberSnapshot): string {
   const pairs = Object.entries(tags)
     .sort(([a], [b]) => (a < b ? -1 : 1))

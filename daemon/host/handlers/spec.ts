@@ -16,7 +16,7 @@ export type EventType = (typeof EVENT_TYPES)[number]
 
 export interface HandlerFilter {
   readonly type: EventType
-  /** Only the user event or query of this name. */
+  /** If set, the filter matches only user events or queries with this name. */
   readonly name?: string
 }
 
@@ -60,12 +60,12 @@ function parseFilter(spec: string, part: string): HandlerFilter {
     throw refusal(
       spec,
       `${JSON.stringify(type.slice(0, 80))} is not an event type; expected ${EVENT_TYPES.join(', ')} ` +
-        '(write a script that contains = as *=SCRIPT)',
+        '(if the script itself contains "=", write it as *=SCRIPT)',
     )
   if (colon < 0) return { type }
   const name = part.slice(colon + 1)
   if (type !== 'user' && type !== 'query')
-    throw refusal(spec, `${JSON.stringify(part)}: only user and query can have a :NAME`)
+    throw refusal(spec, `${JSON.stringify(part)}: only user and query filters can have a :NAME`)
   if (name === '') return { type }
   if (Buffer.byteLength(name) > MAX_NAME_BYTES)
     throw refusal(spec, `the name after ${type}: is longer than ${MAX_NAME_BYTES} bytes`)

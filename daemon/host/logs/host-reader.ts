@@ -4,7 +4,7 @@ import type { LogPage, PageRequest } from './page.ts'
 
 const RETRY_MS = 2_000
 
-/** With `job`, it stands for that job's log on the host. */
+/** A host to read logs from. If `job` is set, that job's log is read instead of the program's. */
 export type LogHost = Pick<MemberSnapshot, 'id' | 'name' | 'status' | 'features' | 'version'> & Pick<PageRequest, 'job'>
 export type LogSelection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
 
@@ -15,7 +15,7 @@ export interface ReaderInit {
 
 /** Reads one host's output for a merged log. It buffers at most one page. */
 export class HostReader {
-  /** Fetched, and not yet passed on. */
+  /** Lines that were fetched but not yet merged into the output. */
   lines: LogLine[] = []
   /** True while the host has unfetched lines that it logged before the current round of reading began. */
   hasMore = false

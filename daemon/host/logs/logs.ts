@@ -24,7 +24,7 @@ import { type LogPage, MIN_PAGE_BYTES, type PageRequest, pageRequestSchema, page
 
 const SERVICE = 'log-page'
 const PAGE_TIMEOUT_MS = 5_000
-/** Each stream buffers a few MiB and polls its hosts. */
+/** The maximum number of concurrent log streams. Each stream buffers a few MiB and polls its hosts. */
 const MAX_STREAMS = 32
 /** How many hosts are asked at once whether they have a log. */
 const SEARCH_BATCH = 64
@@ -37,7 +37,7 @@ export interface LogQuery extends LogSelection {
 export interface Logs {
   /** Sends a layer's output from many hosts, merged by time. Following lasts until the client or daemon stops. */
   stream(query: LogQuery, send: (update: LogUpdate) => Promise<void>, signal: AbortSignal): Promise<LogTotals>
-  /** Which of these hosts have output of a layer. A host keeps it after it has stopped the app. */
+  /** Returns the hosts that have a log for the layer. A host keeps the log after it stops running the app. */
   search(layer: string, hosts: readonly NodeId[], signal: AbortSignal): Promise<NodeId[]>
   stop(): Promise<void>
 }
@@ -58,10 +58,10 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
 
   async function readLocal(request: PageRequest): Promise<LogPage> {
     const layer = layerOf(request.layer)
-    if (layer === undefined) throw new FleetError('not-found', `it has no layer ${request.layer}`)
+    if (layer === undefined) throw new FleetError('not-found', `the host has no layer ${request.layer}`)
     const { job } = request
     return withLog(job === undefined ? join(layer.directory, LOG_FILE) : jobLogOf(layer.directory, job), view => {
-      // The ledger names a run before its log exists.
+      // Return an empty page for a job without a log, because the ledger lists a run before its log is created.
       if (view === undefined && job !== undefined) return { lines: [], next: 0, end: 0, skipped: false }
       if (view === undefined) throw new FleetError('not-found', whyNoLog(layer.driver))
       return readPage(view, request, { redact, now: now() })
@@ -86,7 +86,7 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
         throw new FleetError('unavailable', `this daemon already serves ${MAX_STREAMS} log streams; use another member`)
       const stream = new AbortController()
       const signal = AbortSignal.any([caller, stream.signal])
-      // Every pending request adds a listener to this signal.
+      // Remove the listener limit, because every pending request adds a listener to this signal.
       setMaxListeners(0, signal)
       streams.add(stream)
       try {

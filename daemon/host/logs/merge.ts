@@ -9,9 +9,9 @@ const CONCURRENCY = 32
 /** The size limit for the pages of all hosts together. */
 const BUFFER_BYTES = MAX_HOSTS * MIN_PAGE_BYTES
 const UPDATE_CHARACTERS = 64 * 1024
-/** What the other fields of a line take in JSON, roughly. */
+/** The approximate JSON size of a log line's fields other than its text. */
 const LINE_OVERHEAD = 128
-/** A follower asks each host this often, and less often in a large group. */
+/** The poll interval in follow mode: POLL_MS_PER_HOST for each host, but at least POLL_MS. */
 const POLL_MS = 250
 const POLL_MS_PER_HOST = 5
 
@@ -25,7 +25,7 @@ export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
   readonly signal: AbortSignal
 }
 
-/** Sends the lines of all hosts in the order of their times. A follower repeats that until the signal aborts. */
+/** Sends the log lines of all hosts in timestamp order. In follow mode, keeps polling until the signal aborts. */
 export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
   const { selection, signal, send } = init
   const readers = new Map<string, HostReader>()
@@ -84,7 +84,10 @@ async function* mergeRound(readers: HostReader[], pageBytes: number, signal: Abo
 
 const latestOf = (lines: readonly LogLine[]): number => lines.reduce((latest, { at }) => Math.max(latest, at), -1)
 
-/** Removes the first lines up to a time. Their `order` never falls, even if the host's clock was set back. */
+/**
+ * Removes and returns the leading lines up to time `horizon`. The sort key `order` never decreases, even if the host's
+ * clock was set back.
+ */
 function takeUntil(lines: LogLine[], horizon: number): { line: LogLine; order: number }[] {
   const later = lines.findIndex(({ at }) => at > horizon)
   let order = 0

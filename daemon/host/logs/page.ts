@@ -6,22 +6,24 @@ import { countLines, type LogView } from '../drivers/index.ts'
 export const MIN_PAGE_BYTES = 4 * 1024
 export const MAX_PAGE_BYTES = 128 * 1024
 const MAX_PAGE_LINES = 4096
-/** A follower waits this long for the rest of a line that has no newline yet. */
+/** How long follow mode waits for the rest of a line that has no newline yet. */
 const UNFINISHED_LINE_MS = 1_000
 const NEWLINE = 0x0a
 
-/** Hosts keep no state for a reader: each request says where to go on. */
+/** A request for one page of a log. It carries the read position, so hosts keep no state for readers. */
 export const pageRequestSchema = z.object({
   layer: fields.label,
   /** The log of this job, instead of the program's. */
   job: settings.jobName.optional(),
   /** The previous page's `next`. Null for the first page, whose start is set by `since` and `tail`. */
   cursor: fields.counter.nullable(),
-  /** The previous page's `line`. Absent from version 0.2, which gets no counts. */
+  /** The previous page's `line`. fleetd 0.2 omits this field, and its responses then include no line counts. */
   line: fields.counter.nullable().optional(),
   since: fields.counter.nullable(),
   tail: fields.counter.nullable(),
-  /** The `end` of an earlier page, so that reading ends even if the program writes faster. */
+  /**
+   * The position to stop at: the `end` of an earlier page. It ends the read even if the program outpaces the reader.
+   */
   until: fields.counter.nullable(),
   follow: z.boolean(),
   maxBytes: z.number().int().min(MIN_PAGE_BYTES).max(MAX_PAGE_BYTES),
@@ -37,7 +39,7 @@ export const pageSchema = z.object({
   skipped: z.boolean(),
   /** How many lines have ended before `next`, since the log began. */
   line: fields.counter.optional(),
-  /** How many lines were asked for, and rotated away before this page. */
+  /** How many of the requested lines before this page were lost to log rotation. */
   rotated: fields.counter.optional(),
   /** How many lines at the end of the log could not be written. */
   unwritten: fields.counter.optional(),
@@ -88,7 +90,7 @@ async function readLines(
   const texts = redactExcerpt(excerpt, redact).split('\n')
   if (texts.at(-1) === '') texts.pop()
   const timeAt = await view.clock(from, next)
-  // The newline of a line that was already shown without it is not an empty line.
+  // Skip a leading newline that only terminates a line already shown, so that it does not appear as an empty line.
   const endsShownLine = texts[0] === '' && before.length > 0 && before.at(-1) !== NEWLINE
   const lines = texts.flatMap((text, index) => {
     const at = millis(timeAt(from + (starts[index] ?? starts.at(-1)!)))
@@ -102,10 +104,12 @@ async function firstPosition(view: LogView, { since, tail }: PageRequest): Promi
   return tail === null ? byTime : Math.max(byTime, await view.startOfLines(tail, view.end))
 }
 
-/** Zeros are what a writer leaves behind when the file is truncated under it. */
+/** Decodes log bytes and drops NULs, which appear when a file is truncated while a program is writing to it. */
 const decode = (bytes: Buffer): string => bytes.toString().replaceAll('\0', '')
 
-/** Where lines begin, and how many bytes they take. `rest`: what to do with a last line that has no newline. */
+/**
+ * Returns each line's start offset and the total bytes consumed. `rest` says how to treat an unterminated last line.
+ */
 function splitLines(bytes: Buffer, rest: 'take' | 'hold' | 'cut'): { starts: number[]; length: number } {
   const starts: number[] = []
   let length = 0

@@ -7,7 +7,7 @@ const repairSchema = z.strictObject({
   /** A shell command line. Its result is recorded, but only the check decides whether the repair worked. */
   run: commandLine,
   timeout: duration.default(60_000),
-  /** The most attempts per outage. */
+  /** The maximum number of repair attempts per outage. */
   attempts: z.number().int().min(1).max(100).default(3),
   /** The delay after the first attempt. It doubles each time, up to an hour. It should exceed the time to recover. */
   backoff: duration.default(10_000),
@@ -21,7 +21,7 @@ const oneSchema = z
     ttl: longDuration(1_000).optional(),
     /** The layer whose program is responsible for this host promise. */
     layer: fields.label.optional(),
-    /** Tried before anything is replaced. */
+    /** A repair command, which is tried before the layer is reinstalled. */
     repair: z
       .union([commandLine, repairSchema])
       .transform(given => (typeof given === 'string' ? repairSchema.parse({ run: given }) : given))

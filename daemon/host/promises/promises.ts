@@ -31,7 +31,10 @@ const fileSchema = z.record(serviceName, promiseMemorySchema)
 export interface HostPromises {
   /** The states for the health report. Undefined if there are no host promises. */
   states(): readonly PromiseVitals[] | undefined
-  /** Reports on a host promise with a `ttl`; null means healthy. Throws `not-found`, or `refused` if it has a check. */
+  /**
+   * Records a report for a host promise with a `ttl`; a null `problem` means healthy. Throws `not-found`, or `refused`
+   * if the promise has its own check.
+   */
   report(name: string, problem: string | null): void
   /** Re-evaluates which host promises are suspended. Call it when a layer changes. */
   reconsider(): void
@@ -46,7 +49,10 @@ export interface HostPromises {
 export interface HostPromisesInit {
   readonly config: PromisesConfig
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  /** Why the host promises of this layer (undefined: of no layer) are suspended now. Null if they apply. */
+  /**
+   * Returns why a layer's host promises are suspended, or null if they are not. Pass undefined for promises without a
+   * layer.
+   */
   suspended(layer: string | undefined): string | null
   /** Taints the layer's slot, so that it is reinstalled. */
   replace(layer: string, reason: string): Promise<void>

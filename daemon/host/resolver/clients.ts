@@ -2,14 +2,17 @@ import { BlockList } from 'node:net'
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 
 const CONTAINER_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+)$/
-/** A bridge appears with its first container, so an unknown client makes the list be read again, at most this often. */
+/**
+ * The minimum interval between rereads of the network interfaces. A query from an unknown client triggers a reread,
+ * because a bridge appears only with its first container.
+ */
 const REREAD_MS = 50
 
 type Interfaces = NodeJS.Dict<Pick<NetworkInterfaceInfo, 'address' | 'family' | 'cidr'>[]>
 
 /**
- * Tells whether an IPv4 address is this host's or one of its containers'. A neighbour on the LAN can send to the
- * resolver's address too. If it forges such a source, the response does not leave the host.
+ * Returns a test for whether an IPv4 address belongs to this host or its containers. Other machines on the LAN can
+ * reach the resolver too, but if they forge such a source address, the response never leaves this host.
  */
 export function ownClients(read: () => Interfaces = networkInterfaces): (address: string) => boolean {
   let known = { at: performance.now(), list: listOf(read()) }

@@ -6,23 +6,23 @@ import { addressedTo, failure, hasAnswers, type Query, RCODE } from './messages.
 
 /** A response is reused for this long, so that a busy client costs the daemon ten queries a second. */
 const FRESH_MS = 100
-/** How long to wait for the daemon if there is an earlier response to give, and if there is none. */
+/** How long to wait for the daemon's answer when a cached response exists (`known`) and when none does (`unknown`). */
 const PATIENCE_MS = { known: 500, unknown: 4_000 }
 const RETRY_MS = 100
 const MAX_RESPONSES = 2_000
 const MAX_CONNECTIONS = 4
-/** The daemon reads no longer query. */
+/** The size of the largest DNS query that the daemon accepts. */
 const MAX_QUERY_BYTES = 1024
 
 export type AskDaemon = (query: Query, signal: AbortSignal) => Promise<DnsResponse>
 
-/** Answers for names under `fleet.`. While the daemon is away, it repeats the daemon's last response (RFC 8767). */
+/** Answers queries for names under `fleet.`. While the daemon is down, serves stale cached responses (RFC 8767). */
 export class FleetNames {
   private readonly responses = new Map<string, { readonly at: number; readonly response: Buffer }>()
 
   constructor(private readonly ask: AskDaemon) {}
 
-  /** Never rejects. */
+  /** Answers a query from the cache or by asking the daemon. Never rejects. */
   async answer(query: Query): Promise<Buffer> {
     if (query.packet.byteLength > MAX_QUERY_BYTES) return failure(query, RCODE.refused)
     const key = query.transport + query.packet.toString('latin1', 2)
@@ -37,7 +37,7 @@ export class FleetNames {
     return addressedTo(query, response)
   }
 
-  /** Waits for a daemon that is restarting. */
+  /** Asks the daemon an uncached query, retrying for a while in case the daemon is restarting. */
   private async first(query: Query): Promise<Buffer | undefined> {
     for (const signal = AbortSignal.timeout(PATIENCE_MS.unknown); !signal.aborted; await sleep(RETRY_MS)) {
       const result = await this.ask(query, signal).catch(() => undefined)
@@ -56,7 +56,9 @@ export class FleetNames {
 
 const bytesOf = ({ response }: DnsResponse): Buffer => Buffer.from(response, 'base64url')
 
-/** Asks through the API's socket. It needs no setting, and unlike a port, no app can take it over. */
+/**
+ * Queries the daemon over its API socket, which needs no configuration and, unlike a port, cannot be taken by an app.
+ */
 export function daemonAt(socketPath: string): AskDaemon {
   const agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS })
   return ({ packet, transport }, signal) =>

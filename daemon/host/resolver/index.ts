@@ -1,3 +1,3 @@
-// fleetd-resolver, which makes names under `fleet.` resolve on a host and in its containers. It is a program of its
-// own (main.ts), so that other names do not depend on the daemon. The daemon imports only what it exports here.
+// fleetd-resolver makes names under `fleet.` resolve on a host and in its containers. It is a separate program
+// (main.ts), so that resolving other names does not depend on the daemon. The daemon imports only this file.
 export { checkNames, resolverFlags } from './status.ts'

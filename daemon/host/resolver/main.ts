@@ -9,10 +9,10 @@ import { routeFleetNames } from './resolved.ts'
 import { type ResolverInit, startResolver } from './server.ts'
 import { forward } from './upstream.ts'
 
-/** systemd-resolved may be installed, or lose its settings, at any time. */
+/** How often systemd-resolved's settings are checked, since it may be installed or lose them at any time. */
 const RESOLVED_POLL_MS = 5_000
 
-/** Logs a cause once, although the operation is retried. */
+/** Returns an error logger for a retried operation. It suppresses consecutive identical errors. */
 function reporter(operation: string): (error: unknown) => void {
   let last = ''
   return error => {

@@ -1,4 +1,4 @@
-// The little that the resolver reads of DNS messages (RFC 1035, 4.1). It passes on everything else unparsed.
+// Minimal parsing of DNS messages (RFC 1035, 4.1). The resolver forwards all other fields unparsed.
 
 const HEADER_BYTES = 12
 const MAX_LABEL_BYTES = 63
@@ -13,13 +13,13 @@ export type Transport = 'udp' | 'tcp'
 export interface Query {
   readonly packet: Buffer
   readonly transport: Transport
-  /** The last label of its name, in lower case. */
+  /** The last label of the queried name, in lower case. */
   readonly topLabel: string
-  /** The offset after its question. */
+  /** The offset at which the question section ends. */
   readonly end: number
 }
 
-/** Undefined for anything but a query with one question. */
+/** Parses a DNS query. Returns undefined unless the packet is a query with exactly one question. */
 export function parseQuery(packet: Buffer, transport: Transport): Query | undefined {
   if (packet.byteLength < HEADER_BYTES || isResponse(packet) || packet.readUInt16BE(4) !== 1) return undefined
   let [at, topLabel] = [HEADER_BYTES, '']
@@ -39,7 +39,7 @@ export const isResponseTo = ({ packet }: Query, response: Buffer): boolean =>
 
 export const hasAnswers = (response: Buffer): boolean => response.readUInt16BE(6) > 0
 
-/** Whether another name server may do better. */
+/** Whether the response is SERVFAIL or REFUSED, so that another name server should be tried. */
 export const isFailure = (response: Buffer): boolean => Object.values<number>(RCODE).includes(response[3]! & 0x0f)
 
 export function failure({ packet, end }: Query, rcode: number): Buffer {
@@ -48,14 +48,14 @@ export function failure({ packet, end }: Query, rcode: number): Buffer {
   return response
 }
 
-/** A copy of a response for this query. It offers recursion, or dig and nslookup would go on to the next server. */
+/** Copies a response and gives it the query's id. Sets the RA bit, or dig and nslookup would try the next server. */
 export function addressedTo({ packet }: Query, response: Buffer): Buffer {
   const copy = Buffer.concat([packet.subarray(0, 2), response.subarray(2)])
   copy.writeUInt16BE(copy.readUInt16BE(2) | RECURSION_AVAILABLE_BIT, 2)
   return copy
 }
 
-/** Over TCP, each message follows its length (RFC 1035, 4.2.2). */
+/** Prefixes a message with its length, as DNS over TCP requires (RFC 1035, 4.2.2). */
 export const framed = (message: Buffer): Buffer =>
   Buffer.concat([Buffer.from([message.byteLength >> 8, message.byteLength & 0xff]), message])
 

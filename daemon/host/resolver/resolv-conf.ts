@@ -8,7 +8,7 @@ const REPLACED = '# fleetd-resolver replaced: '
 /** systemd-resolved's own listeners. */
 const STUBS = ['127.0.0.53', '127.0.0.54']
 
-/** The other name servers. If there is none, the C library asks this host. */
+/** Lists the name servers in resolv.conf other than fleetd's resolver. Defaults to 127.0.0.1, as the C library does. */
 export function nameServersIn(text: string): string[] {
   const listed = [...text.matchAll(/^nameserver[ \t]+([^\s#;]+)/gm)].map(([, host]) => host!)
   const others = listed.filter(host => isIP(host) !== 0 && host !== RESOLVER_ADDRESS && host !== LOOPBACK_ADDRESS)
@@ -19,7 +19,7 @@ export function nameServersIn(text: string): string[] {
 export function withResolver(text: string): string {
   const original = withoutResolver(text)
   if (nameServersIn(original).some(host => STUBS.includes(host))) return original
-  // With `rotate`, glibc would send some queries for fleet names to the other servers.
+  // Remove the `rotate` option, with which glibc would send some queries for fleet names to the other servers.
   const inOrder = original.replace(
     /^options.*[ \t]rotate\b.*$/gm,
     line => `${REPLACED}${line}\n${line.replace(/[ \t]+rotate\b/g, '')}`,
@@ -27,7 +27,7 @@ export function withResolver(text: string): string {
   return `${NOTE}\n${ENTRY}\n${inOrder}`
 }
 
-/** Also removes the entry without its note, as a program leaves it that rewrites the file from its servers. */
+/** Undoes `withResolver`. Removes the nameserver line even if another program has dropped the comment above it. */
 export const withoutResolver = (text: string): string =>
   text
     .replace(new RegExp(`^${REPLACED}(.*)\noptions.*$`, 'gm'), '$1')

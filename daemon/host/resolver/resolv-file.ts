@@ -11,11 +11,11 @@ import {
 import { basename, dirname } from 'node:path'
 import { nameServersIn, withoutResolver, withResolver } from './resolv-conf.ts'
 
-/** A DHCP client may write the file in several steps, so it is changed only after it has stayed the same this long. */
+/** How long the file must stay unchanged before it is edited, since a DHCP client may write it in several steps. */
 const SETTLE_MS = 50
-/** The same for an empty file, which is more likely about to be filled. */
+/** How long an empty file must stay unchanged before it is edited. It is probably about to be written. */
 const EMPTY_SETTLE_MS = 1_000
-/** For changes that no watcher reports, such as those to a file that is mounted there. */
+/** How often the file is polled for changes that watchers miss, as when it is a bind mount. */
 const POLL_MS = 2_000
 
 /** Keeps the resolver first in a resolv.conf that other programs rewrite. */
@@ -82,7 +82,9 @@ export class ResolvFile {
     }
   }
 
-  /** Keeps a symbolic link, since NetworkManager and resolvconf go by it. */
+  /**
+   * Writes the file. A symlink is preserved, because NetworkManager and resolvconf decide what to do from its target.
+   */
   private write(text: string): void {
     const target = this.target()
     if (target === undefined) return writeFileSync(this.path, text, 'latin1')
@@ -94,7 +96,7 @@ export class ResolvFile {
       renameSync(draft, target)
     } catch (error) {
       rmSync(draft, { force: true })
-      // A mount point, as in a container, cannot be replaced.
+      // If the file is a mount point, as in a container, it cannot be replaced, so overwrite it in place.
       if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error
       writeFileSync(target, text, 'latin1')
     }
@@ -108,7 +110,7 @@ export class ResolvFile {
     }
   }
 
-  /** Latin-1 keeps every byte. A file that cannot be read counts as empty, as it does for the C library. */
+  /** Reads the file as Latin-1, which preserves every byte. Like the C library, treats an unreadable file as empty. */
   private read(): string {
     try {
       return readFileSync(this.path, 'latin1')

@@ -7,7 +7,10 @@ import { RESOLVER_ADDRESS, RESOLVER_INTERFACE } from './address.ts'
 const RUNTIME_DIRECTORY = '/run/systemd/resolve'
 const COMMAND_TIMEOUT_MS = 10_000
 
-/** The server comes last, so that it never gets other names, which it would send back to systemd-resolved. */
+/**
+ * The resolvectl settings, in the order applied. `dns` is last, so that the resolver never gets non-fleet names, which
+ * it would forward back to systemd-resolved.
+ */
 const SETTINGS = [
   ['default-route', 'no'],
   ['domain', '~fleet'],
@@ -17,8 +20,9 @@ const SETTINGS = [
 ] as const
 
 /**
- * Has systemd-resolved, if the host has it, send fleet names to the resolver. The settings are those of the resolver's
- * interface and end with it. A global `DNS=` would be mixed with the administrator's servers, and get every name.
+ * Configures systemd-resolved, if present, to send fleet names to the resolver. The settings are per-interface, so they
+ * disappear with the resolver's interface. A global `DNS=` entry would instead be mixed with the administrator's
+ * servers and receive every query.
  */
 export async function routeFleetNames(): Promise<void> {
   if (!existsSync(`${RUNTIME_DIRECTORY}/io.systemd.Resolve`)) return

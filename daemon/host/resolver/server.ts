@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { failure, framed, messagesOf, parseQuery, type Query, RCODE, type Transport } from './messages.ts'
 
-/** Open queries of one client and of all. They also end a loop with a name server that forwards to this one. */
+/** The maximum number of pending queries, per client and in total. The limits also break DNS forwarding loops. */
 const MAX_OPEN = { each: 500, all: 2_000 }
 const MAX_CONNECTIONS = 256
 const IDLE_MS = 10_000
@@ -13,7 +13,7 @@ export interface ResolverInit {
   readonly host: string
   readonly port: number
   isOwnClient(address: string): boolean
-  /** These two never reject. */
+  /** Neither `answerFleetName` nor `forward` may reject. */
   answerFleetName(query: Query): Promise<Buffer>
   forward(query: Query): Promise<Buffer>
 }
@@ -56,7 +56,7 @@ function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply
   return async (packet, transport, client) => {
     const query = parseQuery(packet, transport)
     if (query === undefined) return undefined
-    // A refusal is no longer than the query, and sends a client on to its next name server at once.
+    // Refuse outside clients, so that they try their next server at once. The reply is no larger than the query.
     if (!isOwnClient(client)) return failure(query, RCODE.refused)
     if (total >= MAX_OPEN.all || (open.get(client) ?? 0) >= MAX_OPEN.each) return failure(query, RCODE.failed)
     count(client, 1)
@@ -69,7 +69,7 @@ function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply
 function serve(socket: Socket, reply: Reply): void {
   const client = socket.remoteAddress ?? ''
   async function* responses(): AsyncGenerator<Buffer> {
-    // The client may close its side before it has read the last response.
+    // Keep the socket open at end of input: the client may half-close before it has read the last response.
     for await (const packet of messagesOf(socket.iterator({ destroyOnReturn: false }))) {
       const response = await reply(packet, 'tcp', client)
       if (response === undefined) return

@@ -11,12 +11,15 @@ const LOOKUP_TIMEOUT_MS = 3_000
 const hasInterface = (): boolean => RESOLVER_INTERFACE in networkInterfaces()
 
 /**
- * The flags that give a container this host's resolver, if it has one. No other name server is listed: musl asks all
- * at once, and would believe one that says a fleet name does not exist.
+ * Returns the engine flags that point a container at this host's resolver, if enabled. No fallback server is listed:
+ * musl queries all servers at once, and would accept a fallback's NXDOMAIN for a fleet name.
  */
 export const resolverFlags = (): string[] => (hasInterface() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
 
-/** Looks a name up as a program would. Without the resolver it does not, because the query would leave the host. */
+/**
+ * Checks that a name resolves as it would for an app. Skipped if the resolver is off, as the query would leave the
+ * host.
+ */
 export async function checkNames(name: string): Promise<NonNullable<CheckupResult['names']>> {
   if (!existsSync(ENABLED_UNIT) && !hasInterface()) return { resolver: false, error: null }
   const found = lookup(name).then(

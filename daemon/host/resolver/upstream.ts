@@ -39,7 +39,7 @@ export function forward(query: Query, servers: readonly NameServer[]): Promise<B
   })
 }
 
-/** Each query has a socket of its own, whose random port makes forged responses hard (RFC 5452). */
+/** Sends a query over a new UDP socket, whose random port makes responses hard to forge (RFC 5452). */
 async function overUdp(query: Query, { host, port }: NameServer, signal: AbortSignal): Promise<Buffer | undefined> {
   const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4').on('error', () => undefined)
   try {

@@ -11,20 +11,23 @@ export interface Applicant {
   /** The node id that the connection authenticated. */
   readonly node: NodeId
   readonly certificate: Uint8Array
-  /** The group that the node claims. Required, so that every holder is visible in the group, but never sufficient. */
+  /**
+   * The group that the node claims to be in. It must match a secret's group, so that every holder is listed as a group
+   * member, but the claim alone grants no access.
+   */
   readonly claims: string | undefined
 }
 
 export type MayHold = (statement: Statement<Secret>) => boolean
 
 /**
- * Decides which secrets a host may hold. Sender and receiver both ask this before a value moves. Throws for a
- * certificate that is invalid or revoked.
+ * Returns a test for which secrets a host may hold. Both sender and receiver apply it before a value is transferred.
+ * Throws if the certificate is invalid or revoked.
  */
 export function admissionOf(authority: Authority, { node, certificate, claims }: Applicant, now: Millis): MayHold {
   const certified = checkCertificate(authority, certificate, now)
   const boundTo = certified.node === node ? certified.invite.body.group : undefined
   return ({ body: { group, hosts, payload } }) =>
-    // A removal holds nothing secret, and has to reach the extra hosts of every earlier version.
+    // Any host may hold a removal: it has no value, and must reach hosts that earlier versions allowed individually.
     payload === null || (claims === group && (boundTo === group || hosts.includes(node)))
 }

@@ -25,7 +25,7 @@ const MAX_PAGES = (4 * LIMITS.storedSecrets) / PAGE_ITEMS
 type Signed = Statement<Secret>
 
 export interface Catalog {
-  /** By name, the newest statement about each secret. It may be a removal. */
+  /** Maps each secret's name to its newest statement, which may be a removal. */
   readonly newest: ReadonlyMap<string, Signed>
   /** The names of members that could not be asked. */
   readonly unreachable: readonly string[]
@@ -36,7 +36,9 @@ export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
   readonly peers: SecretPeers
 }
 
-/** Finds out which secrets a group has, from any member of the fleet. Statements are verified; no value moves. */
+/**
+ * Lists a group's secrets, on any member of the fleet. It verifies the signed statements and never transfers values.
+ */
 export class CatalogReader {
   constructor(private readonly init: CatalogReaderInit) {
     init.peers.serve('secret-list', (_from, request) => this.answer(request))
@@ -68,7 +70,7 @@ export class CatalogReader {
     return { newest, unreachable: silent.map(member => member.name).sort() }
   }
 
-  /** Merges what a peer knows into `newest`. False if it knows nothing. */
+  /** Merges a peer's list of secrets into `newest`. Returns false if the list is empty. */
   private async readFrom(
     peer: NodeId,
     request: RequestOf<'secret-list'>,

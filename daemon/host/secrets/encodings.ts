@@ -1,4 +1,4 @@
-/** A part of a value, or an encoding of it, that is shorter than this would match ordinary text. */
+/** The minimum length of a secret's fragment or encoding to redact. Shorter strings would match ordinary text. */
 const MIN_PART_LENGTH = 8
 
 /** The encodings and recognizable parts of a value that a program is likely to print. */
@@ -11,7 +11,7 @@ export function disguisesOf(value: string): string[] {
   return [value.trim(), ...parts, ...escaped, ...encoded]
 }
 
-/** Database clients print the password of a connection URL by itself. */
+/** Extracts the password from a connection URL, because database clients may print the password on its own. */
 function passwordsIn(value: string): string[] {
   const password = /^[a-z][a-z0-9+.:-]{0,31}:\/\/[^:/@\s]*:(\S+)@/i.exec(value)?.[1]
   if (password === undefined) return []
@@ -28,7 +28,7 @@ function escapesOf(text: string): string[] {
   const strictUrl = url.replace(/[!'()*]/g, character => `%${hex(character, 2).toUpperCase()}`)
   return [
     json,
-    // As the JSON encoders of Python, Go and PHP write it.
+    // The escapes used by the JSON encoders of Python, Go and PHP.
     json.replace(/[\u007f-\uffff]/g, unicodeEscape),
     json.replace(/[<>&]/g, unicodeEscape),
     json.replace(/[\u007f-\uffff]/g, unicodeEscape).replaceAll('/', '\\/'),

@@ -13,7 +13,7 @@ import {
   sha256,
 } from '../../../protocol/index.ts'
 
-/** A verified statement with its payload. A removal has none. */
+/** A verified secret statement and its payload. The payload is null if the statement removes the secret. */
 export interface SecretEntry {
   readonly statement: Statement<Secret>
   readonly payload: Uint8Array | null
@@ -29,7 +29,8 @@ const notByOperator = (): FleetError =>
   new FleetError('unauthorized', 'the secret is not signed by an operator of this fleet; name the right key with --key')
 
 /**
- * Releases still need what a former operator signed, so a statement counts if it is dated before its signer's removal.
+ * Whether an operator signed the statement. A former operator's statement is valid if it is dated before that
+ * operator's removal, because releases may still need the secret.
  */
 export function isAuthorized({ chain }: Authority, statement: Statement<Secret>): boolean {
   const last = chain.findLastIndex(({ body }) => isSignedUnder(body, statement))
@@ -42,7 +43,10 @@ export function openStatement(authority: Authority, bytes: Uint8Array): Statemen
   return statement
 }
 
-/** Throws `corrupt` unless the payload is the one that was signed, and can be an environment variable. */
+/**
+ * Pairs a statement with its payload. Throws `corrupt` if the payload differs from the signed digest or is not a valid
+ * environment variable value.
+ */
 export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null): SecretEntry {
   const { name, payload: signed } = statement.body
   if ((payload === null ? null : sha256(payload)) !== signed)
@@ -51,7 +55,7 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
   const value = payload.subarray(SECRET_SALT_BYTES)
   if (payload.byteLength < SECRET_SALT_BYTES || value.includes(0) || !isUtf8(value))
     throw new FleetError('corrupt', `the payload of secret ${name} is not a salt followed by UTF-8 text without NUL`)
-  // A copy, so that the message it came in can be collected.
+  // Copy the payload, so that the larger message buffer can be garbage-collected.
   return { statement, payload: new Uint8Array(payload) }
 }
 

@@ -33,7 +33,7 @@ export function auditNote({ statement: { id, body, signers }, payload }: SecretE
   }
 }
 
-/** This host as a holder: what it accepts from others, and what it hands out to them. */
+/** Stores the secrets that peers send to this host, and serves them to authorized peers. */
 export class Holder {
   constructor(private readonly init: HolderInit) {
     init.peers.serve('secret-certificate', () => init.peers.certificate())
@@ -44,16 +44,19 @@ export class Holder {
     })
   }
 
-  /** Stores an entry that an operator has just submitted. Throws unless it is on disk. */
+  /** Durably stores an entry that an operator has just submitted, or throws. */
   async accept(entry: SecretEntry): Promise<void> {
     assertNotFromTheFuture(entry.statement, this.init.now())
     if (!(await this.store(entry)))
-      throw new FleetError('conflict', `a later statement has removed secret ${entry.statement.body.name}; try again`)
+      throw new FleetError(
+        'conflict',
+        `secret ${entry.statement.body.name} was removed with a later timestamp than this change; try again`,
+      )
   }
 
   /**
-   * Asks a peer for these versions and stores what it sends. `isPinned`: a release names them, so this host's clock
-   * need not agree with the signer's.
+   * Fetches these secret versions from a peer and stores them. Set `isPinned` if a release requires the versions: they
+   * are then accepted even if their timestamps are ahead of this host's clock.
    */
   async fetch(
     peer: NodeId,
@@ -71,7 +74,7 @@ export class Holder {
         if (!isPinned) assertNotFromTheFuture(entry.statement, now())
         await this.store(entry)
       } catch (error) {
-        // One entry that this host does not accept must not hold back the others.
+        // Skip a rejected entry, so that it does not block the remaining entries.
         if (isPinned || !['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
         log.warn({ err: error, peer }, 'refused a secret that a peer sent')
       }
@@ -83,7 +86,7 @@ export class Holder {
     return entryOf(openStatement(this.init.trust.demand(), statement), payload)
   }
 
-  /** False if a removal covers the entry. */
+  /** Stores an entry that this host may hold. Returns false if a later removal supersedes the entry. */
   private async store(entry: SecretEntry): Promise<boolean> {
     const { store, peers, group, audit, onStored } = this.init
     const { body } = entry.statement

@@ -21,7 +21,7 @@ export interface PeersInit {
 
 export const knowsSecrets = ({ features }: MemberSnapshot): boolean => features.includes('releases')
 
-/** The other hosts: who can be asked about secrets, how, and what each may hold. */
+/** Finds the peers to ask about secrets, sends them requests, and checks which secrets each may hold. */
 export class SecretPeers {
   private readonly random = seededRandom(randomInt(2 ** 32))
 
@@ -51,7 +51,9 @@ export class SecretPeers {
     return this.init.trust.credentials()!.certificate
   }
 
-  /** Throws `unavailable` for a peer whose member record has not arrived yet. */
+  /**
+   * Returns a test for which secrets a node may hold. Throws `unavailable` if its member record has not arrived yet.
+   */
   admission(node: NodeId, certificate: Uint8Array): MayHold {
     const { trust, group, now } = this.init
     const claims = node === this.self ? group() : this.groupOf(node)

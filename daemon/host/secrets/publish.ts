@@ -7,9 +7,9 @@ import { type Holder, pack } from './holder.ts'
 import { knowsSecrets, type SecretPeers } from './peers.ts'
 
 const CONCURRENCY = 32
-/** Hosts that were not reached in this time get the entry from the others. */
+/** The time limit for delivering a secret. Hosts that are not reached in time get it later from their peers. */
 const TIMEOUT_MS = 5_000
-/** The most hosts that an error message lists. */
+/** The maximum number of hosts listed in an error message. */
 const MAX_NAMED = 5
 
 /** Hands an entry to every member of its group that may hold it. Throws unless at least one has it on disk. */
@@ -53,6 +53,6 @@ export async function publish(
 
 function causeOf({ name, outcome, reason }: SecretDelivery, group: string): string {
   if (outcome === 'not-admitted') return `the invite of ${name} is not for group ${group} (add --allow-host ${name})`
-  if (outcome === 'too-old') return `the fleetd of ${name} is too old (upgrade it)`
+  if (outcome === 'too-old') return `fleetd on ${name} is too old (upgrade it)`
   return outcome === 'unreachable' ? `${name} is unreachable` : `${name}: ${reason}`
 }

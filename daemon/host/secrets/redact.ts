@@ -3,10 +3,11 @@ import { MIN_REDACTED_LENGTH } from '../../../protocol/index.ts'
 import { disguisesOf } from './encodings.ts'
 
 const MARKER = '[redacted]'
-/** A shorter pattern is replaced only where it is not part of a longer word. */
+/** The minimum length at which a pattern is redacted even inside a longer word. */
 const MIN_INSIDE_WORD = 8
 /**
- * Text is often the tail of a file or one read of it. This much of a value is recognized where the text cuts it off.
+ * The minimum length of a partial secret that is redacted at the start or end of the text. The text is often only an
+ * excerpt of a file, so it can cut a secret in two.
  */
 const MIN_CUT_LENGTH = 10
 const HASH_BITS = 16
@@ -21,16 +22,14 @@ function hashAt(text: string, at: number): number {
   return hash >>> (32 - HASH_BITS)
 }
 
-/**
- * Replaces values in one pass over the text, however many there are: patterns are looked up by their first characters.
- */
+/** Redacts any number of secret values in one pass over the text, by looking patterns up by their first characters. */
 export class Redactor {
   private readonly byStart = new Map<number, Set<string>>()
   private readonly byEnd = new Map<number, Set<string>>()
-  /** A filter by hash: whether any pattern starts or ends with these characters. Allocated with the first value. */
+  /** A prefilter, indexed by `hashAt`: 1 if some pattern starts or ends with that hash. Allocated on first use. */
   private filter: Uint8Array | undefined
 
-  /** A value is never forgotten: it may still be in a log when it is no longer stored. */
+  /** Adds a secret value to redact. Values are never removed, because a deleted secret may still appear in a log. */
   add(value: string): void {
     if (value.length < MIN_REDACTED_LENGTH) return
     this.filter ??= new Uint8Array(2 ** HASH_BITS)
@@ -45,7 +44,7 @@ export class Redactor {
     const { filter } = this
     if (filter === undefined) return text
     let pieces: string[] = []
-    /** The text before this is in `pieces`. Matches that overlap share one marker. */
+    /** The offset up to which the text has been copied to `pieces`. Overlapping matches share one marker. */
     let done = 0
     for (let at = 0; at + MIN_REDACTED_LENGTH <= text.length; at++) {
       const hash = hashAt(text, at)
@@ -67,7 +66,7 @@ export class Redactor {
     this.filter![hash] = 1
   }
 
-  /** Where the longest pattern that starts at `at` ends, if that is after `done`. */
+  /** Returns the end offset of the longest match that starts at `at`, or undefined if none extends past `done`. */
   private matchEnd(text: string, at: number, hash: number, done: number): number | undefined {
     let longest = done
     for (const pattern of this.byStart.get(hash) ?? []) {
@@ -93,8 +92,8 @@ export class Redactor {
 }
 
 /**
- * Leaves out the content of changed files that hold a secret, such as a configuration file that the program generated.
- * Evidence is copied to hosts of any group.
+ * Strips from evidence the content of any changed file that contains a secret, such as a generated configuration file.
+ * This is needed because evidence is copied to hosts of any group.
  */
 export function withoutSecrets(evidence: Evidence, redact: (text: string) => string): Evidence {
   if (evidence.drift === null) return evidence

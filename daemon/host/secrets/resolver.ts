@@ -11,7 +11,7 @@ import { isRemoval } from './versions.ts'
 /** How many members are queried at once. */
 const BATCH = 4
 const TIMEOUT_MS = 6_000
-/** A host that has just joined is not known to every holder yet. */
+/** The delays between fetch retries. A fetch can fail at first because peers do not yet know a newly joined host. */
 const RETRY_MS = [250, 750]
 
 export interface ResolverInit {
@@ -31,7 +31,7 @@ interface Search {
   failure: string | undefined
 }
 
-/** Finds the values that a release names: on disk, or else at other holders. */
+/** Looks up the secret values that a release needs, on disk or else from peers. */
 export class Resolver {
   constructor(private readonly init: ResolverInit) {}
 
@@ -47,12 +47,12 @@ export class Resolver {
     const entry = store.get(version)
     if (entry?.payload == null) throw this.removed(name, version)
     const { body } = entry.statement
-    // A host that changed its group keeps running its old release, but gives the old group's secrets to no other.
+    // After a host changes group, only releases already in its slots may use the old group's secrets.
     const isForUs = !isOnline() || body.group === group() || (await versionsInSlots(dataDir)).has(version)
     if (body.name === name && isForUs) return textOf(entry.payload)
     throw new FleetError(
       'refused',
-      `the release's secret ${name} is secret ${body.name} of group ${body.group}; deploy it again for group ${group()}`,
+      `the release's secret ${name} refers to secret ${body.name} of group ${body.group}; deploy it again for group ${group()}`,
     )
   }
 
@@ -72,7 +72,7 @@ export class Resolver {
     if (search !== undefined) throw await this.explain(name, version, search, signal)
   }
 
-  /** Undefined once the version is stored. */
+  /** Tries to fetch a version from the group's members. Returns undefined on success, or else why it failed. */
   private async search(version: Digest, signal: AbortSignal): Promise<Search | undefined> {
     const { store, peers, holder, group } = this.init
     const search: Search = { isWithheld: false, failure: undefined }

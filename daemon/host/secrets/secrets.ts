@@ -13,11 +13,11 @@ import { SecretStore } from './store.ts'
 import { Sync } from './sync.ts'
 
 export interface Secrets {
-  /** The values of these versions, from this host's disk or else from its peers. */
+  /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
   resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
-  /** Replaces every secret value that this host holds. */
+  /** Masks in `text` every secret value that this host holds. */
   readonly redact: (text: string) => string
-  /** What a group's hosts know of its secrets, or of the one with this name. */
+  /** Asks a group's hosts for the metadata of all its secrets, or only of the secret `name`. */
   catalog(group: string, name: string | null, signal: AbortSignal): Promise<Catalog>
   /** Hands a new version or a removal to the hosts that may hold it. Throws unless at least one has it on disk. */
   publish(entry: SecretEntry, signal: AbortSignal): Promise<SecretDelivery[]>
@@ -59,7 +59,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {
       const deliveries = await publish({ peers, holder }, entry, signal)
-      // A host that holds the secret already wrote the audit entry when it stored it.
+      // Write the audit entry only if this host did not store the secret, since storing it already writes one.
       if (store.get(entry.statement.id) === undefined) audit.note(auditNote(entry))
       return deliveries
     },

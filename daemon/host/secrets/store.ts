@@ -41,17 +41,17 @@ export class SecretStore {
     for (const name of await readdir(this.directory).catch(() => [])) {
       const file = join(this.directory, name)
       try {
-        // A write that a crash cut short may hold a value, and no removal would ever find it.
+        // Delete temporary files left by a crash. They may contain a value that removing the secret would never delete.
         if (name.endsWith('~new')) await rm(file)
         else {
-          // Its signer was checked when it was stored.
+          // Skip the signer's authorization check, which was done when the entry was stored.
           const [bytes, payload] = parse(packedEntry, await readFile(file))
           const entry = entryOf(open(SECRET, fleet, bytes), payload)
           if (entry.statement.id === name) this.entries.set(entry.statement.id, entry)
         }
       } catch (error) {
         this.init.log.error({ err: error, file }, 'cannot read a stored secret; another holder may send it again')
-        // Not set aside: no removal would find the value there.
+        // Report the damage but do not quarantine the file: removing the secret would never delete a quarantined value.
         await this.init.damage?.note(file, 'damaged')
       }
     }
@@ -68,7 +68,7 @@ export class SecretStore {
     return [...this.entries.values()]
   }
 
-  /** The statements about each secret. */
+  /** Returns the stored statements, grouped by secret. */
   histories(group?: string): Signed[][] {
     const bySecret = new Map<string, Signed[]>()
     for (const { statement } of this.entries.values()) {
@@ -85,7 +85,9 @@ export class SecretStore {
     )
   }
 
-  /** On disk when it resolves, and what it supersedes is deleted. `removed`: a newer removal covers it. */
+  /**
+   * Stores an entry durably and deletes the entries it supersedes. Returns `removed` if a newer removal supersedes it.
+   */
   add(entry: SecretEntry): Promise<'stored' | 'known' | 'removed'> {
     const { statement } = entry
     return this.inTurn(async () => {
@@ -125,7 +127,9 @@ export class SecretStore {
     await writeDurably(join(this.directory, statement.id), encode([statement.bytes, payload]), 0o600)
   }
 
-  /** `added` stays even if it is dropped: it was fetched for a release that is about to go into a slot. */
+  /**
+   * Deletes a secret's obsolete versions, except `added`, which may have been fetched for a release about to be staged.
+   */
   private async prune(history: readonly Signed[], added?: Signed): Promise<void> {
     const retentionOf = retentionIn(history)
     const obsolete = history.filter(each => each !== added && retentionOf(each) !== 'kept')

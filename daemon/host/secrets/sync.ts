@@ -33,7 +33,7 @@ export interface SyncInit {
 
 const fingerprintOf = (versions: readonly Digest[]): Digest => sha256(Buffer.from(versions.toSorted().join('')))
 
-/** Anti-entropy among a group's hosts. A host only pulls; one that is asked and finds a difference pulls in return. */
+/** Anti-entropy for secrets within a group. Hosts only pull; a queried host that sees a difference pulls in return. */
 export class Sync implements ReplicatedSet {
   readonly name = 'secrets'
   readonly gatherMs = GATHER_MS
@@ -53,11 +53,11 @@ export class Sync implements ReplicatedSet {
 
   linkUp(peer: NodeId): void {
     this.rounds.request(peer)
-    // The link may be to another group and still end a partition of this one.
+    // Also sync with random group members: even a link to another group can heal a partition within this group.
     this.spread()
   }
 
-  /** Compares what this host holds with some random members. */
+  /** Schedules a sync with a few random members, if this host holds any secrets. */
   spread(): void {
     if (this.init.store.all().length > 0) this.rounds.request()
   }
@@ -67,25 +67,25 @@ export class Sync implements ReplicatedSet {
     await this.rounds.stop()
   }
 
-  /** A host that has changed its group still learns of removals in the old one. */
+  /** Chooses the peers for a round. Includes this host's former groups, so that it still learns of their removals. */
   *choose(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId> {
     const { store, peers } = this.init
     const statements = store.all().map(({ statement }) => statement)
     const named = new Set(statements.flatMap(({ body }) => body.hosts))
     for (const group of new Set([this.init.group(), ...statements.map(({ body }) => body.group)])) {
       const askable = peers.askable(group).map(({ id }) => id)
-      // Where few members are admitted, a random choice would seldom hit one.
+      // Add one host that a secret explicitly allows. If few members may hold secrets, a random sample would miss them.
       const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
-    // Their exchange fails, so that the round is repeated once their member records have arrived.
+    // Include peers whose member records have not arrived yet. Their exchange fails, which schedules a retry.
     yield* due.filter(id => peers.groupOf(id) === undefined)
   }
 
   async exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void> {
     const { store, peers, holder } = this.init
     const group = peers.groupOf(peer)
-    if (group === undefined) throw new FleetError('unavailable', 'its member record has not arrived')
+    if (group === undefined) throw new FleetError('unavailable', "the peer's member record has not arrived")
     const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
     const request = { group, certificate: peers.certificate(), fingerprint, isReply }
     const offered = await peers.ask(peer, 'secret-offer', request, signal)
@@ -107,7 +107,7 @@ export class Sync implements ReplicatedSet {
     return versions.slice(0, LIMITS.storedSecrets)
   }
 
-  /** Newest first, so that a receiver learns of a removal before it is sent anything older. */
+  /** Lists a group's retained statements, newest first, so that a receiver sees a removal before any older version. */
   private kept(group: string): Statement<Secret>[] {
     const kept = this.init.store.histories(group).flatMap(history => {
       const retentionOf = retentionIn(history)

@@ -2,7 +2,9 @@ import { type Digest, LIMITS, type Secret, type Statement } from '../../../proto
 
 /** How many older versions are kept even though no release is known to use them. */
 const RECENT_VERSIONS = 8
-/** Versions signed this close together may not know of each other, so neither drops the other. */
+/**
+ * Versions signed within this interval count as concurrent, so the newer one does not cause the older to be dropped.
+ */
 const CONCURRENT_MS = LIMITS.clockSkew
 
 type Signed = Statement<Secret>
@@ -15,7 +17,10 @@ export const isNewer = (a: Signed, b: Signed): boolean => (a.clock === b.clock ?
 export const newestOf = (statements: readonly Signed[]): Signed | undefined =>
   statements.reduce<Signed | undefined>((best, each) => (best && isNewer(best, each) ? best : each), undefined)
 
-/** The status of each version, given all statements about its secret. `dropped`: only a slot may still need it. */
+/**
+ * Returns a function that classifies a version, given all statements about its secret. A `dropped` version may be
+ * deleted unless a slot still uses it.
+ */
 export function retentionIn(history: readonly Signed[]): (statement: Signed) => 'kept' | 'dropped' | 'removed' {
   const removal = newestOf(history.filter(isRemoval))
   const newest = newestOf(history)
@@ -26,7 +31,9 @@ export function retentionIn(history: readonly Signed[]): (statement: Signed) => 
   }
 }
 
-/** The `keep` list of the version after `current`, newest first. Unless `used` is complete, nothing is dropped. */
+/**
+ * Lists the older versions that the successor of `current` retains, newest first. Keeps all if `used` is incomplete.
+ */
 export function versionsToKeep(
   current: Signed | undefined,
   used: { readonly versions: readonly Digest[]; readonly isComplete: boolean },

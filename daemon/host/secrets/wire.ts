@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
 import { messageParser } from '../../cluster/incoming.ts'
 
-/** The most statements or entries in one response. Verifying their signatures blocks the event loop. */
+/** The maximum number of statements or entries per response, since verifying their signatures blocks the event loop. */
 export const PAGE_ITEMS = 64
 const PAGE_BYTES = LIMITS.rpcMessage / 2
 
@@ -20,12 +20,17 @@ export const SERVICES = {
     request: z.object({ group: fields.label, name: secretName.nullable(), after: z.string().max(LIMITS.name) }),
     response: z.object({ statements: z.array(statement).max(PAGE_ITEMS), more: z.boolean() }),
   },
-  /** The versions that the asker may hold; none if they hash to `fingerprint`. `isReply`: do not ask back. */
+  /**
+   * Lists the versions that the caller may hold, or none if their hash equals `fingerprint`. `isReply` tells the
+   * receiver not to start a sync in return.
+   */
   'secret-offer': {
     request: z.object({ group: fields.label, certificate, fingerprint: fields.digest, isReply: z.boolean() }),
     response: z.array(fields.digest).max(LIMITS.storedSecrets),
   },
-  /** As many of the versions as fit in one answer. `withheld`: those that the asker may not hold. */
+  /**
+   * Returns as many requested versions as fit in one response. `withheld` lists versions that the caller may not hold.
+   */
   'secret-fetch': {
     request: z.object({ certificate, versions: z.array(fields.digest).max(PAGE_ITEMS) }),
     response: z.object({
@@ -44,7 +49,7 @@ export type ResponseOf<S extends SecretRpc> = z.infer<(typeof SERVICES)[S]['resp
 
 export const parse = messageParser('data about secrets', LIMITS.rpcMessage, 2 * LIMITS.storedSecrets)
 
-/** The first items, as many as fit in one answer. */
+/** Returns as many leading items as fit in one response. */
 export function pageOf<T>(items: readonly T[], bytesOf: (item: T) => number): T[] {
   let bytes = 0
   return items.slice(0, PAGE_ITEMS).filter(item => {

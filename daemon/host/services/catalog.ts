@@ -21,7 +21,7 @@ export function hostsOf(addresses: readonly Address[]): {
 
 /** The IP address in a multiaddr. Undefined for DNS names and relayed addresses. */
 function hostOf(address: Address): string | undefined {
-  // Parsing thousands of addresses in full would block the event loop.
+  // A fast path for plain IPv4 addresses. Parsing thousands of addresses in full would block the event loop.
   const [, plain, port] = /^\/ip4\/([\d.]+)\/tcp\/([1-9]\d*)$/.exec(address) ?? []
   if (plain !== undefined && isIPv4(plain) && Number(port) <= 65_535) return plain
   if (!/^\/ip[46]\//.test(address)) return undefined
@@ -52,7 +52,7 @@ export function instancesOf(members: readonly MemberSnapshot[]): readonly Servic
 }
 const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>()
 
-/** `instancesOf` for callers that can wait. */
+/** Like `instancesOf`, but yields to the event loop while it works. */
 export async function instancesInTurns(members: readonly MemberSnapshot[]): Promise<readonly ServiceInstance[]> {
   if (!found.has(members))
     found.set(members, await sortInTurns((await mapInTurns(listed(members), instancesOn)).flat(), byServiceAndHost))
@@ -70,13 +70,13 @@ function addInstances(index: ServiceIndex, member: MemberSnapshot): ServiceIndex
   return index
 }
 
-/** One service's part of `instancesOf`, in no particular order. */
+/** Returns the instances of one service, in no particular order. */
 export function instancesOfService(members: readonly MemberSnapshot[], service: string): readonly ServiceInstance[] {
   if (!indexes.has(members)) indexes.set(members, listed(members).reduce(addInstances, new Map()))
   return indexes.get(members)!.get(service) ?? []
 }
 
-/** Does the work of `instancesOfService` for this list in advance, and in turns. */
+/** Builds the index for `instancesOfService` in advance, yielding to the event loop between batches. */
 export async function indexServices(members: readonly MemberSnapshot[]): Promise<void> {
   if (indexes.has(members)) return
   const index: ServiceIndex = new Map()
@@ -90,7 +90,7 @@ const listed = (members: readonly MemberSnapshot[]): MemberSnapshot[] =>
 const byServiceAndHost = (a: ServiceInstance, b: ServiceInstance): number =>
   order(a.service, b.service) || order(a.nodeName, b.nodeName) || order(a.node, b.node)
 
-/** Cached, since a new list differs from the last in a few members. */
+/** Returns a member's service instances. Cached per member, since few members change between member lists. */
 function instancesOn(member: MemberSnapshot): readonly ServiceInstance[] {
   if (member.services.length === 0) return []
   const known = byMember.get(member)
@@ -125,7 +125,8 @@ const byMember = new WeakMap<MemberSnapshot, readonly ServiceInstance[]>()
 const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
 /**
- * Formats instances for Prometheus HTTP service discovery. Unhealthy ones are included, or it would stop scraping them.
+ * Formats instances for Prometheus HTTP service discovery. Includes unhealthy instances, so that they are still
+ * scraped.
  */
 export function scrapeTargets(
   instances: readonly ServiceInstance[],

@@ -4,7 +4,9 @@ import { fields, LIMITS, serviceName, settings } from '../../../protocol/index.t
 /** One service of the host. Times are milliseconds after parsing. */
 const oneSchema = z.strictObject({
   ...settings.serviceFields,
-  /** The layer whose program offers it. The service inherits its health, and leaves discovery while it is replaced. */
+  /**
+   * The layer that runs this service. The service inherits the layer's health and gets no traffic during its updates.
+   */
   layer: fields.label.optional(),
 })
 

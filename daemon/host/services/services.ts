@@ -13,11 +13,11 @@ export interface LayerCondition {
 
 type ReleasedServices = Pick<ActiveSettings, 'services' | 'shell'>
 
-/** What this host offers to others. */
+/** The services that this host advertises to other members. */
 export interface Services {
   /** The services for this node's record. Undefined if there are none. */
   offered(): Service[] | undefined
-  /** The layer that offers a service; null for a service of no layer, undefined for one that is not offered. */
+  /** Returns the layer that offers a service: null if the service has no layer, undefined if the service is unknown. */
   layerOf(service: string): string | null | undefined
   /** Sets the services that the release in a layer declares. */
   release(layer: string, services: ReleasedServices): void
@@ -32,7 +32,7 @@ export interface Services {
 
 export interface ServicesInit {
   readonly config: ServicesConfig
-  /** Undefined for a layer that this host does not have. */
+  /** Looks up a layer's condition. Returns undefined if this host has no such layer. */
   readonly layer: (name: string) => LayerCondition | undefined
   /** Whether the whole host is out of service, because an operator drained it or a successor is replacing it. */
   readonly drained: () => boolean

@@ -18,7 +18,7 @@ export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pus
   /** Stores a document and gossips it to all members. */
   spread(kind: 'policy' | 'plan', statement: Uint8Array): Promise<void>
   labels(): { readonly group: string }
-  /** What would keep this host from running an image, if anything. */
+  /** Returns the reason that this host could not run an image, or null if it can. */
   problemWith(manifest: Manifest, signal: AbortSignal): Promise<string | null>
 }
 

@@ -11,10 +11,10 @@ import {
 } from '../../../rollout/index.ts'
 import { type BundleContext, titleOf } from './context.ts'
 
-/** The most statements of each kind in a bundle. The newest are kept. */
+/** The maximum number of statements of each kind in a bundle. The newest are kept. */
 const MAX_STATEMENTS = { policies: 512, pushes: 64, plans: 16 }
 
-/** Each compression takes a thread and some 50 MB, so further exports wait. */
+/** Limits concurrent compressions, since each takes a thread and about 50 MB. Further exports wait. */
 const compressors = pLimit(2)
 
 export interface ExportOptions {

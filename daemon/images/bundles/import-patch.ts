@@ -3,8 +3,8 @@ import { applyImagePatch, isInvalidPatch, type PatchWindow, type StoredImage } f
 import { type BundleContext, titleOf } from './context.ts'
 
 /**
- * Stores the chunks of a format 2 bundle and returns how many were new. Windows that bring nothing are not
- * decompressed. `onDone` gets the chunk bytes handled so far.
+ * Stores the chunks of a format 2 bundle and returns how many were new. Patch windows without any missing chunk are not
+ * decompressed. `onDone` receives the number of chunk bytes processed so far.
  */
 export async function importPatch(
   { store, images }: Pick<BundleContext, 'store' | 'images'>,

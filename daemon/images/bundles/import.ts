@@ -43,7 +43,7 @@ export async function importBundle(
     if (head.fleet !== fleet)
       throw new FleetError(
         'unauthorized',
-        `the bundle is for fleet ${head.fleet.slice(0, 12)}, and this daemon is a member of fleet ${fleet.slice(0, 12)}`,
+        `the bundle is for fleet ${head.fleet.slice(0, 12)}, but this daemon is a member of fleet ${fleet.slice(0, 12)}`,
       )
     return await context.during(head.image, () => take(context, head, parts, options))
   } finally {

@@ -1,8 +1,9 @@
 import type { BundleFormat, StoredImage } from '../../../rollout/index.ts'
 
 /**
- * Format 2, unless a host that runs 0.1 might import the bundle. Offline hosts need not be listed as members, so a node
- * that has run 0.1 itself assumes that there are some. Such a host cannot use a release in any format.
+ * Chooses bundle format 2, or format 1 if a fleetd 0.1 host might import the bundle. Offline hosts may be missing from
+ * the member list, so a node upgraded from 0.1 assumes that such hosts exist. Releases always use format 2, because 0.1
+ * cannot run them anyway.
  */
 export function formatFor(
   { manifest }: Pick<StoredImage, 'manifest'>,

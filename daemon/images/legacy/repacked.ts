@@ -1,16 +1,19 @@
-// fleetctl 0.2 keeps private modes and Python mtimes, which 0.1 dropped. A script that ran with both has left two images
-// of the same files under one name and version, and 0.2 may still add such an image today.
+// fleetctl 0.2 preserves private file modes and the mtimes of Python files, which 0.1 discarded. Building the same
+// files with both versions therefore yields two images with the same name and version, and 0.2 can still add such
+// duplicates.
 import { createHash } from 'node:crypto'
 import { type Digest, ENDORSEMENT, encodeManifest, type FleetId, open, sha256 } from '../../../protocol/index.ts'
 import { type ChunkReader, contentOf, type ImageCatalog, type StoredImage } from '../../../rollout/index.ts'
 
 const BLOCK_BYTES = 512
-/** Fields of a tar header, each as its start and end. */
+/** The start and end offsets of fields in a tar header. */
 const FIELDS = { mode: [100, 108], size: [124, 136], mtimeAndChecksum: [136, 156] } as const
 
 type Store = ChunkReader & ImageCatalog
 
-/** If `reference` names several images that differ only in private modes and mtimes, the one that was signed last. */
+/**
+ * Returns the most recently signed image if `reference` matches several that differ only in private modes and mtimes.
+ */
 export async function lastOfRepacked(
   store: Store,
   fleet: FleetId,
@@ -30,15 +33,15 @@ export async function lastOfRepacked(
 const isWholeTree = (store: Store, { manifest, index }: StoredImage): boolean =>
   manifest.kind === 'tree' && index.every(({ digest }) => store.has(digest))
 
-/** All of the manifest but how the content is cut. */
+/** Hashes an image's manifest, ignoring how the content is split into chunks. */
 const descriptionOf = ({ manifest }: StoredImage): Digest =>
   sha256(encodeManifest({ ...manifest, chunks: 0, index: '' as Digest }))
 
-/** Hashes a canonical tar without its times, and without what its modes give to other users. */
+/** Hashes an image's tar content, ignoring mtimes and the permission bits for group and others. */
 async function hashOfFiles(store: Store, digest: Digest, signal: AbortSignal): Promise<string> {
   const hash = createHash('sha256')
   let rest = Buffer.alloc(0)
-  /** From the start of `rest`. */
+  /** The offset of the next tar header, relative to the start of `rest`. */
   let nextHeader = 0
   for await (const chunk of contentOf(store, digest)) {
     signal.throwIfAborted()
@@ -52,7 +55,7 @@ async function hashOfFiles(store: Store, digest: Digest, signal: AbortSignal): P
   return hash.update(rest).digest('hex')
 }
 
-/** Returns the padded size of the member's content. */
+/** Erases the mtime, checksum and non-owner permissions from a tar header. Returns the entry's padded content size. */
 function stripHeader(header: Buffer): number {
   const octal = ([start, end]: readonly [number, number]): number =>
     Math.max(0, Number.parseInt(header.toString('latin1', start, end), 8) || 0)

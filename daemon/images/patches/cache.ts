@@ -1,6 +1,6 @@
 import type { Digest, NodeId } from '../../../protocol/index.ts'
 
-/** Limit on one patch. It ends there, and the swarm fetches the rest of the image. */
+/** The maximum size of a patch. A larger patch is cut off, and the rest of the image is fetched as chunks. */
 export const MAX_PATCH_BYTES = 16 * 1024 * 1024
 const MAX_CACHE_BYTES = 24 * 1024 * 1024
 const MAX_PATCHES = 16
@@ -8,7 +8,7 @@ const MAX_PATCHES = 16
 const KEEP_MS = 10 * 60_000
 
 export interface CachedWindow {
-  /** The window's targets, as runs. */
+  /** The positions of the image chunks that this patch window produces, run-length encoded. */
   readonly targets: number[]
   readonly encoded: Uint8Array
 }
@@ -16,11 +16,11 @@ export interface CachedWindow {
 /** A patch that can be read while it is still being computed or received. */
 export interface CachedPatch {
   readonly image: Digest
-  /** The peers that have asked for it, in order. */
+  /** The peers that have requested this patch, in request order. */
   readonly readers: Set<NodeId>
   /** Aborted when the patch leaves the cache. */
   readonly dropped: AbortSignal
-  /** Its size in bytes, once it is complete. */
+  /** Returns the patch's size in bytes, or undefined until it is complete. */
   size(): number | undefined
   /** Returns false, and adds nothing, if the patch is full or was dropped. */
   append(window: CachedWindow): boolean
@@ -30,7 +30,7 @@ export interface CachedPatch {
   window(at: number, signal: AbortSignal): Promise<CachedWindow | 'pending' | 'end'>
 }
 
-/** Patches in memory. When it is full, the least recently read one goes. */
+/** An in-memory LRU cache of image patches. */
 export interface PatchCache {
   get(id: string): CachedPatch | undefined
   /** Starts an empty patch, in place of any other with this id. */

@@ -15,7 +15,7 @@ export interface PatchContext {
   readonly providers: (image: Digest) => readonly NodeId[]
   readonly isSeed: (peer: NodeId, image: Digest) => boolean
   readonly isNear: (peer: NodeId) => boolean
-  /** Whether a peer's release exchanges patches. */
+  /** Whether a peer's fleetd version supports image patches. */
   readonly knowsPatches: (peer: NodeId) => boolean
   /** Announces a stored chunk to the peers that are downloading its image. */
   readonly offer: (image: StoredImage, index: number) => void
@@ -24,7 +24,7 @@ export interface PatchContext {
   readonly log: Logger
 }
 
-/** Takes up to `bytes` from a throttle: as much as it gives within a second, which may be nothing. */
+/** Requests up to `bytes` from a rate limiter. Returns the amount granted within one second, which may be 0. */
 export async function allowance(throttle: Throttle, peer: NodeId, bytes: number, signal: AbortSignal): Promise<number> {
   if (!throttle.limits(peer)) return bytes
   const limit = timeLimit(1_000, signal)

@@ -16,9 +16,11 @@ import { createWindowReader } from './window-reader.ts'
 import { openRequest, openResponse, patchId, SERVICE } from './wire.ts'
 
 const OPEN_TIMEOUT_MS = 3_000
-/** Providers that are asked, besides one seed, and relays that are asked for each of them. */
+/** The maximum number of providers asked for a patch (plus one seed), and of relays asked per provider. */
 const MAX_ASKED = 2
-/** A window of which this host has some chunks is fetched only if it is this many times smaller than the others. */
+/**
+ * If some of a window's chunks are already here, it is fetched only if this many times smaller than the missing chunks.
+ */
 const MIN_GAIN = 8
 
 /** A peer that has agreed to send a patch. */
@@ -35,7 +37,7 @@ export interface PatchFetch {
   onStored(): void
 }
 
-/** Stores what a patch from a peer brings of an image, which may be nothing. Never rejects. */
+/** Tries to fetch an image as a patch from a peer, and stores any chunks that result. Never rejects. */
 export async function fetchPatch(context: PatchContext, cache: PatchCache, fetch: PatchFetch): Promise<void> {
   const { image, signal } = fetch
   let isFirst = true
@@ -49,7 +51,7 @@ export async function fetchPatch(context: PatchContext, cache: PatchCache, fetch
   }
   try {
     for await (const source of sourcesOf(context, fetch)) {
-      // A later source may be reading from this host, so only what comes from the first is passed on.
+      // Cache only the first source's patch for relaying, because a later source may itself be reading from this host.
       const copy = isFirst ? cache.begin(patchId(image.digest, source.base.digest), image.digest) : undefined
       isFirst = false
       try {
@@ -66,7 +68,9 @@ export async function fetchPatch(context: PatchContext, cache: PatchCache, fetch
   }
 }
 
-/** Yields the peers that agree to send a patch: this zone's first, and a provider's relays before the provider. */
+/**
+ * Yields the peers that agree to send a patch: peers in this zone first, and a provider's relays before the provider.
+ */
 async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch): AsyncGenerator<Source> {
   const { store, network, isNear } = context
   const missingBytes = bytesNotIn(
@@ -102,7 +106,10 @@ async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch):
   }
 }
 
-/** A few providers, since one that is still fetching may have the patch, and a seed, which can compute it. */
+/**
+ * Picks the peers to ask for a patch: a few providers, which may have it cached even while they are still downloading,
+ * and one seed, which can compute it.
+ */
 function providersToAsk(context: PatchContext, { digest }: StoredImage): NodeId[] {
   const able = context.providers(digest).filter(peer => peer !== context.network.self && context.knowsPatches(peer))
   const all = linkedFirst(context, able).sort((a, b) => Number(context.isNear(b)) - Number(context.isNear(a)))
@@ -126,7 +133,7 @@ async function receive(
       const window = await reader.describe(at)
       if (window === undefined) return
       bytes += window.size
-      // Targets must ascend, so that a patch has an end.
+      // Require ascending chunk positions, so that a peer cannot send an endless patch.
       if (!(window.targets[0]! > last) || window.targets.at(-1)! >= image.index.length || bytes > MAX_PATCH_BYTES)
         throw invalidPatch('its windows are out of order or out of bounds')
       last = window.targets.at(-1)!

@@ -7,12 +7,12 @@ import { fetchPatch, type PatchFetch } from './fetch.ts'
 import { servePatches } from './serve.ts'
 
 export interface Patches {
-  /** Stores what a patch from a peer brings of an image, which may be nothing. Never rejects. */
+  /** Tries to fetch an image as a patch from a peer, and stores any chunks that result. Never rejects. */
   fetch(fetch: PatchFetch): Promise<void>
   stop(): Promise<void>
 }
 
-/** Also starts serving patches to peers. */
+/** Creates the patch fetcher, and starts serving patches to peers. */
 export function createPatches(context: PatchContext): Patches {
   const cache = createPatchCache()
   const stopping = new AbortController()

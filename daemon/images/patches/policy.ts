@@ -6,16 +6,17 @@ import { MAX_BASES } from './wire.ts'
 const MIB = 1024 * 1024
 
 /**
- * The sizes of a change that are worth a patch. Computing one takes about a second for 15 MiB. On a free link a smaller
- * change arrives before a thread has started, and a larger one sooner as chunks.
+ * The range of change sizes for which a patch is used, on unrestricted (`free`) and limited (`scarce`) links. A patch
+ * is computed at about 15 MiB/s. On an unrestricted link, a smaller change arrives before the worker thread has
+ * started, and a larger change is faster to send as chunks.
  */
 const CHANGE_BYTES = { free: { min: MIB / 4, max: 32 * MIB }, scarce: { min: 1, max: 1024 * MIB } } as const
-/** Chunks that are sampled to see whether the replaced content is compressed or encrypted. */
+/** How many replaced chunks are sampled to detect compressed or encrypted content. */
 const SAMPLED_CHUNKS = 8
-/** Earlier versions that are compared with an image, which takes a pass over the index of each. */
+/** The maximum number of earlier versions considered as a patch base. Each costs a pass over its chunk index. */
 const MAX_COMPARED = 16
 
-/** `scarce`: the link is limited, or leaves the zone. */
+/** Whether a change of this size should be sent as a patch. `scarce` means a rate-limited or cross-zone link. */
 export function isWorthPatching(changedBytes: number, scarce: boolean): boolean {
   const { min, max } = CHANGE_BYTES[scarce ? 'scarce' : 'free']
   return changedBytes >= min && changedBytes <= max
@@ -25,14 +26,16 @@ export function isWorthPatching(changedBytes: number, scarce: boolean): boolean 
 export const bytesNotIn = (index: readonly ChunkRef[], other: readonly ChunkRef[]): number =>
   positionsNotIn(index, other).reduce((sum, at) => sum + index[at]!.length, 0)
 
-/** The sender's side of `isWorthPatching`. It also has to read the chunks that were replaced. */
+/** The sender's version of `isWorthPatching`, which also counts the cost of reading the replaced chunks. */
 export const isWorthComputing = (addedBytes: number, replacedBytes: number, scarce: boolean): boolean =>
   addedBytes > 0 && isWorthPatching(Math.max(addedBytes, replacedBytes / 4), scarce)
 
 export const isComplete = (store: Pick<ChunkReader, 'has'>, { index }: StoredImage): boolean =>
   index.every(({ digest }) => store.has(digest))
 
-/** The complete images of the same name from which a patch could bring `missingBytes` of an image, best first. */
+/**
+ * Returns the local images that could be the base of a patch to `image`, best first: complete, and of the same name.
+ */
 export async function basesFor(
   store: Pick<ChunkReader & ImageCatalog, 'has' | 'read' | 'images'>,
   image: StoredImage,
@@ -45,7 +48,7 @@ export async function basesFor(
     .reverse()
     .filter(base => isComplete(store, base))
     .map(base => ({ base, changedBytes: bytesNotIn(image.index, base.index) }))
-    // Otherwise most of the patch would be chunks that this host already has.
+    // Skip a base whose patch would consist mostly of chunks that this host already has.
     .filter(({ changedBytes }) => changedBytes <= 4 * missingBytes)
     .sort((a, b) => a.changedBytes - b.changedBytes)
     .slice(0, MAX_BASES)
@@ -53,7 +56,10 @@ export async function basesFor(
   return bases[0] !== undefined && (await replacesPlainContent(store, image, bases[0])) ? bases : []
 }
 
-/** Two versions of compressed or encrypted content have nothing in common beyond their chunks and what hints find. */
+/**
+ * Whether the replaced chunks look compressible. For compressed or encrypted content, a patch saves nothing beyond what
+ * shared chunks and delta hints already save.
+ */
 async function replacesPlainContent(
   store: Pick<ChunkReader, 'read'>,
   image: StoredImage,

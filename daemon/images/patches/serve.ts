@@ -9,13 +9,13 @@ import { MAX_RELAYS, openRequest, openResponse, patchId, readRequest, readRespon
 
 /** How long a read waits for its window before it answers `pending`. */
 const WAIT_MS = 2_000
-/** Patches that are being computed or wait for their turn. */
+/** The maximum number of patches being computed or queued. */
 const MAX_JOBS = 3
-/** The chunk bytes that peers can have this host compare in one period. A job counts as at least `min`. */
+/** Limits the chunk bytes that this host diffs for peers in each period. Each patch counts as at least `min` bytes. */
 const WORK = { bytes: 2 * 1024 ** 3, min: 16 * 1024 ** 2, periodMs: 10 * 60_000 } as const
-/** Readers in this zone that are served before the others are sent to them. */
+/** How many peers in this zone get a patch directly. Later peers are redirected to earlier ones. */
 const FAN_OUT = 4
-/** A smaller patch costs less to send than a connection to a relay does. */
+/** The minimum patch size for redirecting to a relay. A smaller patch is cheaper to send than a new connection. */
 const MIN_RELAYED_BYTES = 64 * 1024
 
 const noPatch = (): FleetError => new FleetError('not-found', 'this node has no patch for that image')
@@ -29,7 +29,7 @@ export function servePatches(context: PatchContext, cache: PatchCache, stopping:
     const stored = store.image(base)
     return cache.get(patchId(image.digest, base)) ?? (stored && maker.start(image, stored, scarce))
   }
-  /** Only earlier readers are named, so relays never wait for each other in a circle. */
+  /** Picks the peers that can relay a patch to `peer`. Only earlier readers qualify, so relays cannot form a cycle. */
   const relaysFor = (peer: NodeId, patch: CachedPatch): NodeId[] => {
     if (patch.readers.has(peer)) return []
     const alike = [...patch.readers].filter(reader => context.isNear(reader) === context.isNear(peer))
@@ -68,7 +68,7 @@ export function servePatches(context: PatchContext, cache: PatchCache, stopping:
   return maker.settled
 }
 
-/** Computes patches into the cache, one at a time and within the budget of work. */
+/** Computes patches into the cache, one at a time and within the WORK limit. */
 function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) {
   const oneAtATime = pLimit(1)
   const jobs = new Set<Promise<void>>()
@@ -96,10 +96,10 @@ function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) 
   }
 
   return {
-    /** Undefined if this host cannot or will not compute the patch now. */
+    /** Starts computing a patch. Returns undefined if this host is busy, lacks an image, or would gain too little. */
     start(image: StoredImage, base: StoredImage, scarce: boolean): CachedPatch | undefined {
       if (now() - period.start >= WORK.periodMs) period = { start: now(), bytes: 0 }
-      // On a free link, chunks arrive sooner than a patch that has to wait for its turn.
+      // Queue a patch only for a limited link. On other links, sending chunks is faster than waiting.
       if (jobs.size >= (scarce ? MAX_JOBS : 1) || period.bytes >= WORK.bytes) return undefined
       if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
         return undefined

@@ -5,20 +5,24 @@ import { allowance, type PatchContext } from './context.ts'
 import { MAX_PIECE_BYTES, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
 
 const REQUEST_TIMEOUT_MS = 10_000
-/** A peer is given up when it takes this long to send another MIN_PIECE_BYTES, or the rest of a window. */
+/** A read fails if the peer takes this long to send the next MIN_PIECE_BYTES or the rest of a window. */
 const STALL_MS = 30_000
 const MIN_PIECE_BYTES = 4 * 1024
-/** Pieces are sized to take about this much longer than an empty request, so that they do not delay probes. */
+/**
+ * The target queueing delay per piece, beyond the round-trip time. Piece sizes adapt to it, to avoid delaying probes.
+ */
 const QUEUE_MS = 250
 
 /** Reads the windows of one patch from one peer, a piece at a time and within this host's rate limits. */
 export interface WindowReader {
-  /** What a window holds, without its content. Undefined past the last one. */
+  /** Fetches a window's size and chunk positions, without its content. Returns undefined after the last window. */
   describe(window: number): Promise<{ readonly size: number; readonly targets: number[] } | undefined>
   read(window: number, size: number): Promise<Uint8Array>
 }
 
-/** Its methods throw `timeout` if the peer stalls, `corrupt` on an invalid response, and whatever a request throws. */
+/**
+ * Creates a reader that throws `timeout` if the peer stalls, `corrupt` on an invalid response, or a request's error.
+ */
 export function createWindowReader(
   { network, throttle, traffic, now }: PatchContext,
   { peer, image, base }: { peer: NodeId; image: Digest; base: Digest },
@@ -26,7 +30,7 @@ export function createWindowReader(
 ): WindowReader {
   let pieceBytes = MIN_PIECE_BYTES
   let roundTripMs = Number.POSITIVE_INFINITY
-  /** Bytes that the throttle has given and that have not arrived yet. */
+  /** Bytes that the rate limiter has granted but that have not been received yet. */
   let credit = 0
 
   const ask = async (window: number, offset: number, length: number) => {

@@ -24,20 +24,27 @@ function message<T>(schema: z.ZodType<T>) {
   }
 }
 
-/** `bases` are images that the receiver holds, best first. `scarce`: its link to this peer is limited or metered. */
+/**
+ * Requests a patch. `bases` lists the receiver's images to diff against, best first. `scarce` means that the link is
+ * rate-limited or metered.
+ */
 export const openRequest = message(
   z.object({ image: fields.digest, bases: z.array(fields.digest).max(MAX_BASES), scarce: z.boolean() }),
 )
 
-/** `relays` asked for the same patch earlier, and can pass it on. */
+/** Gives the chosen base image. `relays` lists peers that requested the same patch earlier and can forward it. */
 export const openResponse = message(z.object({ base: fields.digest, relays: z.array(fields.nodeId).max(MAX_RELAYS) }))
 
-/** `patch` is the `patchId`. A `length` of 0 asks only what the window holds. */
+/**
+ * Requests a piece of a patch window. `patch` is the `patchId`. A `length` of 0 requests only the window's metadata.
+ */
 export const readRequest = message(
   z.object({ patch: z.string().max(64), window: count, offset: count, length: count.max(MAX_PIECE_BYTES) }),
 )
 
-/** `pending`: the window does not exist yet, so ask again. `targets` are runs of positions. */
+/**
+ * A piece of a window, or `pending` if the window is not ready yet. `targets` are run-length encoded chunk positions.
+ */
 export const readResponse = message(
   z.union([
     z.enum(['pending', 'end']),

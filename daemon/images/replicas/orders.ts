@@ -12,7 +12,9 @@ import type { Trust } from '../../cluster/trust/index.ts'
 
 /** Signed orders for the replica count of each image. An order counts only while the policy allows its signers. */
 export interface ReplicaOrders {
-  /** Merges an already verified order. `before`: loaded at startup, so not audited again. Throws `corrupt`. */
+  /**
+   * Merges a verified order. Set `before` for an order loaded at startup, to skip the audit entry. Throws `corrupt`.
+   */
   take(statement: Uint8Array, before: boolean): void
   get(image: Digest): Statement<CopiesOrder> | undefined
   all(): readonly Statement<CopiesOrder>[]

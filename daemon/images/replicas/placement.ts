@@ -28,11 +28,11 @@ export interface ReplicaLookup {
   /** Members likely to have this image: its replica holders and the node that received the push. */
   holders(image: Digest): readonly NodeId[]
   /**
-   * Images that this node must keep: those assigned or pushed to it, and those that it has while more than one assigned
-   * holder does not.
+   * Lists the images that this node must keep: images assigned or pushed to it, and local images that more than one of
+   * their assigned holders still lacks.
    */
   kept(): readonly Digest[]
-  /** Undefined if no replicas of the image are wanted. */
+  /** Returns an image's replication status, or undefined if no replicas are wanted. */
   status(image: Digest): ReplicaStatus | undefined
   /** The summary for the health report, if this node keeps more images than the report can list. */
   inventory(): Inventory | undefined
@@ -42,7 +42,7 @@ export interface ReplicaPlacement extends ReplicaLookup {
   /** The wanted replicas and their holders, cached for a moment. */
   current(): Survey
   invalidate(): void
-  /** Assigns holders as if this node were full, or had space. */
+  /** Computes the replica assignment, assuming that this node's store is full or not according to `isFull`. */
   assignment(isFull: boolean): Survey['holdersOf']
   /** Whether an image is assigned or was pushed to this node. */
   isMine(wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean
@@ -56,7 +56,7 @@ export interface PlacementInit {
   readonly now: () => number
 }
 
-/** This node's store, which it knows better than its own health report does. */
+/** The live state of this node's store, which is more accurate than its last health report. */
 export interface LocalReplicas {
   /** Whether all chunks of an image are stored here. */
   isWhole(image: Digest): boolean
@@ -72,7 +72,7 @@ interface Survey {
   /** Per holder: the images assigned to it, and those that its inventory confirms. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
   readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
-  /** Computed on first use. */
+  /** The images that this node must keep, computed on first use. */
   kept: readonly Digest[] | undefined
 }
 
@@ -86,7 +86,7 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
   const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
     kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
-  /** Reads the members on first use, since most fleets want no replicas. */
+  /** Returns a function that assigns holders. It reads the member list lazily, since most fleets want no replicas. */
   const assignment = (isFull: boolean): Survey['holdersOf'] => {
     let assign: Survey['holdersOf'] | undefined
     return (wanted, more) => {
@@ -139,7 +139,10 @@ export function createReplicaPlacement(init: PlacementInit, local: LocalReplicas
   }
   const isMine = (wanted: readonly WantedCopies[], holdersOf: Survey['holdersOf']): boolean =>
     wanted.some(each => each.origin === self || holdersOf(each).includes(self))
-  /** Keeps a former replica while the new holders catch up. One stuck holder does not make every node keep it. */
+  /**
+   * Whether a former replica must be kept while the new holders catch up. One incomplete holder is tolerated, so that a
+   * stuck node does not force every other node to keep the image.
+   */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false
     const { holders } = statusOf(wanted, now)

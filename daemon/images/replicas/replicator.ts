@@ -21,7 +21,7 @@ const FULL_RETRY_MS = 600_000
 
 export interface Replicator extends ReplicaLookup, LocalReplicas {
   /**
-   * Rechecks all images after a chunk was lost, since other nodes drop their copies when this one claims to have it.
+   * Rechecks which images are complete after a chunk was lost. Peers rely on that report when they drop their copies.
    */
   recheck(): void
   /** Schedules a check, because the wanted replicas have changed. */

@@ -40,7 +40,10 @@ export const PUSH_REPLICAS = 3
 /** Interval of anti-entropy with a random neighbour, which catches pushes that gossip missed. */
 const SYNC_INTERVAL_MS = 30_000
 const REQUEST_TIMEOUT_MS = 10_000
-/** One node must not keep the whole fleet writing to disk. An index for ten platforms takes twelve pushes. */
+/**
+ * The per-node rate limit on gossiped pushes, so that one node cannot keep the whole fleet writing to disk. The burst
+ * allows for multi-platform images: ten platforms take twelve pushes.
+ */
 const GOSSIP_RATE = { perSecond: 4, burst: 256, authors: 1_024 }
 const PREFIX = 'push/'
 const END_OF_TIME = millis(Number.MAX_SAFE_INTEGER)
@@ -148,7 +151,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     if (push !== undefined) register.take(push)
   }
 
-  /** Lists allowed pushes only. A peer that lacks the others would reject them and request them again forever. */
+  /** Lists the ids of allowed pushes. If disallowed pushes were listed, peers would fetch and reject them forever. */
   const ids = (): Digest[] =>
     register
       .all()

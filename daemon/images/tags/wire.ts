@@ -5,7 +5,7 @@ import { messageParser } from '../../cluster/incoming.ts'
 /** RPC service for anti-entropy of pushes. */
 export const SERVICE = 'pushes'
 
-/** Statements per response. This many fit even at their maximum size. */
+/** The maximum number of statements per response, chosen so that they fit even at their maximum size. */
 export const MAX_STATEMENTS = 100
 
 /** `differ` asks for all the peer's push ids, unless their digest equals `summary`. `get` asks for statements by id. */

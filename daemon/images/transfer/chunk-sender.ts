@@ -83,12 +83,12 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       bytes += HEADROOM + ref.length
     }
     if (refs.length === 0) return undefined
-    // The headroom of each later chunk is larger than its checksum, so one tail is enough.
+    // Reserve trailer space for one checksum only. The other checksums fit in the headroom of the later chunks.
     const memory = channel.memory.take(bytes + runTail(1))
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }
 
-  /** Under a rate limit or a budget, of either end, bytes cost more than time does. */
+  /** Whether to compress a chunk. If either end has a rate limit or budget, saving bytes takes priority over speed. */
   const shouldCompress = (bytes: Uint8Array): boolean =>
     accepts.includes('br') && (policy.shouldCompress || !parts.isFree()) && looksCompressible(bytes)
   const fitsOneFrame = ({ first, chunks, memory }: Run): boolean =>
@@ -130,7 +130,9 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     )
     policy.sent(performance.now(), { bytes: bytes.byteLength, packing })
   }
-  /** Undefined if the chunk is gone. Rejects if it exists but cannot be read now, so that the peer can retry. */
+  /**
+   * Reads one chunk, or returns undefined if it is gone. Rejects on a temporary read error, so that the peer retries.
+   */
   const readAlone = ({ digest }: ChunkRef): Promise<Uint8Array | undefined> =>
     store.read(digest).catch(error => {
       init.log.error({ err: error, chunk: digest }, 'failed to read a chunk that a peer requested')
@@ -154,7 +156,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     channel.memory.giveBack(memory)
   }
 
-  /** Reads one run ahead and no more, which bounds the memory held for a peer that does not read. */
+  /** Sends the queued chunks. Reads only one batch ahead, which bounds the memory held for a stalled peer. */
   const pump = async (): Promise<void> => {
     sending = true
     for (let reading = readNext(); reading !== undefined; reading ??= readNext()) {

@@ -13,7 +13,7 @@ const SAMPLES_UNTIL_RETRY = 2
 export interface CompressionPolicy {
   /** Whether to compress the next chunk, if it is compressible. */
   readonly shouldCompress: boolean
-  /** Records a chunk of `bytes` sent at `now`, and the time spent compressing it (`packing`), both in ms. */
+  /** Records that a chunk was sent. `packing` is the time spent compressing it. All times are in milliseconds. */
   sent(now: number, chunk: { readonly bytes: number; readonly packing: number }): void
 }
 
@@ -35,7 +35,8 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
       const held = plain !== undefined && now - plain.at < RATE_TTL_MS ? plain.rate : Number.POSITIVE_INFINITY
       // If compression takes half of the time, it may be the bottleneck: try without it.
       const pays = slice.packing < time / 2 || rate > held
-      // A receiver that has only waited for its disk looks like a slow link, and decompressing keeps it slow.
+      // Retry without compression if the link was fast recently. A brief disk stall at the receiver looks like a slow
+      // link, and the cost of decompressing would then keep it looking slow.
       const mayHaveRecovered = ++compressedSamples >= SAMPLES_UNTIL_RETRY && now - fastAt < RATE_TTL_MS
       shouldCompress = pays && !mayHaveRecovered
     } else {

@@ -1,10 +1,10 @@
 import type { Digest } from '../../../protocol/index.ts'
 
-/** What one download shows to the others on its node. */
+/** The state that a download shares with the other downloads on this node. */
 export interface RunningDownload {
-  /** The chunks that it still needs, each with its positions in the image. */
+  /** The chunks that the download still needs, each with its positions in the image. */
   readonly lacking: ReadonlyMap<Digest, readonly number[]>
-  /** Whether it has a request pending for the chunk at this position. */
+  /** Whether the download has a request pending for the chunk at this position. */
   isAsked(index: number): boolean
   /** Called when any download has stored a chunk. */
   arrived(chunk: Digest): void
@@ -13,8 +13,8 @@ export interface RunningDownload {
 }
 
 /**
- * Keeps a node's downloads from requesting the same chunk, whichever images they are for. Only a pending request
- * reserves a chunk, so a small download does not wait for a large one, nor any for one that has no provider.
+ * Keeps a node's downloads from requesting the same chunk, even for different images. Only a pending request reserves a
+ * chunk, so a download is never stuck behind a larger download or behind one that has no provider.
  */
 export class ConcurrentDownloads {
   private readonly running = new Set<RunningDownload>()
@@ -23,7 +23,7 @@ export class ConcurrentDownloads {
     return this.running.size
   }
 
-  /** Returns the function that removes the download. */
+  /** Registers a download, and returns a function that unregisters it. */
   add(download: RunningDownload): () => void {
     this.running.add(download)
     return () => void this.running.delete(download)
@@ -38,7 +38,10 @@ export class ConcurrentDownloads {
     for (const download of this.running) download.arrived(chunk)
   }
 
-  /** On a slow link a chunk takes long, and a download that waits for another's request must not count as stalled. */
+  /**
+   * Reports incoming data to download `to` and to the downloads waiting for its chunks, so that none of them counts as
+   * stalled on a slow link.
+   */
   partCame(to: RunningDownload): void {
     for (const download of this.running)
       if (download.partCame !== undefined && (download === to || waitsFor(download, to))) download.partCame()

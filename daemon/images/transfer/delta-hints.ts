@@ -10,7 +10,7 @@ import {
 import { decompress } from './compression.ts'
 import type { SwarmMessage } from './wire.ts'
 
-/** Bytes of hints that may be sent beyond what patches have saved so far. */
+/** How many more bytes may be spent on delta hints than the resulting patches have saved. */
 const TRIAL_BYTES = 64 * 1024
 
 /**

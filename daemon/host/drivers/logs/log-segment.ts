@@ -8,9 +8,9 @@ import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 
 const HEADER_BYTES = 32
 const ENTRY_BYTES = 12
-/** The first bytes of a file identify it: they change when a program truncates it and writes more than there was. */
+/** How many leading bytes are hashed to identify a file. This detects a truncation even if the file has regrown. */
 const HEAD_BYTES = 256
-/** A run of zeros that is this long is a hole. */
+/** The minimum run of zero bytes that counts as a hole in a sparse file. */
 const HOLE_BYTES = 1024 * 1024
 const PROBE_BYTES = 4096
 export const NEWLINE = 0x0a
@@ -18,21 +18,23 @@ export const NEWLINE = 0x0a
 interface Header {
   /** The position of the first byte in the log as a whole. */
   readonly base: number
-  /** The offset of the first byte in the file. A program that does not append leaves a hole after each rotation. */
+  /**
+   * The file offset at which the data starts. A program that writes without O_APPEND leaves a hole after each rotation.
+   */
   readonly start: number
-  /** Its first line began in the segment before. */
+  /** Whether the segment's first line began in the previous segment. */
   readonly midLine: boolean
   readonly headLength: number
   readonly headHash: Buffer
 }
 
-/** The bytes before position `end` were written by the time `at`. */
+/** An index entry: all bytes before position `end` were written by the time `at`. */
 export interface Stamp {
   readonly end: number
   readonly at: number
 }
 
-/** Open files, so that a rotation does not change what is read. */
+/** A segment's files, held open so that a concurrent rotation does not affect the reader. */
 export interface SegmentFiles {
   readonly path: string
   readonly file: FileHandle
@@ -42,9 +44,9 @@ export interface SegmentFiles {
 export interface LogSegment extends Header, SegmentFiles {
   /** The position after its last byte. */
   readonly end: number
-  /** When it was last written to. */
+  /** The time of the last write to the segment. */
   readonly at: number
-  /** The entries of the index that describe it. The bytes after `stampedEnd` have none yet. */
+  /** The number of index entries for this segment. The bytes after `stampedEnd` are not indexed yet. */
   readonly stampCount: number
   readonly stampedEnd: number
   /** Whether the index is up to date. */
@@ -59,25 +61,25 @@ async function readAt(file: FileHandle, offset: number, length: number): Promise
   return buffer.subarray(0, bytesRead)
 }
 
-/** Undefined if the file does not exist. */
+/** Opens a file for reading. Returns undefined if it does not exist. */
 export const openIfThere = (path: string): Promise<FileHandle | undefined> =>
   open(path, 'r').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw error
   })
 
-/** The bytes of a segment between two positions. Fewer if the file has just been truncated. */
+/** Reads a segment between two positions. Returns fewer bytes if the file has just been truncated. */
 export const readSegment = ({ file, base, start }: LogSegment, from: number, to: number): Promise<Buffer> =>
   readAt(file, start + from - base, to - from)
 
-/** Compares a log file with its index. `previous` is the rotated file before it. */
+/** Builds a segment by reconciling a log file with its index. `previous` is the preceding, rotated segment. */
 export async function scanSegment(files: SegmentFiles, previous?: LogSegment): Promise<LogSegment> {
   const { file } = files
-  // The index first, since the file is never behind it.
+  // Read the index before the file's size, so that a concurrent write cannot make the file look truncated.
   const stored = await readIndex(files).catch(() => undefined)
   const { size, mtimeMs } = await file.stat()
   let known = stored ?? emptySegment(files, previous?.end ?? 0, await endsMidLine(previous))
-  // The gap of one position tells readers that what follows does not continue what came before.
+  // After a truncation, skip one position. The gap tells readers that the new data does not continue the old.
   if (!(await isIntact(known, file, size))) known = emptySegment(files, known.end + 1, false)
   const dataStart = await endOfHole(file, known.start + known.end - known.base, size)
   if (dataStart !== undefined) known = { ...emptySegment(files, known.end + 1, false), start: dataStart }
@@ -105,7 +107,7 @@ async function isIntact(known: LogSegment, file: FileHandle, size: number): Prom
   return hashOf(await readAt(file, known.start, known.headLength)).equals(known.headHash)
 }
 
-/** Where the data resumes, if the file has grown from `from` by a hole. */
+/** Returns the offset at which data resumes after a sparse hole at `from`, or undefined if there is no hole. */
 async function endOfHole(file: FileHandle, from: number, size: number): Promise<number | undefined> {
   const firstData = async (offset: number): Promise<number> =>
     (await readAt(file, offset, PROBE_BYTES)).findIndex(byte => byte !== 0)
@@ -150,8 +152,8 @@ function encodeHeader({ base, start, headLength, midLine, headHash }: Header): B
 }
 
 /**
- * Writes the index's header, and an entry for the bytes that have none. Returns the number of entries. Never rejects:
- * without its index a log is still readable, and its newest lines share one time.
+ * Writes the index header and an entry for any unindexed bytes. Returns the number of entries. Never rejects: a log
+ * without an index is still readable, although its newest lines then share one timestamp.
  */
 export async function saveIndex(segment: LogSegment): Promise<number> {
   const { path, base, end, at, stampCount, stampedEnd } = segment
@@ -173,11 +175,14 @@ export async function saveIndex(segment: LogSegment): Promise<number> {
   }
 }
 
-/** Gives the index of one log file to another, or leaves that without one. */
+/** Moves the index of log file `from` to log file `to`. If the move fails, deletes the stale index of `to`. */
 export const moveIndex = (from: string, to: string): Promise<void> =>
   rename(indexOf(from), indexOf(to)).catch(() => rm(indexOf(to), { force: true }))
 
-/** Reads a segment's stamps, and returns a search for the first that passes a test which all later ones pass too. */
+/**
+ * Loads a segment's index and returns a binary search for the first entry that passes `test`. All later entries must
+ * pass `test` too.
+ */
 export async function loadStamps(segment: LogSegment): Promise<(test: (stamp: Stamp) => boolean) => StampRange> {
   const { index, stampCount } = segment
   const entries = index === undefined ? Buffer.alloc(0) : await readAt(index, HEADER_BYTES, stampCount * ENTRY_BYTES)

@@ -16,7 +16,7 @@ import {
 
 export const LOG_FILE = 'app.log'
 const BLOCK_BYTES = 64 * 1024
-/** How a reader waits for the end of a rotation. */
+/** How many times, and at what interval, a reader retries while the log is being rotated. */
 const ROTATION = { attempts: 100, pollMs: 10 }
 
 export function countLines(bytes: Buffer): number {
@@ -25,11 +25,11 @@ export function countLines(bytes: Buffer): number {
   return count
 }
 
-/** The rotated and the current file of a log as one run of bytes. Positions only grow, and truncation leaves a gap. */
+/** Presents a log's rotated and current files as one byte stream. Positions only grow; truncation leaves a gap. */
 export class LogView {
   /** The position after the last byte. */
   readonly end: number
-  /** When it was last written to. */
+  /** The time of the last write to the log. */
   readonly at: number
   private readonly segments: readonly LogSegment[]
 
@@ -43,12 +43,12 @@ export class LogView {
     this.at = Math.max(current.at, rotated?.at ?? 0)
   }
 
-  /** The first position from `position` on that can be shown. */
+  /** Returns the first position at or after `position` that still exists and is safe to show. */
   async seek(position: number): Promise<number> {
     const segment = this.segments.find(({ end }) => position < end) ?? this.current
     if (position > segment.base) return Math.min(position, this.end)
     if (!segment.midLine || this.stretchAt(segment.base).from < segment.base) return segment.base
-    // The start of this line is gone, so the rest of a secret in it would not be recognized.
+    // Skip a line whose start was deleted, because redaction would not recognize a partial secret in it.
     const bytes = await this.read(segment.base, segment.base + BLOCK_BYTES)
     return segment.base + (bytes.indexOf(NEWLINE) + 1 || bytes.length)
   }
@@ -61,7 +61,7 @@ export class LogView {
     return { from: base, to: end }
   }
 
-  /** The bytes that are kept between two positions. */
+  /** Reads the bytes that still exist between two positions. */
   async read(from: number, to: number): Promise<Buffer> {
     const parts = this.segments
       .filter(({ base, end }) => Math.max(base, from) < Math.min(end, to))
@@ -83,7 +83,7 @@ export class LogView {
     if (count === 0) return to
     let left = count
     for (const { base, end } of this.segments.toReversed()) {
-      // The last byte of a stretch ends a line, newline or not.
+      // Skip the last byte of a contiguous range, which always ends a line even if it is not a newline.
       let high = Math.min(end, to - 1, this.stretchAt(base).to - 1)
       for (; high > base; high -= BLOCK_BYTES) {
         const low = Math.max(base, high - BLOCK_BYTES)
@@ -95,7 +95,7 @@ export class LogView {
     return 0
   }
 
-  /** Where the lines begin that were written at or after a time. */
+  /** Returns the position of the first line written at or after `since`. */
   async startOfTime(since: number): Promise<number> {
     const segment = this.segments.find(({ at, base, end }) => at >= since && end > base)
     if (segment === undefined) return this.end
@@ -112,7 +112,7 @@ export class LogView {
   }
 }
 
-/** One use of a log at a time, in each process. Its users know each other only by its path. */
+/** Queues that serialize this process's access to each log. They are keyed by path, which is all that callers share. */
 const queues = new Map<string, { readonly queue: SerialQueue; users: number }>()
 
 /** Calls `use` with the log as it is now. The view is undefined if there is no log. */
@@ -128,7 +128,10 @@ export async function withLog<T>(path: string, use: (view: LogView | undefined) 
   }
 }
 
-/** The writer rotates the files from another process. They belong together if the current one has stayed in place. */
+/**
+ * Calls `use` with a consistent view of the log. Retries if the writer process rotates the files while they are being
+ * opened.
+ */
 async function withView<T>(path: string, use: (view: LogView | undefined) => Promise<T> | T): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     const opened: (FileHandle | undefined)[] = []

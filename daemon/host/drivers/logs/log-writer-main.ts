@@ -3,10 +3,10 @@
 import { readSync } from 'node:fs'
 import { LogWriter } from './log-writer.ts'
 
-/** What a pipe holds by default. */
+/** The size of the read buffer, equal to the default capacity of a pipe. */
 const READ_BYTES = 64 * 1024
 
-// It ends after the program, when the pipe has no writer left. That keeps the last lines of a host's shutdown.
+// Ignore stop signals and exit only at end of input, so that the program's last lines survive a host shutdown.
 for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined)
 
 const writer = await LogWriter.open(process.argv[2]!, process.argv[3] === '--new-run')

@@ -12,13 +12,13 @@ export const MAX_STAMPS = 256 * 1024
 export const STAMP_INTERVAL_MS = 100
 export const LOG_MODE = 0o640
 
-/** Appends to a log, keeps its index and rotates it. What cannot be written is counted and dropped. */
+/** Appends to a log, maintains its index and rotates it. Lines that cannot be written are counted and dropped. */
 export class LogWriter {
   private file: number | undefined
   private size = 0
   private stampedAt = Number.NEGATIVE_INFINITY
   private fileEndsMidLine = false
-  /** The start of the current line was dropped. Its rest follows it, or a part of a secret would escape redaction. */
+  /** Set when the start of a line was dropped. The rest is dropped too, or a partial secret could escape redaction. */
   private isDroppingLine = false
 
   private constructor(
@@ -26,7 +26,7 @@ export class LogWriter {
     private losses: Losses,
   ) {}
 
-  /** `isNewRun`: what follows comes from another run than the log's last line. */
+  /** Opens a log for appending. With `isNewRun`, first ends any line that the previous run left unfinished. */
   static async open(path: string, isNewRun: boolean): Promise<LogWriter> {
     const writer = new LogWriter(path, await readLosses(path))
     await saveLosses(path, writer.losses)
@@ -35,7 +35,7 @@ export class LogWriter {
     return writer
   }
 
-  /** Never rejects. `bytes` must be much smaller than a log file. */
+  /** Appends output to the log, and never rejects. `bytes` must be much smaller than MAX_LOG_BYTES. */
   async write(bytes: Buffer): Promise<void> {
     const dropped = this.isDroppingLine ? bytes.indexOf(NEWLINE) + 1 || bytes.length : 0
     const rest = bytes.subarray(dropped)
@@ -66,7 +66,7 @@ export class LogWriter {
     return saveLosses(this.path, this.losses)
   }
 
-  /** Returns the part that could not be written. */
+  /** Appends the bytes, rotating the log if it is full. Returns the part that could not be written. */
   private async append(bytes: Buffer): Promise<Buffer> {
     let left = bytes
     try {
@@ -85,7 +85,7 @@ export class LogWriter {
     }
   }
 
-  /** Writes all of it or nothing, so that the count of lost lines is exact. */
+  /** Writes all the bytes or none, so that the count of lost lines is exact. */
   private appendWhole(bytes: Buffer): void {
     try {
       writeFileSync(this.file!, bytes)
@@ -97,7 +97,7 @@ export class LogWriter {
     this.fileEndsMidLine = bytes.at(-1) !== NEWLINE
   }
 
-  /** Records the time of what was written so far. It opens the file again, which an operator may have deleted. */
+  /** Reopens the log file, in case an operator deleted it, and adds an index entry for the output so far. */
   private async reopen(): Promise<void> {
     this.openFile()
     const stampCount = await withLog(this.path, async view => {
@@ -113,13 +113,13 @@ export class LogWriter {
     this.file = openSync(this.path, 'a', LOG_MODE)
     const { size, uid } = fstatSync(this.file)
     this.size = size
-    // Under version 0.2 the file belonged to the program's user.
+    // Make root the owner of the file. Under fleetd 0.2 it belonged to the program's user.
     if (process.geteuid?.() !== 0 || uid === 0) return
     fchownSync(this.file, 0, -1)
     fchmodSync(this.file, LOG_MODE)
   }
 
-  /** The file is missing from the first step to the last, which tells readers to try again. */
+  /** Rotates the log. The current file does not exist during the rotation, which tells readers to retry. */
   private async rotate(): Promise<void> {
     await withLog(this.path, async view => {
       if (view === undefined) return

@@ -12,18 +12,24 @@ import { WriterProcess } from './writer-process.ts'
 
 export const PIPE_FILE = 'app.pipe'
 
-/** Set on the descriptor that a program inherits. It shows in /proc and cannot be cleared; a shell's `>>` lacks it. */
+/**
+ * An open flag that marks the output descriptor that fleetd passes to a program. The flag shows in /proc and cannot be
+ * cleared, and a shell's `>>` does not set it.
+ */
 export const INHERITED_FLAG = constants.O_NOFOLLOW
 
-/** The way of a program's output: through a named pipe to a process that writes the log. */
+/** Routes a program's output through a named pipe to a separate process that writes the log. */
 export interface ProgramLog {
-  /** A descriptor for a new run to inherit; the caller closes it. `uid`: the program's user, if not the daemon's. */
+  /**
+   * Opens the output descriptor for a new run; the caller closes it. `uid` is the program's user, if that differs from
+   * the daemon's.
+   */
   open(uid?: number): Promise<number>
   /** Takes over the output of a program that an earlier daemon started. */
   adopt(pid: number): Promise<void>
-  /** For a program that has ended. Resolves when its last output is in the log. */
+  /** Call after the program has exited. Resolves when its last output is in the log. */
   close(): Promise<void>
-  /** Leaves the writer to the program, which goes on running. */
+  /** Stops supervising the log writer, and leaves both the writer and the program running. */
   release(): Promise<void>
   /** The last `bytes` bytes of the log. Empty if there is none. */
   tail(bytes: number, redact?: Redact): Promise<string>
@@ -49,15 +55,15 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
     async open(uid) {
       await close()
       if (!(await makePipe(pipe, log))) return openSync('/dev/null', 'w')
-      // Readers find the log at once, although its writer takes a moment to start.
+      // Create the file now, so that readers find it while the log writer is still starting.
       await appendFile(path, '', { mode: LOG_MODE }).catch(() => undefined)
-      // Opening /dev/stdout opens the pipe again, with the program's own rights.
+      // Make the program's user own the pipe, because opening /dev/stdout reopens it with that user's permissions.
       if (process.geteuid?.() === 0)
         await chown(pipe, uid ?? 0, -1).catch(error =>
-          log.warn({ err: error, pipe }, "cannot hand the output pipe to the program's user"),
+          log.warn({ err: error, pipe }, "cannot make the program's user the owner of the output pipe"),
         )
       await writer.supervise({ isNewRun: true })
-      // With a read end of its own, the program gets no SIGPIPE if the writer is killed. It waits for the next one.
+      // Open read-write, so that if the log writer dies the program waits for a new writer instead of getting SIGPIPE.
       return openSync(realpathSync(pipe), constants.O_RDWR | INHERITED_FLAG)
     },
     async adopt(pid) {
@@ -69,13 +75,13 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
   }
 }
 
-/** False if the disk refuses: that must not keep the program down. */
+/** Creates the named pipe. Returns false on a disk error, which must not prevent the program from starting. */
 async function makePipe(pipe: string, log: Logger): Promise<boolean> {
   try {
     if (!existsSync(pipe)) await promisify(execFile)('mkfifo', ['-m', '600', pipe])
     return true
   } catch (error) {
-    // A lack of memory, processes or descriptors passes, and the start is tried again.
+    // A shortage of memory, processes or descriptors is temporary, so fail this start and let the supervisor retry.
     if (/^E(AGAIN|NOMEM|[MN]FILE)$/.test(`${(error as NodeJS.ErrnoException).code}`)) throw error
     log.error({ err: error }, `cannot create ${pipe}; the program's output is discarded until it restarts`)
     return false

@@ -6,13 +6,13 @@ import { pause, timeLimit } from '../../../base/time-limit.ts'
 import { spawnHelper } from '../process/helper.ts'
 import { findByEnvironment } from '../process/process-group.ts'
 
-/** In the writer's environment, where the next daemon finds it without a record on disk. */
+/** The environment variable by which a restarted daemon finds the log writer, without needing a record on disk. */
 const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
 
-/** A process that has escaped from its run can keep the pipe open, so the wait for the writer's end is limited. */
+/** Limits the wait for the log writer to exit, because a stray child of the program can keep the pipe open. */
 const DRAIN = { pollMs: 2, timeoutMs: 2_000 }
 
-/** Keeps exactly one log writer reading a pipe. The writer outlives the daemon, and ends with the pipe's last user. */
+/** Keeps exactly one log writer reading a pipe. The writer outlives the daemon, and exits at end of input. */
 export class WriterProcess {
   private process: ProcessIdentity | undefined
   private supervision: { readonly stop: AbortController; readonly done: Promise<void> } | undefined
@@ -25,7 +25,7 @@ export class WriterProcess {
 
   /** Adopts or starts the writer, and replaces it whenever it ends, until `release`. */
   async supervise({ isNewRun }: { readonly isNewRun: boolean }): Promise<void> {
-    // While this is open, the writer sees no end of input, and the pipe keeps its content.
+    // Hold the pipe open, so that the log writer sees no end of input and buffered output is not discarded.
     const held = openSync(this.pipe, 'r+')
     const stop = new AbortController()
     const started = this.ensureRunning(isNewRun)
@@ -40,13 +40,13 @@ export class WriterProcess {
     this.supervision = undefined
   }
 
-  /** After `release` and the end of the program, resolves when the writer has written the rest and ended. */
+  /** Waits for the log writer to drain the pipe and exit. Call after `release`, once the program has exited. */
   async drained(): Promise<void> {
     const signal = timeLimit(DRAIN.timeoutMs)
     while (!signal.aborted && (await this.isRunning())) await pause(DRAIN.pollMs, signal)
   }
 
-  /** Until a writer that has ended is replaced, the pipe holds the program's output, and then blocks it. */
+  /** Restarts the log writer whenever it exits. Meanwhile the pipe buffers output, and blocks the program when full. */
   private async watch(signal: AbortSignal): Promise<void> {
     for (await pause(untilNextSecondMs(), signal); !signal.aborted; await pause(untilNextSecondMs(), signal)) {
       if (await this.isRunning()) continue
@@ -59,12 +59,12 @@ export class WriterProcess {
     return this.process !== undefined && isAlive(this.process)
   }
 
-  /** Never rejects, since `watch` tries again. */
+  /** Adopts or starts the log writer if none is running. Never rejects, since `watch` retries. */
   private async ensureRunning(isNewRun: boolean): Promise<void> {
     try {
       if (await this.isRunning()) return
       const pipe = realpathSync(this.pipe)
-      // Only an earlier daemon can have left a writer. Any user can put the variable in a process of their own.
+      // At first, look for a writer left by an earlier daemon. Match the uid too, since any user can set the variable.
       const mayBeLeft = this.process === undefined
       this.process = mayBeLeft ? await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.()) : undefined
       this.process ??= await this.start(pipe, isNewRun)

@@ -18,14 +18,16 @@ export interface BootControl {
   readonly slots: BootSlots
   /** The kernel's id of this boot. */
   readonly boot: string
-  /** What the last daemon stored. */
+  /** The state that the previous daemon saved. */
   readonly before: BootState | undefined
   state(): BootState
-  /** The caller must serialize calls. `trialSeconds` is for the step `try`, and `signal` for `write`. */
+  /**
+   * Runs boot steps. The caller must serialize calls. `trialSeconds` applies to `try` steps, and `signal` to `write`.
+   */
   run(steps: readonly BootStep[], options?: { trialSeconds?: number; signal?: AbortSignal }): Promise<void>
 }
 
-/** Finds out what has booted. Throws `bad-input` if the configuration does not match this machine. */
+/** Detects the booted slot and loads the boot state. Throws `bad-input` if the config does not match this machine. */
 export async function openBootControl(
   config: MachineConfig,
   { directory, log, files = PLAIN_FILES, imageFiles }: DriverInit,
@@ -69,9 +71,10 @@ export async function openBootControl(
     try {
       await run([step])
     } catch (error) {
-      log.error({ err: error, step: step.type }, 'cannot record what this machine has booted')
+      log.error({ err: error, step: step.type }, 'cannot record which slot this machine has booted')
       if (step.type !== 'save') break
-      // On a full disk the new system's fleetd may have started, and failed to record that.
+      // Mark any trial failure as unproven: on a full disk, the new system's fleetd may have started without being able
+      // to record its start.
       const { trial } = step.state
       state = {
         ...step.state,

@@ -12,7 +12,7 @@ export type Lines = readonly (readonly [key: string, value: string])[]
 export interface BootEntry {
   readonly file: string
   readonly lines: Lines
-  /** The slot that it boots, if any. */
+  /** The slot that the entry boots, if any. */
   readonly slot: SlotName | undefined
 }
 

@@ -7,7 +7,7 @@ import { type BootLoader, INITRD, KERNEL, type Partitions } from './boot-loader.
 import { isMountedAsRoot, sizeOf } from './partitions.ts'
 import { type SystemImage, systemImageOf } from './system-image.ts'
 
-/** Room on the boot partition for entries, and for rounding to clusters. */
+/** Extra space required on the boot partition, for boot entries and for rounding file sizes up to FAT clusters. */
 const SPARE_BYTES = 256 * 1024
 
 /** Puts images into slots: the root file system into the partition, and the kernel where the boot loader finds it. */
@@ -24,9 +24,15 @@ export class BootSlots {
     const { name, device } = this.partitions[slot]
     const room = await sizeOf(device)
     if (root.size > room)
-      throw new FleetError('refused', `${root.path} has ${mib(root.size)}, and ${name} has room for ${mib(room)}`)
+      throw new FleetError(
+        'refused',
+        `${root.path} is ${mib(root.size)}, but partition ${name} has room for only ${mib(room)}`,
+      )
     if (await isMountedAsRoot(device))
-      throw new FleetError('unavailable', `${name} is the running system, but the boot loader names the other slot`)
+      throw new FleetError(
+        'unavailable',
+        `the system is running from ${name}, but the boot loader reports that it booted the other slot`,
+      )
     const directory = this.loader.directoryOf(slot)
     await mkdir(directory, { recursive: true })
     const { bavail, bsize } = await statfs(directory)
@@ -34,10 +40,13 @@ export class BootSlots {
     const free = replaced.reduce((sum, { size }) => sum + size, bavail * bsize)
     const needed = kernel.size + (initrd?.size ?? 0) + SPARE_BYTES
     if (needed > free)
-      throw new FleetError('no-space', `its kernel needs ${mib(needed)} in ${directory}, and ${mib(free)} are free`)
+      throw new FleetError(
+        'no-space',
+        `the image's kernel needs ${mib(needed)} in ${directory}, but only ${mib(free)} are free`,
+      )
   }
 
-  /** False if the slot was changed, as a root file system is by being mounted for writing. */
+  /** Whether the slot still matches the image. Merely mounting a root file system read-write changes it. */
   async isIntact(slot: SlotName, image: Digest, signal: AbortSignal): Promise<boolean> {
     return this.files.compare(image, this.copiesOf(slot, await this.partsOf(image, signal)), signal)
   }
@@ -49,7 +58,7 @@ export class BootSlots {
     if (!(await this.files.write(image, this.copiesOf(slot, parts), signal)))
       throw new FleetError(
         'corrupt',
-        `${this.partitions[slot].name} does not read back what was written; check the disk`,
+        `the data read back from ${this.partitions[slot].name} differs from the data written; check the disk`,
       )
     await syncDirectory(directory)
     await this.loader.written(slot, parts.initrd !== undefined)

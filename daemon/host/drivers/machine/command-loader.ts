@@ -12,12 +12,12 @@ export interface CommandLoaderInit {
   readonly partitions: Partitions
   /** The layer's directory. */
   readonly directory: string
-  /** The variables for a command about this slot, or about none. */
+  /** Returns the environment for a boot command. `slot` is undefined if the command concerns no particular slot. */
   environment(slot: SlotName | undefined): Record<string, string>
   readonly log: Logger
 }
 
-/** Any boot loader, through the operator's commands. */
+/** Controls an arbitrary boot loader by running commands that the operator configures. */
 export function createCommandLoader(commands: BootCommands, init: CommandLoaderInit): BootLoader {
   const { partitions, directory: cwd, log } = init
   const directoryOf = (slot: SlotName): string => join(cwd, 'boot', slot)
@@ -33,7 +33,7 @@ export function createCommandLoader(commands: BootCommands, init: CommandLoaderI
       const said = await outputOf(commands.booted, { name: 'booted', cwd, env: init.environment(undefined) })
       const slot = SLOTS.find(each => [each, each.toUpperCase(), ...Object.values(partitions[each])].includes(said))
       if (slot !== undefined) return slot
-      throw new FleetError('bad-input', `command booted printed ${JSON.stringify(said)}, and must print a or b`)
+      throw new FleetError('bad-input', `the "booted" command printed ${JSON.stringify(said)}, but must print a or b`)
     },
     assertReady: async () => undefined,
     written: async () => undefined,

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 
 const TIMEOUT_MS = 30_000
 const LINES = 200
-/** Notices and worse, and whatever fleetd wrote. */
+/** A journalctl filter for messages of priority notice or higher, plus all of fleetd's messages. */
 const MATCHES = [...[0, 1, 2, 3, 4, 5].map(level => `PRIORITY=${level}`), '+', '_SYSTEMD_UNIT=fleetd.service']
 
 const journalctl = (...args: string[]): Promise<string> =>
@@ -13,7 +13,10 @@ const journalctl = (...args: string[]): Promise<string> =>
 
 export const journalOfThisBoot = (): Promise<string> => journalctl('--boot=0', `--lines=${LINES}`, ...MATCHES)
 
-/** The journal of the last boot, unless that is `armedIn`: a system that panics early leaves none. */
+/**
+ * Returns the journal of a failed trial boot. If the previous boot in the journal is `armedIn`, the boot that scheduled
+ * the trial, then the trial logged nothing, as after an early panic.
+ */
 export async function journalOfTrial(armedIn: string): Promise<string> {
   const id = (await journalctl('--boot=-1', '--lines=1', '--output=cat', '--output-fields=_BOOT_ID')).trim()
   if (id === '' || id === armedIn.replaceAll('-', '')) return 'the new system left no journal\n'

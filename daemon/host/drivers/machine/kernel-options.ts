@@ -1,12 +1,12 @@
 import { readFile, writeFile } from 'node:fs/promises'
 
-// The kernel's command line (kernel-parameters in its admin guide), and the timer that a trial puts on it.
+// Handles the kernel command line (see kernel-parameters in the admin guide), including a trial boot's reset timer.
 
-/** The timer does nothing once this exists. /run is empty after every boot. */
+/** Creating this file disarms the trial boot's reset timer. /run is empty after every boot. */
 const COMMITTED = '/run/fleetd-committed'
 /** How long a clean reboot may take before the timer resets the machine. */
 const SHUTDOWN_SECONDS = 180
-/** systemd would mark a boot as good as soon as it is up. */
+/** A kernel option that keeps systemd from marking a trial boot as good as soon as the system is up. */
 const NO_BLESSING = 'systemd.mask=systemd-bless-boot.service'
 
 export const wordsOf = (line: string): string[] => line.match(/(?:[^\s"]|"[^"]*")+/g) ?? []
@@ -23,15 +23,15 @@ export const without = (words: readonly string[], ...keys: readonly string[]): s
 export const bootedOptions = async (): Promise<string[]> => wordsOf(await readFile('/proc/cmdline', 'utf8'))
 
 /**
- * A script for /bin/sh as the first process. It starts the timer before the init system, so that the timer needs
- * nothing of the new system but a shell, and also ends a boot that hangs. It has no quotes, which boot loaders mangle.
- * A background job needs /dev/null.
+ * Builds a /bin/sh script that runs as PID 1 and starts the reset timer before the init system. The timer therefore
+ * needs only a shell, and also resets a boot that hangs. The script avoids quotes, which boot loaders mangle, and
+ * mounts /dev because a background job needs /dev/null.
  */
 export const timerScript = (seconds: number, init = '/sbin/init'): string =>
   `test -c /dev/null || mount -t devtmpfs dev /dev; (sleep ${seconds}; test -e ${COMMITTED} && exit; ` +
   `reboot & sleep ${SHUTDOWN_SECONDS}; echo b >/proc/sysrq-trigger) & exec ${init}`
 
-/** The options for one try, which ends in a reset unless it is committed within `seconds`. */
+/** Returns the kernel options for a trial boot, which resets the machine unless it is committed within `seconds`. */
 export function trialOptions(words: readonly string[], seconds: number): string[] {
   // The kernel passes to init only what follows `init=`.
   const end = words.includes('--') ? words.indexOf('--') : words.length

@@ -30,16 +30,19 @@ import { isTimerRunning } from './kernel-options.ts'
 /** How long the daemon may go on running after the reboot command, before the flip counts as failed. */
 const REBOOT_TIMEOUT_MS = 10 * 60_000
 
-/** The installed system is no image. */
+/** Returns the image in a slot. The originally installed OS does not count as an image. */
 function imageIn(state: BootState | undefined, slot: SlotName | undefined): Digest | undefined {
   const image = slot && state?.slots[slot]?.image
   return image === INSTALLED_SYSTEM ? undefined : image
 }
 
-/** Staging writes the idle partition, and a flip reboots into it once. The next daemon goes on from what has booted. */
+/**
+ * Creates the `machine` driver. Staging writes the idle partition, and a flip reboots into it for one trial. After the
+ * reboot, the daemon resumes according to which slot has booted.
+ */
 export function createMachineDriver(config: MachineConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init
-  // Staging shares the queue of the other steps: nothing may be armed while a partition is written.
+  // Staging shares a queue with the other steps, so that no trial boot is scheduled while a partition is being written.
   const { inTurn, stop, stopping } = createStepQueues(layer)
   let control: BootControl
   let listener: () => void = () => undefined
@@ -63,7 +66,7 @@ export function createMachineDriver(config: MachineConfig, init: DriverInit): Dr
     const { answer, reason } = await hook('undrain', signal)
     if (answer !== 'ok') throw new FleetError('unavailable', reason)
   }
-  /** Without a trial there is nothing to do, and no reason to wait for a partition to be written. */
+  /** Runs the steps only if there is a trial. Otherwise returns at once, without queueing behind a partition write. */
   const forTrial = async (steps: (state: BootState) => BootStep[]): Promise<void> => {
     if (control.state().trial !== null) await inTurn(undefined, () => control.run(steps(control.state())))
   }
@@ -120,13 +123,16 @@ async function stage(control: BootControl, image: Digest, signal: AbortSignal): 
   const state = control.state()
   const idle = otherSlot(state.booted)
   if (holds(state, state.booted, image)) return
-  // The timer also tells of a trial whose record was lost.
+  // Check the reset timer too, which reveals a trial boot even if its saved state was lost.
   if (isOnTrial(state) || (await isTimerRunning()))
-    throw new FleetError('unavailable', 'the running system is on trial, so the other slot is the only good one')
+    throw new FleetError(
+      'unavailable',
+      'cannot stage an image during a trial boot: the other slot holds the only known-good system',
+    )
   await control.loader.assertReady(state.good)
   if (image === INSTALLED_SYSTEM) {
     if (state.slots[idle]?.image === image) return
-    throw new FleetError('refused', 'a later image has overwritten it')
+    throw new FleetError('refused', 'a later image has overwritten the originally installed system')
   }
   if (holds(state, idle, image) && (await control.slots.isIntact(idle, image, signal))) return
   await control.slots.assertFits(idle, image, signal)
@@ -142,7 +148,7 @@ async function flip(
 ): Promise<void> {
   const state = control.state()
   const steps = flipTo(state, { image, token, isRollback }, control.boot)
-  if (steps === 'no-way-back') throw new FleetError('refused', 'its boot loader does not boot the old system')
+  if (steps === 'no-way-back') throw new FleetError('refused', 'the boot loader did not boot the old system')
   if (steps === 'not-staged') throw new FleetError('not-found', `no slot holds ${shortNameOf(image)}; stage it first`)
   if (steps.length === 0) return
   if (!isOnTrial(state)) await control.loader.assertReady(state.good)
@@ -151,7 +157,7 @@ async function flip(
   throw new FleetError('unavailable', 'the machine has not rebooted')
 }
 
-/** The committed image that the machine has left without being told to. */
+/** Returns the committed image if the machine unexpectedly booted the other slot instead. */
 function fellBackFrom({ before, state }: BootControl): Digest | undefined {
   const isPlanned = before?.trial != null && before.trial.stage !== 'committed'
   return isPlanned || before?.good === state().booted ? undefined : imageIn(before, before?.good)
@@ -161,7 +167,7 @@ function slotsOf(
   control: () => BootControl,
   inTurn: (signal: undefined, step: () => Promise<void>) => Promise<void>,
 ): Pick<Driver, 'current' | 'slots' | 'holds' | 'mark' | 'open'> {
-  /** The idle slot is a way back only if it was once committed. */
+  /** Returns the idle slot as the rollback target, but only if its image was once committed. */
   const previousSlot = (state: BootState): SlotName | undefined =>
     [otherSlot(state.booted)].find(slot => state.slots[slot]?.since !== undefined)
   return {
@@ -186,7 +192,7 @@ function slotsOf(
         const marked = { ...content, marks: change(content.marks).slice(0, MAX_MARKS) }
         return control().run([{ type: 'save', state: { ...state, slots: { ...state.slots, [state.booted]: marked } } }])
       }),
-    // The operator remounts the root file system, if it is read-only.
+    // Nothing to do: if the root file system is read-only, the operator remounts it.
     open: async () => undefined,
   }
 }

@@ -6,7 +6,7 @@ const BLOCK_DEVICES = '/sys/class/block'
 const SECTOR_BYTES = 512
 const BY_UDEV: Readonly<Record<string, string>> = { PARTUUID: 'by-partuuid', UUID: 'by-uuid', LABEL: 'by-label' }
 
-/** The device or file that a name such as the kernel's `root=` stands for. Throws `bad-input` if there is not one. */
+/** Resolves a partition name in `root=` syntax to a device or file. Throws `bad-input` unless exactly one matches. */
 export async function deviceOf(name: string): Promise<string> {
   const [, key = '', value = ''] = /^([A-Z]+)=(.*)$/.exec(name) ?? []
   const paths =
@@ -14,7 +14,10 @@ export async function deviceOf(name: string): Promise<string> {
       ? await withLabel(value)
       : [key in BY_UDEV ? `/dev/disk/${BY_UDEV[key]}/${key === 'PARTUUID' ? value.toLowerCase() : value}` : name]
   if (paths.length > 1)
-    throw new FleetError('bad-input', `${name} names ${paths.join(' and ')}; use PARTUUID= to tell them apart`)
+    throw new FleetError(
+      'bad-input',
+      `${name} matches several partitions (${paths.join(' and ')}); use PARTUUID= to tell them apart`,
+    )
   const device = paths[0] && (await realpath(paths[0]).catch(() => undefined))
   if (device) return device
   throw new FleetError(
@@ -23,7 +26,7 @@ export async function deviceOf(name: string): Promise<string> {
   )
 }
 
-/** Asks the kernel, since udev's links show only one of several partitions with a label. */
+/** Lists all partitions with a label. Reads sysfs, because udev links to only one partition for each label. */
 async function withLabel(label: string): Promise<string[]> {
   const found: string[] = []
   for (const name of await readdir(BLOCK_DEVICES).catch(() => [])) {

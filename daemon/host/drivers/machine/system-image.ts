@@ -8,7 +8,7 @@ export interface SystemImage {
   readonly initrd: TopFile | undefined
 }
 
-/** The names that common builders use. */
+/** The file names that common image builders give to each part. */
 const PARTS = {
   initrd: { pattern: /^(initrd|initramfs)|\.initrd$/, name: 'initrd', example: 'initrd.img' },
   kernel: { pattern: /^(vmlinuz|bzImage|zImage|Image$|kernel)|\.vmlinuz$/, name: 'kernel', example: 'vmlinuz' },
@@ -25,7 +25,7 @@ const PE_MACHINES: Readonly<Record<number, string>> = {
   43620: 'arm64',
 }
 
-/** What a root file system is often mistaken for: an offset, the bytes there in hex, and their meaning. */
+/** Signatures of formats often supplied by mistake as a root file system: offset, hex bytes and description. */
 const NOT_A_FILE_SYSTEM: readonly (readonly [number, string, string])[] = [
   [0, '1f8b08', 'is compressed with gzip'],
   [0, 'fd377a585a00', 'is compressed with xz'],
@@ -40,7 +40,7 @@ const refuse = (why: string): FleetError => new FleetError('refused', why)
 const hasAt = ({ head }: TopFile, offset: number, hex: string): boolean =>
   Buffer.from(head.subarray(offset, offset + hex.length / 2)).toString('hex') === hex
 
-/** Finds the parts among an image's files. Throws `refused` if this machine could not boot them. */
+/** Finds an image's root file system, kernel and initrd. Throws `refused` if this machine could not boot them. */
 export function systemImageOf(
   files: readonly TopFile[],
   host: { readonly architecture: string; readonly needsEfi: boolean },
@@ -48,28 +48,30 @@ export function systemImageOf(
   const find = (part: keyof typeof PARTS): TopFile | undefined => {
     const { pattern, name } = PARTS[part]
     const found = files.filter(({ path, size }) => size > 0 && pattern.test(path))
-    if (found.length > 1) throw refuse(`it has more than one ${name}: ${found.map(({ path }) => path).join(', ')}`)
+    if (found.length > 1)
+      throw refuse(`the image has more than one ${name}: ${found.map(({ path }) => path).join(', ')}`)
     return found[0]
   }
   const need = (part: 'kernel' | 'root'): TopFile => {
     const file = find(part)
-    if (file === undefined) throw refuse(`it has no ${PARTS[part].name}; add one named ${PARTS[part].example}`)
+    if (file === undefined)
+      throw refuse(`the image has no ${PARTS[part].name}; add a file named ${PARTS[part].example}`)
     return file
   }
   const image = { root: need('root'), kernel: need('kernel'), initrd: find('initrd') }
   const mistake = NOT_A_FILE_SYSTEM.find(([offset, hex]) => hasAt(image.root, offset, hex))
-  if (mistake !== undefined) throw refuse(`${image.root.path} ${mistake[2]}, and must be a plain file system`)
+  if (mistake !== undefined) throw refuse(`${image.root.path} ${mistake[2]}, but must be a plain file system`)
   assertBootable(image.kernel, host)
   return image
 }
 
 function assertBootable(kernel: TopFile, { architecture, needsEfi }: Parameters<typeof systemImageOf>[1]): void {
   const efi = efiHeaderOf(kernel)
-  // The firmware would stop at its own prompt, where nothing resets the machine.
+  // Reject a kernel that UEFI cannot load: the firmware would wait at its prompt, where no timer resets the machine.
   if (needsEfi && efi === undefined) throw refuse(`${kernel.path} is not a kernel that UEFI can start`)
   if (efi !== undefined && efi.bytes > kernel.size) throw refuse(`${kernel.path} is cut short`)
   const builtFor = efi?.architecture ?? bareArchitectureOf(kernel) ?? architecture
-  if (builtFor !== architecture) throw refuse(`its kernel is for ${builtFor}, and this host is ${architecture}`)
+  if (builtFor !== architecture) throw refuse(`the image's kernel is for ${builtFor}, but this host is ${architecture}`)
 }
 
 /** Reads a PE header. `bytes` is where its last section ends. */
@@ -86,7 +88,7 @@ function efiHeaderOf(kernel: TopFile): { architecture: string; bytes: number } |
   return { architecture: PE_MACHINES[machine] ?? `machine type 0x${machine.toString(16)}`, bytes }
 }
 
-/** The magic numbers of Linux's boot protocols: "ARM\x64" and "HdrS". */
+/** Detects the architecture of a non-EFI kernel from the Linux boot magic numbers "ARM\x64" and "HdrS". */
 function bareArchitectureOf(kernel: TopFile): string | undefined {
   if (hasAt(kernel, 0x38, '41524d64')) return 'arm64'
   return hasAt(kernel, 0x202, '48647253') ? 'x64' : undefined

@@ -19,17 +19,17 @@ import { bootedOptions, trialOptions, without } from './kernel-options.ts'
 import { isMountedAsRoot } from './partitions.ts'
 
 const USUAL_MOUNTS = ['/efi', '/boot/efi', '/boot']
-/** Entries are sorted by this key, and then by falling version. */
+/** The sort key of fleetd's boot entries. systemd-boot orders entries by sort key, then by descending version. */
 const SORT_KEY = '0-fleetd'
-/** `bootctl set-default` and `set-oneshot` write these, with the vendor id of the Boot Loader Interface. */
+/** Maps each EFI variable that overrides the boot order (see the Boot Loader Interface) to its `bootctl` command. */
 const OVERRIDES = { Default: 'set-default', OneShot: 'set-oneshot' }
 const variablePath = (name: string): string =>
   `/sys/firmware/efi/efivars/LoaderEntry${name}-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f`
 
 /**
- * systemd-boot, through files alone. A trial is an entry with the highest version and one try in its name. The boot
- * loader counts that down, and then sorts the entry last. A committed entry has no count, so no reset can use it up.
- * `fleetd/SLOT.entry` says how to boot a slot, also while it has no entry.
+ * Controls systemd-boot using only files. A trial entry has the highest version and a boot counter of 1 in its file
+ * name. The boot loader decrements the counter and then sorts the entry last. A committed entry has no counter, so
+ * resets cannot exhaust it. `fleetd/SLOT.entry` keeps a slot's boot settings even while the slot has no entry.
  */
 export class SystemdBoot implements BootLoader {
   readonly needsEfi = true
@@ -61,7 +61,7 @@ export class SystemdBoot implements BootLoader {
     const notReady = (why: string): FleetError => new FleetError('unavailable', why)
     if (!existsSync(this.entries))
       throw notReady(`${this.entries} does not exist; mount the boot partition, or set bootPartition`)
-    // systemd-boot obeys these even if the entry has no tries left.
+    // Refuse an explicitly chosen entry, because systemd-boot would boot it even if it has no tries left.
     const settings = join(this.root, 'loader/loader.conf')
     if (valuesOf(parseLines(await readFile(settings, 'utf8').catch(() => '')), 'default').length > 0)
       throw notReady(`${settings} chooses a default entry; remove that line to let fleetd choose`)
@@ -74,7 +74,7 @@ export class SystemdBoot implements BootLoader {
   }
 
   async written(slot: SlotName, hasInitrd: boolean): Promise<void> {
-    // Under a read-only root, systemd would make up another machine id at each boot.
+    // Pass the machine id as a kernel option. With a read-only root, systemd would generate a new id at each boot.
     const id = (await readFile('/etc/machine-id', 'utf8').catch(() => '')).trim()
     const other = await this.linesFor(otherSlot(slot))
     const inherited = without(optionsOf(other), 'root', 'initrd')
@@ -105,7 +105,7 @@ export class SystemdBoot implements BootLoader {
   }
 
   async back(slot: SlotName): Promise<void> {
-    // A reset can leave the file empty.
+    // Check the entry's content as well as its name, because a reset can leave the file empty.
     const isWhole = (await this.list()).some(entry => entry.file === `fleetd-${slot}.conf` && entry.slot === slot)
     if (!isWhole) await this.commit(slot)
     await this.remove(entry => entry.slot === otherSlot(slot))
@@ -124,20 +124,20 @@ export class SystemdBoot implements BootLoader {
     await writeToFat(this.templateOf(slot), formatLines(lines))
   }
 
-  /** The installed system has no template at first, and gets one from its own entry. */
+  /** Returns a slot's boot entry template. For the originally installed OS, creates it from the existing boot entry. */
   private async linesFor(slot: SlotName): Promise<Lines> {
     const stored = parseLines(await readFile(this.templateOf(slot), 'utf8').catch(() => ''))
     if (stored.length > 0) return stored
     const booted = await bootedOptions()
     const theirs = (await this.list()).filter(entry => entry.slot === slot && !isTrial(entry))
-    // A rescue entry has more options, and one for an older kernel another initrd.
+    // Match the booted command line, to rule out rescue entries (extra options) and older kernels (different initrd).
     const isBooted = ({ lines }: BootEntry): boolean =>
       optionsOf(lines).every(word => booted.includes(word)) &&
       valuesOf(lines, 'initrd').every(path => booted.includes(`initrd=${path.replaceAll('/', '\\')}`))
     const entry = theirs.findLast(isBooted) ?? theirs.at(-1)
     if (entry === undefined)
       throw new FleetError('unavailable', `no entry in ${this.entries} has root=${this.partitions[slot].name}`)
-    // A file system's UUID or label may be that of the next image too.
+    // Set root= to the configured partition, because the next image may have the same file system UUID or label.
     const options = [`root=${this.partitions[slot].name}`, ...without(optionsOf(entry.lines), 'root')].join(' ')
     const kept = entry.lines.filter(([key]) => !['title', 'version', 'sort-key', 'machine-id', 'options'].includes(key))
     const lines: Lines = [...kept, ['options', options]]
@@ -155,7 +155,7 @@ export class SystemdBoot implements BootLoader {
     await writeToFat(join(this.entries, file), formatLines([...head, ...lines]))
   }
 
-  /** Entries that somebody else wrote are kept under another name. */
+  /** Removes the matching boot entries. Entries that fleetd did not write are renamed to *.disabled instead. */
   private async remove(isUnwanted: (entry: BootEntry) => boolean): Promise<void> {
     for (const entry of (await this.list()).filter(isUnwanted)) {
       const path = join(this.entries, entry.file)
@@ -165,7 +165,10 @@ export class SystemdBoot implements BootLoader {
   }
 }
 
-/** FAT keeps a file's size and location in its directory entry, and fills in a renamed one only when the file is synced. */
+/**
+ * Writes a file durably and syncs it again after the rename. FAT stores a renamed file's size and location in the new
+ * directory entry only when the file is synced.
+ */
 async function writeToFat(path: string, text: string): Promise<void> {
   await writeDurably(path, text)
   await syncFile(path)

@@ -2,17 +2,17 @@ import { execFile } from 'node:child_process'
 import { statSync } from 'node:fs'
 import { promisify } from 'node:util'
 
-/** A directory service that is down can make a lookup hang. */
+/** The time limit for an account lookup, which can hang while a directory service is down. */
 const LOOKUP_TIMEOUT_MS = 10_000
-/** How long a change in a directory service can go unnoticed. One in the local files is noticed at once. */
+/** How long lookups are cached. A change to the local account files invalidates the cache at once. */
 const ANSWER_TTL_MS = 60_000
 const LOCAL_FILES = ['/etc/passwd', '/etc/group']
 
 export type AccountLookup = (program: 'id' | 'getent', ...args: string[]) => Promise<string | undefined>
 
 /**
- * `id` and `getent` ask NSS, so they also find users that are not in /etc/passwd. One deploy needs the same answer many
- * times, and each would fork the daemon, so answers are cached. Failures are not.
+ * Looks up accounts with `id` and `getent`, which use NSS and so also find users outside /etc/passwd. Successful
+ * results are cached, because a deploy repeats the same lookup many times and each lookup forks the daemon.
  */
 export function createAccountLookup(files: readonly string[] = LOCAL_FILES, ask = askProgram): AccountLookup {
   let cache = { stamp: '', expiresAt: 0, answers: new Map<string, string>() }

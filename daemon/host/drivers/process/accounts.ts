@@ -7,7 +7,7 @@ export interface Account {
   readonly gid: number
 }
 
-/** What a release runs as under a root daemon when it names no user. */
+/** The user that runs a release if the release specifies no user and the daemon is root. */
 export const DEFAULT_USER = 'nobody'
 
 export const isRoot = (): boolean => process.geteuid?.() === 0
@@ -17,7 +17,7 @@ const lookUp = createAccountLookup()
 const numeric = (text: string | undefined): number | undefined =>
   /^\d{1,9}$/.test(text ?? '') ? Number(text) : undefined
 
-/** `USER` or `USER:GROUP`, each a name or an id. Throws `refused` for a name that this host does not know. */
+/** Resolves `USER` or `USER:GROUP`, each a name or an id. Throws `refused` for a name unknown on this host. */
 export async function findAccount(text: string): Promise<Account> {
   const [name = '', group] = text.split(':')
   const uid = numeric(name) ?? numeric(await lookUp('id', '-u', '--', name))
@@ -34,9 +34,8 @@ export async function findAccount(text: string): Promise<Account> {
 const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'docker', 'lxd', 'disk', 'shadow']
 
 /**
- * The account that a release runs as. Throws `refused` unless the host allows it. `allowed` is the setting
- * `releaseUsers`, whose entries match `user` as it is written. Without it, any user is allowed that is not root or as
- * good as root.
+ * Resolves the account that a release runs as. Throws `refused` unless `user` appears verbatim in `allowed`, the
+ * `releaseUsers` setting. If the setting is absent, any user without root-equivalent privileges is allowed.
  */
 export async function releaseAccount(user: string, allowed: readonly string[] | undefined): Promise<Account> {
   const account = await findAccount(user)

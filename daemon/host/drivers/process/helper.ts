@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url'
 import { environmentWith } from '../../../base/environment.ts'
 import { prepareSpawn, type Stdio } from '../../../base/spawn.ts'
 
-/** The helpers' bundles lie beside the daemon's. The source uses those of the last build. */
+/** The directory of the helper programs: beside the daemon's bundle, or dist/ when running from source. */
 const DIRECTORY = import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'
-/** These keep the process small. */
+/** Node flags and variables that minimize a helper process's memory use. */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
 const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
-/** Node would parse all these certificates at its start, which doubles its cost. No helper uses TLS. */
+/** Unset for helpers, which never use TLS. Parsing the extra CA certificates would double Node's startup cost. */
 const UNUSED_VARIABLES = { NODE_EXTRA_CA_CERTS: undefined }
 
 /** Starts one of fleetd's own programs that outlive the daemon. */

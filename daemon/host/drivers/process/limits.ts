@@ -1,8 +1,8 @@
 // Memory and CPU limits, with cgroup v2.
 //
-// The groups are not below fleetd's own unit. The kernel allows no process in a group that passes controllers on, so
-// systemd could not start the next daemon there while a program outlives the last one. They are below a second unit
-// that is never restarted: NAME-programs.service beside NAME.service.
+// Program cgroups live under a second unit that is never restarted: NAME-programs.service, beside NAME.service. They
+// cannot live under fleetd's own unit: the kernel allows no process in a cgroup that delegates controllers, so systemd
+// could not restart the daemon there while a program is still running.
 import { existsSync, readFileSync } from 'node:fs'
 import { access, constants, mkdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
@@ -14,12 +14,12 @@ import { procFile, sendSignal } from './process-table.ts'
 type Resources = settings.Resources
 
 const CGROUPS = '/sys/fs/cgroup'
-/** Holds the second unit's own process. */
+/** The child cgroup that holds the main process of NAME-programs.service. */
 const IDLE_GROUP = 'idle'
 const CPU_PERIOD_US = 100_000
 const REMOVAL = { pollMs: 20, timeoutMs: 5_000 }
 
-/** Where this daemon's groups would be. Undefined unless it is a systemd service. */
+/** Returns the parent cgroup for this daemon's programs, or undefined if the daemon is not a systemd service. */
 function delegatedGroup(): string | undefined {
   const unit = /^0::(\/.*)\.service$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1]
   return unit && join(CGROUPS, `${unit}-programs.service`)
@@ -33,7 +33,7 @@ const controllersFor = ({ memory, cpus }: Resources = {}): string[] => [
 const wordsIn = async (path: string): Promise<string[]> =>
   (await readFile(path, 'utf8').catch(() => '')).split(/\s+/).filter(word => word !== '')
 
-/** The cgroup of one program or command. It outlives the daemon, and the next one finds it by its name. */
+/** The cgroup of one program or command. It outlives the daemon, and a restarted daemon finds it by name. */
 export class LimitGroup {
   /** `name` must be unique on the host, such as `app-shop`. */
   constructor(
@@ -47,18 +47,19 @@ export class LimitGroup {
     return this.parent && join(this.parent, this.name)
   }
 
-  /** Why this host cannot enforce the limits, with the remedy. Undefined if it can, or there are none. */
+  /** Explains why this host cannot enforce the limits, with the remedy. Undefined if it can, or if no limit is set. */
   async problem(resources: Resources | undefined): Promise<string | undefined> {
     const needed = controllersFor(resources)
     if (needed.length === 0) return undefined
     const { parent } = this
-    if (!isRoot()) return 'its fleetd is not root; see /usr/share/fleetd/set-mode'
+    if (!isRoot()) return 'fleetd is not running as root; to change that, see /usr/share/fleetd/set-mode'
     if (parent === undefined) return 'limits need cgroup v2, and a fleetd that runs as a systemd service'
     const unit = basename(parent)
     if (!existsSync(parent)) return `${unit} is not running; install the current fleetd package, and restart fleetd`
     const available = await wordsIn(join(parent, 'cgroup.controllers'))
     const missing = needed.find(controller => !available.includes(controller))
-    if (missing !== undefined) return `${unit} has no ${missing} controller; enable that in the kernel's command line`
+    if (missing !== undefined)
+      return `${unit} has no ${missing} controller; enable this cgroup controller on the kernel command line`
     return access(join(parent, 'cgroup.subtree_control'), constants.W_OK).then(
       () => undefined,
       () => `fleetd may not write to ${parent}; add it to the unit's ReadWritePaths, and restart fleetd`,
@@ -66,8 +67,8 @@ export class LimitGroup {
   }
 
   /**
-   * Makes the group anew, and returns it for `Launch.cgroup`. Whatever still ran in it is killed. Undefined if there
-   * are no limits, or there is a `problem`.
+   * Recreates the cgroup, killing any processes left in it, and returns its path for `Launch.cgroup`. Returns undefined
+   * if no limit is set or this host cannot enforce the limits.
    */
   async create(resources: Resources | undefined): Promise<string | undefined> {
     await this.remove()
@@ -109,7 +110,7 @@ export class LimitGroup {
   }
 }
 
-/** A process of another pid namespace is listed as 0, which as a target would mean the daemon itself. */
+/** Lists a cgroup's pids. Omits 0, shown for processes in other pid namespaces: signalling it would hit the daemon. */
 const processesIn = async (group: string): Promise<number[]> =>
   (await wordsIn(join(group, 'cgroup.procs'))).map(Number).filter(pid => pid > 0)
 
@@ -123,6 +124,6 @@ async function limitMemory(group: string, bytes: number): Promise<void> {
   await writeFile(join(group, 'memory.max'), `${bytes}`)
   // A program that has lost one of its processes may go on in a broken state, so all of them are killed.
   await writeFile(join(group, 'memory.oom.group'), '1')
-  // Otherwise it would fill the swap space before the limit applied.
+  // Disable swap, or the program would fill the swap space before the memory limit applied.
   if (existsSync(join(group, 'memory.swap.max'))) await writeFile(join(group, 'memory.swap.max'), '0')
 }

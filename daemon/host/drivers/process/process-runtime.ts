@@ -9,7 +9,7 @@ import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
 import { LimitGroup } from './limits.ts'
 
-/** A full or read-only disk must not keep down a program that may not need to write. */
+/** Rethrows any error except a full or read-only disk, because the program may be able to run without writing. */
 function unlessUnwritable(error: unknown): void {
   if (!isUnwritable(diskError(error, ''))) throw error
 }
@@ -34,7 +34,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     const defaults = {
       ...(isolated ? { HOME: data } : {}),
       ...(account === undefined ? {} : { USER: account.name, LOGNAME: account.name }),
-      // Root can write to a sealed slot, and Python would cache its bytecode there, which is drift.
+      // Root can write to a read-only slot, so disable Python's bytecode cache, which would be reported as drift.
       ...((account?.uid ?? process.geteuid?.()) === 0 ? { PYTHONDONTWRITEBYTECODE: '1' } : {}),
     }
     return {
@@ -55,7 +55,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
         const { cwd: _cwd, ...context } = await shell(instance)
         const { account } = context
         await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
-        // The program of another user may still be using its data.
+        // Do not take over a data directory that another user owns: the running program may still be using it.
         if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
         return { ...context, command: argumentsOf(command), cgroup: await own.create(resources) }
       },
@@ -71,7 +71,8 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       if (account !== undefined) await assertReachable(dirname(dirname(data)), account)
     },
     async isConfined(workload) {
-      // The settings of a configured layer can change under its slot.
+      // Only releases count as confined. A layer from the host's config can change its user or paths without a new
+      // slot.
       const account = workload.fromRelease ? await accountOf(workload).catch(() => undefined) : undefined
       return account !== undefined && account.uid !== 0
     },
@@ -94,7 +95,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     },
     oneOff,
     shell,
-    // A program without its limits is better than none, and `limitProblem` reports it.
+    // If the limits cannot be set, start the program without them. `limitProblem` reports this to the operator.
     limit: ({ resources }) =>
       group.create(resources).catch(error => void log.error({ err: error }, "cannot set the program's limits")),
     async limitProblem({ resources }, pid) {

@@ -14,7 +14,7 @@ export interface ProcessInfo extends ProcessIdentity {
 
 export const listProcesses = (): number[] => readdirSync('/proc').map(Number).filter(Number.isInteger)
 
-/** Synchronous, because the kernel answers from memory in a tenth of the time that the thread pool would take. */
+/** Reads /proc/PID/stat. The kernel answers from memory, so a synchronous read is ten times as fast as an async one. */
 export function processInfo(pid: number): ProcessInfo | undefined {
   let stat: string
   try {
@@ -36,18 +36,18 @@ export function processInfo(pid: number): ProcessInfo | undefined {
   }
 }
 
-/** Empty if the process is gone or belongs to another user. */
+/** Reads a file in /proc/PID. Returns '' if the process is gone or belongs to another user. */
 export const procFile = (pid: number, name: string): Promise<string> =>
   readFile(`/proc/${pid}/${name}`, 'latin1').catch(() => '')
 
-/** The real user id, which an unprivileged process cannot disguise as it can the owner of its files in /proc. */
+/** Returns a process's real uid. Unlike the owner of its /proc files, this cannot be disguised without privileges. */
 export const userOf = async (pid: number): Promise<number> =>
   Number(/^Uid:\s*(\d+)/m.exec(await procFile(pid, 'status'))?.[1])
 
 export const hasVariable = async (pid: number, name: string, value: string): Promise<boolean> =>
   `\0${await procFile(pid, 'environ')}`.includes(`\0${name}=${value}\0`)
 
-/** False if there is no such process or group (a negative number), or it is not ours to signal. */
+/** Signals a process, or a group if `target` is negative. Returns false if it is gone or permission is denied. */
 export function sendSignal(target: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(target, signal)

@@ -16,20 +16,20 @@ const schema = z.object({
   cwd: z.string(),
   /** Null from the decision to start the program until its pid is known. */
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
-  /** The host's variables that the run uses, as it got them. fleetd 0.2 does not record them. */
+  /** The host variables that the run uses, with their values at its start. fleetd 0.2 does not record them. */
   variables: z.record(z.string(), z.string()).optional(),
-  /** For a daemon that no longer knows the layer's settings. fleetd 0.2 does not record it. */
+  /** How to stop the program if the layer's settings are no longer known. fleetd 0.2 does not record this. */
   stopMethod: stopMethodSchema.optional().catch(undefined),
 })
 type Entry = z.infer<typeof schema>
 
-/** What a run was started with. */
+/** The settings that a run was started with. */
 export interface RunDetails {
   readonly variables?: Variables | undefined
   readonly stopMethod?: StopMethod | undefined
 }
 
-/** Records the program's process on disk, so that the next daemon can adopt it and never mistakes another for it. */
+/** Records the program's process on disk, so that a restarted daemon adopts exactly that process. */
 export interface ProgramRecord {
   /** Call before spawning the program. */
   begin(run: string, cwd: string): Promise<void>
@@ -40,7 +40,7 @@ export interface ProgramRecord {
   find(): Promise<
     (RunDetails & { readonly process: ProcessIdentity; readonly cwd: string; readonly run: string }) | undefined
   >
-  /** The name of the recorded run, from whichever boot. */
+  /** The name of the recorded run, even if it was started before the last reboot. */
   name(): Promise<string | undefined>
   /** The last run that was started since the host booted, whether or not its first process still runs. */
   last(): Promise<(RunDetails & { readonly process: ProcessIdentity | null; readonly run: string }) | undefined>
@@ -73,7 +73,7 @@ export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FIL
   }
 }
 
-/** A record that is missing or damaged names no process. */
+/** Reads the record. Returns undefined if it is missing or damaged. */
 async function read(path: string, files: SparedFiles): Promise<Entry | undefined> {
   try {
     return schema.parse(JSON.parse(String(await files.read(path))))

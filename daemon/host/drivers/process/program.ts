@@ -35,25 +35,26 @@ export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 
 
 export interface ProgramSpec {
   readonly cwd: string
-  /** Milliseconds until SIGKILL for what a crash leaves behind. The default is the last `grace`. */
+  /** Milliseconds until SIGKILL for processes left behind by a crash. Defaults to the most recent `grace` argument. */
   readonly stopTimeout?: number
   readonly stopMethod?: StopMethod
-  /** The user that it is started as. Defaults to the daemon's. */
+  /** The user that runs the program. Defaults to the daemon's user. */
   readonly uid?: number | undefined
   /** Called before each start. If it rejects, the start has failed and is retried. */
   invocation(): Promise<Invocation>
-  /** The host's variables that the current run uses. They are recorded with it. */
+  /** Returns the host variables that the current run uses, to be saved in the run's record. */
   variables?(): Variables | undefined
-  /** Stops the program in place of a signal, and may be called again. What is left afterwards is killed. */
+  /** Replaces the stop signal, and may be called repeatedly. Processes that remain afterwards are killed. */
   readonly stop?: (() => Promise<void>) | undefined
-  /** Asked after the program has exited by itself. */
+  /** Returns the cause of an unexpected exit, if known. */
   exitCause?(): Promise<ExitCause | undefined>
 }
 
 /** A supervised program. */
 export interface Program {
   /**
-   * Adopts the program that an earlier daemon left running, or starts it. One from another directory is stopped first.
+   * Adopts the program that an earlier daemon left running, or starts it. A leftover program with a different working
+   * directory is stopped and replaced.
    */
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
   /** The variables of the program that an earlier daemon left running. */
@@ -62,7 +63,7 @@ export interface Program {
   endLeftover(grace: number, spec?: ProgramSpec): Promise<void>
   /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
   start(spec: ProgramSpec): Promise<void>
-  /** The stop signal, and after `grace` milliseconds SIGKILL. Resolves when no process is left. */
+  /** Sends the stop signal, then SIGKILL after `grace` milliseconds. Resolves when no process is left. */
   stop(grace: number): Promise<void>
   /** Stops supervising and leaves the program running. */
   release(): Promise<void>

@@ -1,5 +1,5 @@
-// What the processes of one run inherit, and by which they are recognized wherever they go. Each marker can be lost:
-// nginx and Redis overwrite their environment and redirect their output, and Python's subprocess closes descriptors.
+// Markers that a run's processes inherit, which identify them even after they detach. Any one marker can be lost: nginx
+// and Redis overwrite their environment and redirect their output, and Python's subprocess closes descriptors.
 import { closeSync, openSync, rmSync } from 'node:fs'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -8,14 +8,14 @@ import { LOG_FILE } from '../logs/log-view.ts'
 import { INHERITED_FLAG, PIPE_FILE } from '../logs/program-log.ts'
 import { hasVariable, procFile } from './process-table.ts'
 
-/** In the program's environment: names one start of it. */
+/** The environment variable that identifies one run of a program. */
 export const RUN_VARIABLE = 'FLEET_RUN'
-/** Far from the numbers that shell scripts and socket activation use. */
+/** The descriptor number of the marker file, well above the numbers that shell scripts and socket activation use. */
 const MARKER_FD = 47
 
 const markerName = (run: string): string => `fleet-run-${run}`
 
-/** Calls `spawn` with the descriptors of a new run: its log, and an empty deleted file that is named after it. */
+/** Calls `spawn` with a new run's descriptors: the log, and an empty, unlinked marker file named after the run. */
 export function withDescriptors<T>(
   run: { readonly name: string; readonly directory: string; readonly log: number },
   spawn: (stdio: ('ignore' | number)[]) => T,
@@ -37,7 +37,7 @@ function openMarker(path: string): number | undefined {
     rmSync(path)
     return marker
   } catch {
-    // A full disk must not keep the program down.
+    // Continue without the marker, so that a full disk does not prevent the program from starting.
     return undefined
   }
 }
@@ -53,12 +53,12 @@ export async function isMarked(
   return (await hasVariable(pid, RUN_VARIABLE, run.name)) || hasInheritedOutput(pid, run.directory)
 }
 
-/** Whether a process has the standard output or standard error of a program of the layer in `directory`. */
+/** Whether a process inherited its stdout or stderr from the program of the layer in `directory`. */
 export async function hasInheritedOutput(pid: number, directory: string): Promise<boolean> {
   const real = await realpath(directory).catch(() => directory)
   for (const fd of [1, 2]) {
     if (![join(real, PIPE_FILE), join(real, LOG_FILE)].includes(await targetOf(pid, fd))) continue
-    // Opening a file with O_PATH takes no permission, so it proves nothing.
+    // Ignore O_PATH descriptors, which any process can open without permission to the file.
     const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'
     if ((Number.parseInt(flags, 8) & (INHERITED_FLAG | O_PATH)) === INHERITED_FLAG) return true
   }

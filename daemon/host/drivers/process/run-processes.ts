@@ -7,14 +7,14 @@ import { DEFAULT_STOP, inspectMember, nextRound, type StopMethod } from './stop-
 
 /** The poll interval for signalled processes. It starts short, because most exit at once. */
 const GONE_POLL_MS = { first: 5, last: 100 }
-/** A scan lets the event loop turn after this many processes. */
+/** A scan yields to the event loop after this many processes. */
 const SCAN_BATCH = 128
-/** A scan lists /proc again for processes that were forked meanwhile, at most this often. */
+/** The maximum number of times that one scan lists /proc to catch newly forked processes. */
 const MAX_LISTINGS = 4
 
 /**
- * What a container engine starts on the side. These may serve other layers too, and the engine ends them and the
- * containers below them. The kernel keeps 15 characters of a name.
+ * Matches the helper processes of container engines. They may serve other layers too, so stopping them and their
+ * containers is left to the engine. The kernel truncates process names to 15 characters.
  */
 const ENGINE_HELPER =
   /^(conmon(rs)?|containerd-shim|aardvark-dns|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|fuse-overlayfs|rootlessport.*|podman pause)$/
@@ -33,15 +33,18 @@ export interface ProgramRun {
 
 /** All processes of one run of a program, also those that have left its process group or lost their parent. */
 export class RunProcesses {
-  /** As of the last scan. They stay members when the parent that tied them to the run ends. */
+  /** The processes found by the last scan. They still count as part of the run after their parent exits. */
   private known: readonly ProcessInfo[] = []
   private killAt = Number.POSITIVE_INFINITY
-  /** The leader's ancestors, once they are known. Of the older processes, only they can inherit an orphan of the run. */
+  /** The leader's ancestors, once known. No other process older than the run can become the parent of its orphans. */
   private ancestors: ReadonlySet<number> | undefined
 
   constructor(private readonly run: ProgramRun) {}
 
-  /** Reads one small file for each process of the host, and a few more for those that are younger than the run. */
+  /**
+   * Finds the run's live processes. Reads one small /proc file per process, and a few more per process newer than the
+   * run.
+   */
   async scan(): Promise<readonly ProcessInfo[]> {
     const { all, marked, helpers } = await this.survey()
     const { leader, isOrphaned } = this.run
@@ -71,11 +74,11 @@ export class RunProcesses {
     const { signal: stopSignal, mode } = this.run.stopMethod ?? DEFAULT_STOP
     const signalledGroups = new Set<number>()
     const beganAt = performance.now()
-    /** How long the first signal took to go out. That is seconds on a busy host, and no part of the grace period. */
+    /** How long sending the first signal took. This can be seconds on a busy host, so it extends the grace period. */
     let delayMs: number | undefined
     const isKilling = (): boolean =>
       this.killAt <= beganAt || (delayMs !== undefined && performance.now() >= this.killAt + delayMs)
-    // Each pass finds what the processes of the pass before have started in the meantime.
+    // Rescan until nothing is left, because processes can fork while they are being stopped.
     while (!signal.aborted && (await this.scan()).length > 0) {
       let awaited = this.known
       if (!isKilling() && mode === 'all') this.signalAll(stopSignal, signalledGroups)
@@ -105,13 +108,13 @@ export class RunProcesses {
     return true
   }
 
-  /** The stop signal, and SIGKILL after `graceMs`. */
+  /** Sends the stop signal, then SIGKILL after `graceMs`. */
   async endWithin(graceMs: number, signal: AbortSignal): Promise<void> {
     const timer = setTimeout(() => this.kill(), graceMs)
     await this.end(signal).finally(() => clearTimeout(timer))
   }
 
-  /** Returns the processes to wait for. */
+  /** Sends the stop signal to the next level of the process tree. Returns the processes to wait for. */
   private async signalRound(stopSignal: StopMethod['signal']): Promise<readonly ProcessInfo[]> {
     const { leader } = this.run
     const members = await Promise.all(this.known.map(info => inspectMember(info, stopSignal)))
@@ -122,11 +125,11 @@ export class RunProcesses {
   }
 
   private signalAll(stopSignal: StopMethod['signal'], terminated: Set<number>): void {
-    // Once for each group: many servers take a second SIGTERM as the order to drop their connections, and the commands
-    // that a program runs to clean up must not get one.
+    // Signal each process group only once: many servers drop their connections on a second SIGTERM, and a program's
+    // cleanup commands must not be interrupted.
     const targets = this.known.filter(({ group }) => !terminated.has(group))
     const ownGroup = this.run.leader?.pid
-    // The program's own group gets it in one call, which also reaches a child that is being forked.
+    // Signal the program's own process group with one call, which also reaches a child that is being forked.
     if (targets.some(({ group }) => group === ownGroup)) sendSignal(-ownGroup!, stopSignal)
     for (const { pid, group } of targets) {
       terminated.add(group)
@@ -141,7 +144,7 @@ export class RunProcesses {
   private mayBelong(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>, helpers: ReadonlySet<number>): boolean {
     if (this.isOlder(info) || info.pid === process.pid || info.session === 0) return false
     if (info.group === this.run.leader?.pid) return true
-    // No process can join a session that was there before: this one has only copied a marker.
+    // A process cannot join an existing session, so one in a session older than the run has merely copied a marker.
     const sessionLeader = all.get(info.session)
     if (sessionLeader !== undefined && this.isOlder(sessionLeader)) return false
     let above: ProcessInfo | undefined = info
@@ -150,7 +153,7 @@ export class RunProcesses {
     return true
   }
 
-  /** Such a process does not descend from the run, so its markers need not be read. */
+  /** Whether the process's parent rules out descent from the run, so that its markers need not be read. */
   private isStrangersChild(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>): boolean {
     const parent = all.get(info.parent)
     return parent !== undefined && this.isOlder(parent) && this.ancestors?.has(parent.pid) === false
@@ -182,7 +185,7 @@ export class RunProcesses {
   }
 }
 
-/** Undefined if the process has gone, or one of its ancestors is hidden. */
+/** Returns the pids of a process's ancestors, or undefined if it has exited or an ancestor is hidden. */
 function ancestorsOf(
   child: ProcessIdentity | undefined,
   all: ReadonlyMap<number, ProcessInfo>,
@@ -198,12 +201,12 @@ function ancestorsOf(
   return undefined
 }
 
-/** A process that we may not signal, such as one under sudo, does not count: waiting for it could take for ever. */
+/** Whether a process is alive and can be signalled. Waiting for one that cannot, as under sudo, might never end. */
 function isRunning({ pid, startTime }: ProcessIdentity): boolean {
   const info = processInfo(pid)
   return info?.startTime === startTime && !info.hasEnded && sendSignal(pid, 0)
 }
 
-/** Rootless podman keeps its user namespace open with `catatonit -P`. */
+/** Detects container engine helpers, including `catatonit -P`, which holds rootless podman's user namespace open. */
 const isEngineHelper = async ({ pid, name }: ProcessInfo): Promise<boolean> =>
   ENGINE_HELPER.test(name) || (name === 'catatonit' && (await procFile(pid, 'cmdline')).includes('\0-P'))

@@ -11,7 +11,7 @@ export interface RunRecovery {
   /** Call before the run is spawned. */
   begin(name: string, cwd: string): Promise<unknown>
   recordRun(name: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
-  /** What was recorded for the run that an earlier daemon left running. */
+  /** Returns the host variables recorded for the run that an earlier daemon left running. */
   variables(): Promise<Variables | undefined>
   /** Tries again to record the current run, if that failed. */
   flush(): Promise<void>
@@ -26,10 +26,10 @@ export function createRunRecovery(
   log: Logger,
 ): RunRecovery {
   const record = createProgramRecord(join(directory, 'program.json'), files)
-  /** Set while the current run is not on disk. */
+  /** Retries saving the current run's record. Set only after a failed save. */
   let recordAgain: (() => Promise<void>) | undefined
 
-  /** A full disk must not keep the program down. */
+  /** Resolves with whether a write succeeded. Errors are only logged, so that a full disk cannot block the start. */
   const recorded = (work: Promise<void>): Promise<boolean> =>
     work.then(
       () => true,

@@ -8,10 +8,10 @@ import type { StopMethod } from './stop-order.ts'
 
 /** How often an adopted process is polled. It is not our child, so it sends no exit event. */
 const ADOPTED_POLL_MS = 250
-/** How long an engine's client may go on after the first stop, and how often the stop is repeated meanwhile. */
+/** How long to wait for the container engine's client to exit after a stop, and how often to repeat the stop. */
 const CLIENT_EXIT_MS = 20_000
 const STOP_RETRY_MS = 1_000
-/** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
+/** The delays between process scans of a new run. The scans find children without markers before their parent exits. */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 
 interface RunTrackerInit {
@@ -75,8 +75,9 @@ export class RunTracker {
   }
 
   /**
-   * A stop misses a container that is still being started, so it is repeated until the client exits. Podman must not be
-   * interrupted while it sets up or removes a network: the NAT rules would stay, and hide the next container's ports.
+   * Repeats `stop` until the engine's client exits, because a stop misses a container that is still starting. Podman
+   * must not be interrupted while it sets up or removes a network: stale NAT rules would hide the next container's
+   * ports.
    */
   private async stopThroughRuntime(processes: RunProcesses, stop: () => Promise<void>): Promise<void> {
     await stop()

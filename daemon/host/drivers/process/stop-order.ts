@@ -1,8 +1,8 @@
-// Which processes of a run get the stop signal, and when.
+// Decides which processes of a run get the stop signal, and when.
 //
-// A server's workers must not get it: the server stops them when they have finished their work. But a shell or `npm`
-// does not pass it on. So the signal goes down the tree in rounds. It passes through shells, and reaches the children
-// of any other process only when that has exited and left them behind.
+// A server's workers must not be signalled, because the server stops them gracefully. But a shell or `npm` does not
+// forward signals. So the process tree is signalled from the top, in rounds. A shell's children are signalled together
+// with the shell; other children only after their parent has exited.
 import { constants } from 'node:os'
 import { basename } from 'node:path'
 import * as z from 'zod'
@@ -15,7 +15,7 @@ export type StopMethod = z.infer<typeof stopMethodSchema>
 export const DEFAULT_STOP: StopMethod = { signal: 'SIGTERM', mode: 'main' }
 
 const SHELL = /^-?(sh|ash|bash|dash|ksh|mksh|zsh)$/
-/** Ignored by a process that has no handler for it. */
+/** The one stop signal that a process ignores unless it has installed a handler. */
 const IGNORED_BY_DEFAULT = 'SIGWINCH'
 
 export interface Member extends ProcessInfo {
@@ -29,7 +29,10 @@ export interface Round {
   readonly awaited: readonly Member[]
 }
 
-/** `main` is the pid of the process that fleetd started. Undefined: only SIGKILL can end what is left. */
+/**
+ * Chooses the processes to signal next, or returns undefined if only SIGKILL can end the rest. `main` is the pid of the
+ * process that fleetd started.
+ */
 export function nextRound(members: readonly Member[], main: number | undefined): Round | undefined {
   const pids = new Set(members.map(({ pid }) => pid))
   const isMainLeft = main !== undefined && pids.has(main)
@@ -51,7 +54,7 @@ export async function inspectMember(info: ProcessInfo, signal: StopMethod['signa
   }
   return {
     ...info,
-    // The name of a script's process is the script's, but its first argument is the interpreter.
+    // Detect a shell by argv[0], because a process that runs a script is named after the script.
     isShell: SHELL.test(basename(commandLine.split('\0', 1)[0]!)),
     ignoresSignal: signal === IGNORED_BY_DEFAULT ? !isIn('SigCgt') : isIn('SigIgn'),
   }

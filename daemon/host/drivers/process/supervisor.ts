@@ -10,7 +10,7 @@ export type ExitCause = 'out-of-memory'
 
 export interface Ending {
   readonly why: string
-  /** It exited with 0, and other processes are left. */
+  /** Whether the main process exited with 0 and left other processes running. */
   readonly detached?: boolean
   readonly cause?: ProgramExit['cause']
 }
@@ -23,7 +23,7 @@ export type SupervisorInput =
   /** `grace`: milliseconds between the stop signal and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
   | { readonly type: 'spawned'; readonly run: number }
-  /** It could not be started, or its first process ended. */
+  /** The program could not be started, or its main process exited. */
   | ({ readonly type: 'ended'; readonly run: number } & Ending)
   /** Answer to `terminate`: no process of the run is left. */
   | { readonly type: 'gone'; readonly run: number }
@@ -31,11 +31,11 @@ export type SupervisorInput =
 
 export type SupervisorEffect =
   | { readonly type: 'spawn'; readonly run: number }
-  /** Ask the run to stop, and answer with `gone` when none is left. */
+  /** Ask the run to stop, and answer with `gone` when all its processes have exited. */
   | { readonly type: 'terminate'; readonly run: number }
-  /** SIGKILL to whatever is left of the run. */
+  /** Send SIGKILL to the run's remaining processes. */
   | { readonly type: 'kill'; readonly run: number }
-  /** End what the first process has left behind. The next `spawn` has to wait for that. */
+  /** Stop the processes that the main process left behind. The next `spawn` must wait until they are gone. */
   | { readonly type: 'sweep'; readonly run: number }
   | { readonly type: 'wakeAt'; readonly at: Millis }
   /** `view` has changed. */
@@ -58,7 +58,7 @@ type State =
 export interface Supervisor {
   step(now: Millis, input: SupervisorInput): SupervisorEffect[]
   view(): { readonly state: State['at']; readonly reason: string; readonly run: number }
-  /** Undefined until the program has ended unasked, and again after the next `start`. */
+  /** The program's last unexpected exit, if any. The next `start` clears it. */
   lastExit(): ProgramExit | undefined
 }
 

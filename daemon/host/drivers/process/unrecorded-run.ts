@@ -13,8 +13,9 @@ const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)
 export const newRunName = (directory: string): string => `${prefixOf(directory)}${randomUUID()}`
 
 /**
- * The oldest session leader that works in a slot of the layer and whose environment names a run other than `recorded`.
- * Any user can start such a process, so it must also run as `uid`, if that is given, or have the program's output.
+ * Finds a running program that has no record: the oldest session leader whose cwd is in one of the layer's slots and
+ * whose environment names a run other than `recorded`. Any user could start such a process, so if `uid` is given, the
+ * process must also run as that user or have inherited the program's output.
  */
 export async function findUnrecordedRun(
   directory: string,

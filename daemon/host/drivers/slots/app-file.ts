@@ -5,8 +5,8 @@ import { buffer } from 'node:stream/consumers'
 import { O_PATH } from '../../../../rollout/index.ts'
 
 /**
- * Reads a file that an app's settings name. A link in one of the app's `directories` may lead to another of them, or to
- * a file that every user can read, such as the system's CA bundle.
+ * Reads a file named in an app's settings. A symlink inside the app's `directories` must point into those directories
+ * or to a world-readable file, such as the system's CA bundle.
  */
 export async function readAppFile(path: string, directories: readonly string[], maxMiB: number): Promise<Buffer> {
   const maxBytes = maxMiB * 1024 * 1024
@@ -14,7 +14,7 @@ export async function readAppFile(path: string, directories: readonly string[], 
   try {
     const opened = `/proc/self/fd/${file.fd}`
     if (isInAny(path, directories) && !(await mayLeadTo(await readlink(opened), directories)))
-      throw new Error("it is a link out of the app's directories; name the file itself")
+      throw new Error("the path is a link out of the app's directories; specify the link's target instead")
     const info = await file.stat()
     if (!info.isFile() || info.size > maxBytes) throw new Error(`it is not a file of at most ${maxMiB} MiB`)
     return await buffer(createReadStream(opened, { end: maxBytes }))

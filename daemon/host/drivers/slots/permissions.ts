@@ -6,12 +6,12 @@ import { FleetError } from '../../../../protocol/index.ts'
 import { openBeneath, PathHandle, walkExclusive } from '../../../../rollout/index.ts'
 import type { Account } from '../process/accounts.ts'
 
-// What a program may read and write in its sealed slot and its data directory. `owner` is undefined for a program that
+// Sets a program's permissions on its read-only slot and its data directory. `owner` is undefined for a program that
 // runs as the daemon's user. Links are never followed: the program may have planted them.
 
 type Owner = Pick<Account, 'uid' | 'gid'> | undefined
 
-/** A walk lets the event loop turn after this many entries. */
+/** A directory walk yields to the event loop after this many entries. */
 const WALK_BATCH = 128
 
 export async function changeTree(start: PathHandle | undefined, change: (entry: PathHandle) => void): Promise<void> {
@@ -22,12 +22,12 @@ export async function changeTree(start: PathHandle | undefined, change: (entry: 
   }
 }
 
-/** `nginx.pid` is taken for a file; `tmp`, `.cache` and `conf.d/` for directories. */
+/** Guesses from the name whether a path is a file (`nginx.pid`) or a directory (`tmp`, `.cache`, `conf.d/`). */
 const looksLikeFile = (path: string): boolean => !path.endsWith('/') && /^[^.].*\.\w+$/.test(basename(path))
 
 /**
- * Lets the program write to paths of its slot. A missing `writable` directory is created. For any other missing path,
- * the directory above it is opened, so that the program can create a file or a directory there itself.
+ * Lets the program write to paths in its slot. A missing `writable` directory is created. For any other missing path,
+ * the parent directory is made writable, so that the program can create the path itself.
  */
 export async function openPaths(
   slot: string,
@@ -41,11 +41,11 @@ export async function openPaths(
 async function openPath(slot: string, path: string, create: boolean, owner: Owner): Promise<void> {
   const name = basename(path)
   const target = openBeneath(slot, dirname(path), makeSealedDirectory)?.use(parent => {
-    // The path leads out of the slot, or through a file. Neither is ours to open.
+    // Skip a path that leads out of the slot or through a file.
     if (!parent.info.isDirectory()) return undefined
     const found = parent.child(name)?.use(({ info }) => info)
     if (found === undefined && create) makeSealedDirectory(parent, name)
-    // Programs delete and rename their files, which takes the directory.
+    // For a file, make the parent directory writable too, so that the program can delete or rename the file.
     else if (found?.isDirectory() !== true) openDirectory(parent, owner)
     return parent.child(name)
   })
@@ -55,7 +55,7 @@ async function openPath(slot: string, path: string, create: boolean, owner: Owne
   })
 }
 
-/** Makes a read-only directory, also where the one above it is sealed. */
+/** Creates a read-only directory, even if its parent is read-only. */
 function makeSealedDirectory(parent: PathHandle, name: string): void {
   const mode = parent.info.mode & 0o7777
   chmodSync(parent.path, mode | 0o200)
@@ -75,36 +75,38 @@ export function makeDirectory(parent: PathHandle, name: string, mode: number, ow
   })
 }
 
-/** With the sticky bit, another user can add entries to the directory and cannot replace those of the image. */
+/**
+ * Makes a directory writable. If `owner` does not own it, the sticky bit protects the image's files from replacement.
+ */
 function openDirectory({ path, info }: PathHandle, owner: Owner): void {
   if (owner === undefined || info.uid === owner.uid) return chmodSync(path, (info.mode & 0o777) | 0o200)
   chownSync(path, info.uid, owner.gid)
   chmodSync(path, (info.mode & 0o777) | 0o1230)
 }
 
-/** False if `path` is missing. */
+/** Whether a user other than `uid` owns `path`. False if the path is missing. */
 export const belongsToAnother = (path: string, { uid }: Pick<Account, 'uid'>): Promise<boolean> =>
   stat(path).then(
     info => info.uid !== uid,
     () => false,
   )
 
-/** Creates FLEET_DATA, and hands its content over when the program's user has changed. */
+/** Creates FLEET_DATA, and chowns its contents if the program's user has changed. */
 export async function prepareData(path: string, owner: Owner): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 })
   if (owner === undefined) return
-  // The operator may have moved it to another disk and left a link.
+  // Resolve symlinks, because the operator may have moved the data directory to another disk.
   const real = await realpath(path)
   if ((await stat(real)).uid === owner.uid) return
   const root = PathHandle.open(real)
   await changeTree(root, entry => {
     if (entry !== root) chownSync(entry.path, owner.uid, owner.gid)
   })
-  // Last, so that a hand-over that was interrupted is done again.
+  // Chown the top directory last, so that an interrupted change of ownership is detected and repeated.
   await chown(real, owner.uid, owner.gid)
 }
 
-/** Throws `refused` if a directory above `path` keeps the user out. */
+/** Throws `refused` if the user lacks search permission on any ancestor of `path`. */
 export async function assertReachable(path: string, { name, uid, gid }: Account): Promise<void> {
   if (uid === 0) return
   for (let above = dirname(await realpath(path)); above !== '/'; above = dirname(above)) {

@@ -10,20 +10,18 @@ export interface Pin {
   readonly workload: Workload
   /** The image has stayed healthy with these settings for a while. */
   readonly proven: boolean
-  /** What this replaced when only the settings changed, to go back to if it fails. */
+  /** The workload before a settings-only change, restored if the new settings fail. */
   readonly before?: Workload | undefined
 }
 
-/**
- * The run settings that each image in a slot was started with, so that going back to an image goes back to them too.
- */
+/** Stores the run settings that each slot's image was started with, so that a rollback restores the settings too. */
 export interface PinnedSettings {
   load(): Promise<void>
   get(image: Digest): Pin | undefined
   isEmpty(): boolean
-  /** On disk when it resolves. */
+  /** Saves an image's settings. Resolves once they are on disk. */
   set(image: Digest, pin: Pin): Promise<void>
-  /** Forgets all other images, and returns what they had. */
+  /** Removes the settings of all images except `images`, and returns the removed entries. */
   retain(images: readonly Digest[]): Promise<[Digest, Pin][]>
 }
 
@@ -51,7 +49,7 @@ export function createPinnedSettings(file: string, files: SparedFiles = PLAIN_FI
   }
 }
 
-/** A missing or damaged file pins nothing. The settings then come from the configuration or the manifest again. */
+/** Reads the saved settings. A missing or damaged file yields none, so the configuration or manifest applies again. */
 export async function readPins(file: string, files: SparedFiles = PLAIN_FILES): Promise<Map<Digest, Pin>> {
   const text = (await files.read(file).catch(() => undefined))?.toString() ?? '{}'
   try {

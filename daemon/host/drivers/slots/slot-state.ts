@@ -18,11 +18,14 @@ const stateSchema = z.object({
         .string()
         .regex(/^[0-9a-f]{64}$/)
         .transform(parseDigest),
-      /** Grows with each staging: the smallest is the oldest. */
+      /** A sequence number assigned at staging. The oldest slot has the smallest. */
       order: z.number().int().nonnegative(),
-      /** When it last became current, by the wall clock. Absent in what an older fleetd wrote. */
+      /** The wall-clock time at which the slot last became current. Older fleetd versions do not write it. */
       since: z.number().int().nonnegative().optional(),
-      /** Set if it may share files with other slots: since when, by the wall clock. */
+      /**
+       * The wall-clock time since which the slot may share hard-linked files with other slots. Absent if it shares
+       * none.
+       */
       sharedAt: z.number().nonnegative().optional(),
       /** The slot's taints. They last until its content is replaced. */
       marks: z.array(slotMarkSchema).max(MAX_MARKS).default([]),

@@ -8,7 +8,9 @@ import { type SlotTable, victim, without, withSlot } from './slot-state.ts'
 
 const ASIDE = 'aside-'
 
-/** Lets a new slot link the unchanged files of the current one, `except` for what a program may write to. */
+/**
+ * Lets a new slot hard-link unchanged files from the current slot. `except` lists the paths that a program may write.
+ */
 export type Sharing = Pick<Donor, 'except'>
 
 export type Unpack = (directory: string, donor?: Donor) => Promise<void>
@@ -18,16 +20,19 @@ export interface SlotWriter {
   /** Removes crash leftovers and slots beyond `keep`. Returns the paths that this user may not delete. */
   sweep(): Promise<readonly string[]>
   /**
-   * Unpacks the image into a slot and seals it, unless a slot holds it. Without `sharing`, unchanged files are moved
-   * from what that slot held before. The caller must serialize calls.
+   * Unpacks the image into a slot and seals the slot, unless the image is already staged. Without `sharing`, unchanged
+   * files are reused from the slot's previous contents. The caller must serialize calls.
    */
   fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
   /**
-   * Unpacks the image again if its slot is not current and a file in it has changed. Root can write to a sealed file of
-   * the current slot, and so to every slot that shares it. A slot that has been current counts as changed in `scratch`.
+   * Unpacks the image again if its slot is not current and has been modified, as happens when root edits a file that is
+   * hard-linked with the current slot. If the slot was ever current, its `scratch` paths count as modified.
    */
   repair(image: Digest, unpack: Unpack, signal: AbortSignal, scratch?: readonly string[]): Promise<void>
-  /** False only if the image's slot was just filled without any, and has not been current since. */
+  /**
+   * Whether the image's slot may contain files that are not world-readable. False only if the slot was just unpacked
+   * without such files and has not been current since.
+   */
   mayHavePrivateFiles(image: Digest): boolean
   /** Gives the current slot its own copy of each file that it shares. */
   unshare(): Promise<void>
@@ -40,7 +45,7 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
   const { moveAside, remove, write, writeMoved, sealedPublic } = slotDirectories(table)
   let filling: string | undefined
 
-  /** Returns false if the current slot stopped being fit to share before the new one was complete. */
+  /** Fills a slot with hard links to the current slot. Returns false if the source is or becomes unsafe to share. */
   const writeLinked = async (slot: string, unpack: Unpack, signal: AbortSignal, sharing: Sharing): Promise<boolean> => {
     const from = table.state.current
     if (from === null || !table.isClean(from)) return false
@@ -113,11 +118,12 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       if (slot === undefined || slot === table.state.current || !table.isClean(slot)) return
       const { sharedAt, since } = table.state.slots[slot]!
       const hasRun = since !== undefined || slot === table.state.previous
-      // Files in scratch space look like edits, but then every file is compared with the image anyway.
+      // Skip the edit check if scratch paths were used: they always look edited, and unpacking verifies every file
+      // anyway.
       const donor: Donor | undefined =
         hasRun && scratch.length > 0 ? { directory: path(slot), how: 'link', except: scratch } : undefined
       if (donor === undefined && (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt)))) return
-      // The slot is replaced only by a complete copy, since it may be the last way back.
+      // Unpack a complete copy before replacing the slot, which may be the only rollback target.
       let spare = `${ASIDE}${randomUUID()}`
       try {
         await write(spare, unpack, signal, donor)
@@ -146,9 +152,9 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
   }
 }
 
-/** Operations on the directories of slots, which leave the table alone. */
+/** File operations on slot directories. None of them updates the slot table. */
 function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
-  /** The slots that this process has sealed, and found no private file in. */
+  /** The slots in which all files were world-readable when this process sealed them. */
   const sealedPublic = new Set<string>()
   const moveAside = async (slot: string): Promise<string> => {
     sealedPublic.delete(slot)
@@ -165,7 +171,7 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     )
   }
 
-  /** Unpacks and seals, in place of whatever the slot's directory holds. */
+  /** Replaces a slot's contents with the unpacked image, and makes them read-only. */
   const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
     await remove(slot)
     await mkdir(path(slot))
@@ -177,7 +183,7 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     await syncDirectory(root)
   }
 
-  /** Returns false if the disk has no room for both the old and the new content. */
+  /** Refills a slot, reusing its unchanged files. Returns false if the disk cannot hold both old and new contents. */
   const writeMoved = async (slot: string, unpack: Unpack, signal: AbortSignal): Promise<boolean> => {
     const directory = await moveAside(slot).catch(() => undefined)
     if (directory === undefined) return false

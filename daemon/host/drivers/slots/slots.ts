@@ -5,9 +5,7 @@ import type { SlotInfo } from '../driver.ts'
 import { MAX_MARKS, SlotTable, withSlot } from './slot-state.ts'
 import { createSlotWriter, type SlotWriter } from './slot-writer.ts'
 
-/**
- * A layer's slots a, b, ..., of which one is current. A slot is listed as holding an image only once that is synced.
- */
+/** A layer's slots (a, b, ...), of which one is current. A slot's image is listed only after it is synced to disk. */
 export interface Slots extends SlotWriter {
   /** Loads the state. Returns the slots whose directory is missing, which now count as empty. Throws `corrupt`. */
   load(): Promise<readonly string[]>
@@ -27,12 +25,12 @@ export interface Slots extends SlotWriter {
   find(image: Digest): string | undefined
   /** The directory of the slot that `find` gives. */
   directoryOf(image: Digest): string | undefined
-  /** Sets the taints of the current slot. On disk when it resolves. */
+  /** Sets the taints of the current slot. Resolves once they are on disk. */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
   list(): readonly SlotInfo[]
 }
 
-/** `keep`: how many slots stay besides the current one. */
+/** Creates a layer's slots. `keep` returns how many slots to retain besides the current one. */
 export function createSlots(directory: string, keep: () => number, files: SparedFiles = PLAIN_FILES): Slots {
   const table = new SlotTable(directory, keep, files)
   return {

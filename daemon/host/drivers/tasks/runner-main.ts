@@ -13,7 +13,7 @@ import { LogWriter } from '../logs/log-writer.ts'
 import { processInfo, sendSignal } from '../process/process-table.ts'
 import { ATTACHED_FDS, COMMAND_FILE, RESULT_FILE, type TaskSpec } from './spec.ts'
 
-/** An engine needs a moment beyond the stop timeout, and a pipe to be read to its end. */
+/** Extra time for a container engine to finish after the stop timeout, and for reading a task's remaining output. */
 const SLACK_MS = 2_000
 const STOP_RETRY_MS = 1_000
 
@@ -21,7 +21,7 @@ type StopCause = 'stopped' | 'timeout'
 const stopping = new AbortController()
 const stop = (cause: StopCause): void => stopping.abort(cause)
 
-/** A full disk must not end the runner, and with it the timeout. */
+/** Writes a JSON file and ignores errors, so that the runner still enforces the timeout on a full disk. */
 function save({ directory }: TaskSpec, file: string, value: unknown): void {
   try {
     writeFileSync(join(directory, file), JSON.stringify(value), { mode: 0o600, flush: true })
@@ -34,7 +34,7 @@ async function terminate({ stopCommand, stopTimeoutMs }: TaskSpec, group: number
   setTimeout(() => sendSignal(-group, 'SIGKILL'), stopTimeoutMs + (stopCommand === undefined ? 0 : SLACK_MS))
   const [program, ...args] = stopCommand ?? []
   if (program === undefined) return void sendSignal(-group, 'SIGTERM')
-  // Until the runner exits, since a stop misses a container that is still being started.
+  // Repeat the stop command until the runner exits, because it misses a container that is still starting.
   for (; ; await delay(STOP_RETRY_MS)) await once(spawn(program, args, { stdio: 'ignore' }), 'exit').catch(() => [])
 }
 
@@ -56,7 +56,7 @@ async function supervise(spec: TaskSpec, log: LogWriter | undefined): Promise<Ru
   const copied = copyOutput(child, log)
   const [code, signal] = await exited
   const outcome = (stopping.signal.reason as StopCause | undefined) ?? 'exited'
-  // What it leaves in the background would keep its output open.
+  // Stop the command's background processes, which would keep its output pipe open.
   sendSignal(-pid, 'SIGTERM')
   await Promise.race([copied, delay(SLACK_MS)])
   return { outcome, code: code ?? 128 + constants.signals[signal!] }

@@ -1,20 +1,20 @@
 import type { Launch } from '../../../base/spawn.ts'
 
-// What the daemon and a task's runner share.
+// Types and constants shared by the daemon and the task runner process.
 
-/** In the environment of a task's processes, by which those that left its process group are found. */
+/** The environment variable that identifies a task's processes, even after they leave its process group. */
 export const TASK_VARIABLE = 'FLEET_TASK'
 /** Files that the runner writes into the task's directory: the command's pid and start time, and its `RunResult`. */
 export const COMMAND_FILE = 'command.json'
 export const RESULT_FILE = 'result.json'
-/** The runner's descriptors for an attached task, which it passes on as the command's first four. */
+/** The runner's descriptors for an attached task's streams. The command receives them as descriptors 0 to 3. */
 export const ATTACHED_FDS = { stdin: 3, stdout: 4, stderr: 5, resize: 6 } as const
 
-/** One line of JSON on the runner's standard input. It holds secrets, so it is in no file and no argument. */
+/** Describes a task to its runner. Sent as one JSON line on stdin, to keep its secrets out of files and arguments. */
 export interface TaskSpec {
   readonly directory: string
   readonly launch: Launch
-  /** Stops the command in place of SIGTERM. */
+  /** A command that stops the task, used instead of SIGTERM. */
   readonly stopCommand?: readonly string[] | undefined
   readonly stopTimeoutMs: number
   /** Without this the task is attached, and is stopped when the runner's standard input ends. */

@@ -12,14 +12,14 @@ export interface TerminalSize {
 }
 
 /**
- * Node gives a child sockets, on which opening /dev/stdin or /dev/stdout fails, so this puts pipes in between.
- * `isMerged` sends standard error to standard output, and leaves standard input alone.
+ * Wraps a command so that its standard streams are pipes. Node gives a child sockets, which cannot be opened through
+ * /dev/stdin or /dev/stdout. `isMerged` sends stderr to stdout, and leaves stdin alone.
  */
 export function withPipes(command: readonly string[], isMerged: boolean): readonly string[] {
   if (!existsSync(BASH)) return isMerged ? ['/bin/sh', '-c', 'exec "$@" 2>&1', 'fleetd', ...command] : command
   const steps = [
     ...(isMerged ? [] : [`exec 3<&-; exec < <(${COPY} 2>&-)`]),
-    // The output's copiers outlive a signal to the process group, however early that comes, and end with the last writer.
+    // Ignore signals before starting the `cat` processes, so that they survive a stop and copy the output to its end.
     "trap '' TERM INT HUP",
     `exec > >(${COPY}) ${isMerged ? '2>&1' : `2> >(${COPY} >&2)`}`,
     'trap - TERM INT HUP',
@@ -31,7 +31,7 @@ export function withPipes(command: readonly string[], isMerged: boolean): readon
 
 const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
 
-/** Runs the command in a pseudo-terminal. Each line `ROWS COLUMNS` on descriptor 3 resizes that. */
+/** Runs the command in a pseudo-terminal. Each line `ROWS COLUMNS` on descriptor 3 resizes the terminal. */
 export function withTerminal(command: readonly string[], size: TerminalSize, shell = ''): readonly string[] {
   if (!existsSync(SCRIPT))
     throw new FleetError(

@@ -28,10 +28,10 @@ const recordSchema = z.object({
   runner: identity,
   boot: z.string(),
 })
-/** On disk before the command starts. */
+/** The record of a task, written to disk before its command starts. */
 export type TaskRecord = z.infer<typeof recordSchema>
 
-/** Undefined if the file is missing or damaged. */
+/** Reads and validates a JSON file. Returns undefined if it is missing or damaged. */
 const readJson = <T>(directory: string, file: string, schema: z.ZodType<T>): Promise<T | undefined> =>
   readFile(join(directory, file), 'utf8')
     .then(text => schema.parse(JSON.parse(text)))
@@ -51,7 +51,7 @@ export interface TaskStreams {
 export async function startRunner(isAttached: boolean): Promise<ChildProcess> {
   const extra = isAttached ? Object.values(ATTACHED_FDS).map(() => 'pipe' as const) : []
   const child = await spawnHelper('fleetd-task-runner.js', [], {}, ['pipe', 'ignore', 'ignore', ...extra])
-  // A command need not read its input.
+  // Ignore stream errors such as EPIPE, because a command need not read its input.
   for (const stream of child.stdio) stream?.on('error', () => undefined)
   return child
 }
@@ -80,7 +80,7 @@ export async function stopRunner({ runner, boot }: TaskRecord): Promise<void> {
   if (boot === (await bootId()) && (await isAlive(runner))) sendSignal(runner.pid, 'SIGTERM')
 }
 
-/** For a task whose runner has ended: kills what is left of it, and returns its result. */
+/** Kills a task's remaining processes and returns its result. Call after its runner has exited. */
 export async function cleanUp(id: string, directory: string, record: TaskRecord, oneOff: OneOff): Promise<RunResult> {
   const command: ProcessIdentity | undefined = await readJson(directory, COMMAND_FILE, identity)
   if (command !== undefined && record.boot === (await bootId())) await signalGroup(command, 'SIGKILL')

@@ -26,29 +26,29 @@ import {
   untilGone,
 } from './task.ts'
 
-/** The log of a job in the directory of its layer. Each has its own, since a log has one writer. */
+/** Returns the path of a job's log. Each job has a separate log, because a log allows only one writer. */
 export const jobLogOf = (directory: string, job: string): string => join(directory, 'jobs', `${job}.log`)
 
 export type Terminal = TerminalSize & { readonly name: string }
 
-/** The releases in a layer's slots, as its tasks need them. */
+/** Gives tasks access to the releases in a layer's slots. */
 export interface TaskSource {
-  /** Undefined unless a slot holds this image, and it is a release with a program. */
+  /** Looks up a staged release. Returns undefined if no slot holds the image, or it is not a runnable release. */
   release(image: Digest): { slot: string; runtime: TaskRecord['runtime']; run: RunSettings } | undefined
-  /** With this host's variables and the secrets. `command` replaces the release's. */
+  /** Resolves a release with this host's variables and secrets. `command` replaces the release's own command. */
   instance(image: Digest, command: RunSettings['command']): Promise<ProgramInstance>
   oneOff(runtime: TaskRecord['runtime'], id: string, directory: string): OneOff
 }
 
 export interface Task {
-  /** Resolves when none of its processes is left. Never rejects. Undefined if the daemon has let go of it. */
+  /** Resolves when all the task's processes have exited, or with undefined if the daemon stops first. Never rejects. */
   readonly result: Promise<RunResult | undefined>
   stop(): void
 }
 
 export interface JobTask extends Task {
   readonly run: LocalRun
-  /** Deletes its record, once the ledger has its result. */
+  /** Deletes the task's record. Call once its result is in the ledger. */
   forget(): Promise<void>
 }
 
@@ -68,12 +68,12 @@ const RELEASE_MS = 3_000
 const REMOVE_RETRY_MS = 2_000
 const NOT_STARTED: RunResult = { outcome: 'not-started', code: null }
 
-/** The commands that run to their end in a layer's releases: its pre-deploy command, jobs and one-off commands. */
+/** Runs a layer's tasks: the pre-deploy command, jobs and one-off commands. */
 export class Tasks {
   private readonly root: string
   private readonly active = new Set<Entry>()
   private readonly released = new AbortController()
-  /** Their records stay, so that the next daemon tries again. */
+  /** The ids of tasks whose cleanup failed. Their records are kept, so that a restarted daemon retries the cleanup. */
   private readonly unremoved = new Set<string>()
   private recovered: JobTask[] = []
 
@@ -124,7 +124,9 @@ export class Tasks {
     return { ...task, ...streamsOf(await started) }
   }
 
-  /** Ends the tasks in other slots than these, before one is overwritten. A migration is waited for, never cut off. */
+  /**
+   * Stops the tasks in all slots but `kept`, before a slot is overwritten. A pre-deploy command is allowed to finish.
+   */
   async vacate(kept: readonly (string | undefined)[], signal: AbortSignal): Promise<void> {
     const others = [...this.active].filter(({ slot }) => !kept.includes(slot))
     for (const task of others) if (task.run?.job !== PRE_DEPLOY) task.stop()
@@ -140,7 +142,9 @@ export class Tasks {
     return this.stop([...this.active])
   }
 
-  /** Leaves the jobs to the next daemon, and the one-off commands that are slow to stop. */
+  /**
+   * Stops one-off commands at shutdown. Jobs, and commands that are slow to stop, are left for the restarted daemon.
+   */
   async release(): Promise<void> {
     await unlessAborted(this.stop([...this.active].filter(({ run }) => run === undefined)), timeLimit(RELEASE_MS))
     this.released.abort()
@@ -167,7 +171,7 @@ export class Tasks {
     if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
   }
 
-  /** The task counts as active at once, so that its slot is not overwritten while it starts. */
+  /** Launches a task. It is marked active at once, so that its slot is not overwritten while it starts. */
   private begin(id: string, request: Request): { task: Task; started: Promise<ChildProcess> } {
     const release = this.source.release(request.image)
     const stopping = new AbortController()
@@ -195,10 +199,12 @@ export class Tasks {
     let child: ChildProcess | undefined
     try {
       const spec = await this.specOf(id, request, oneOff)
-      if (stopping.aborted) throw new FleetError('unavailable', 'its release is being stopped')
+      if (stopping.aborted)
+        throw new FleetError('unavailable', 'the command was cancelled because its release is being stopped')
       child = await startRunner(request.job === undefined)
       const runner = await identify(child.pid!)
-      if (runner === undefined) throw new FleetError('unavailable', 'the task runner ended at once')
+      if (runner === undefined)
+        throw new FleetError('unavailable', 'the task runner exited immediately after it started')
       const record = { slot, runtime, run: request.job?.run, runner, boot: await bootId() }
       await writeDurably(join(directory, RECORD_FILE), JSON.stringify(record))
       child.stdin![request.job === undefined ? 'write' : 'end'](`${JSON.stringify(spec)}\n`)
@@ -245,7 +251,9 @@ export class Tasks {
     return result
   }
 
-  /** A container outlives its engine's client, so its task has not ended until the engine has removed it. */
+  /**
+   * Retries a task's cleanup until it succeeds, because a container can keep running after the engine's client exits.
+   */
   private async remove(id: string, oneOff: OneOff, until: AbortSignal): Promise<void> {
     do {
       try {
@@ -283,7 +291,9 @@ export class Tasks {
 
 const newId = (): string => randomBytes(8).toString('hex')
 
-/** An attached task has ended when its output was read too, unless it is being stopped. */
+/**
+ * Waits for the runner to exit. For an attached task that is not being stopped, also waits until its output is read.
+ */
 async function endOf(child: ChildProcess, record: TaskRecord, stopping: AbortSignal): Promise<void> {
   const stop = (): void => void child.kill('SIGTERM')
   if (stopping.aborted) stop()

@@ -1,26 +1,26 @@
-/** How long a new lease must last before a program moves to it. */
+/** How long a newly acquired address, such as a DHCP lease, must persist before a program is moved to it. */
 export const NEW_ADDRESS_MS = 5_000
-/** How long any other change must last. A shorter one is taken for a flapping link. */
+/** How long any other address change must persist to take effect. Shorter changes are treated as a flapping link. */
 export const OUTAGE_MS = 30_000
 
 export interface HostAddresses {
-  /** FLEET_ADDRESS. On a host without a network it is a stand-in, such as 127.0.0.1, and not among `usable`. */
+  /** The value of FLEET_ADDRESS. Without a network it is a fallback, such as 127.0.0.1, that is not in `usable`. */
   readonly best: string
   /** The addresses at which other hosts can reach this one. */
   readonly usable: readonly string[]
 }
 
 /**
- * - `stay`: the program has the best address, or the host has none to move it to.
- * - `hold`: its address has just gone and may return, so a new run gets it too.
- * - `unreachable`: peers cannot reach it, and they could at the best address.
- * - `outdated`: peers can reach it, but the host prefers another address.
+ * - `stay`: the program has the host's preferred address, or there is no other address to move to.
+ * - `hold`: the program's address has just disappeared and may return, so a restarted program keeps it.
+ * - `unreachable`: peers cannot reach the program, but could at the preferred address.
+ * - `outdated`: peers can reach the program, but the host prefers another address.
  */
 export type AddressVerdict = 'stay' | 'hold' | 'unreachable' | 'outdated'
 
 /** Decides when a program has to leave the address that it was started with. */
 export class AddressTracker {
-  /** The host's addresses when the program's was last the best. Unknown if it was adopted after the change. */
+  /** The host's addresses when it last preferred the program's address. Undefined if the program was adopted later. */
   private known: readonly string[] | undefined
   private change: { readonly key: string; readonly since: number } | undefined
 

@@ -2,14 +2,14 @@ import { FleetError, type RunSettings, settings } from '../../../../protocol/ind
 import { environmentWith } from '../../../base/environment.ts'
 import { readLayout } from '../container/layout.ts'
 
-/** Linux starts no program with a longer variable. */
+/** The maximum size of one environment variable. Linux refuses to start a program with a longer value. */
 const MAX_VALUE_BYTES = 128 * 1024
-/** What Docker and podman give a container whose image sets none. */
+/** The PATH that Docker and podman give a container whose image sets no PATH. */
 const CONTAINER_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 type Values = Readonly<Record<string, string | undefined>>
 
-/** What a release's program has without `run.env`. */
+/** Returns the default environment of a release's program, before `run.env` is applied. */
 export const inheritedByProgram = (dataDirectory: string): Values => environmentWith({ HOME: dataDirectory }, true)
 
 /** The ENV of the image in a slot. */
@@ -18,7 +18,7 @@ export async function inheritedByContainer(slot: string): Promise<Values> {
   return { PATH: CONTAINER_PATH, ...Object.fromEntries(pairs) }
 }
 
-/** The variables of `run.envTemplates`. They may hold secrets. Throws `refused`, and quotes no value. */
+/** Expands `run.envTemplates`. Throws `refused` on failure, without quoting any value, since values may be secrets. */
 export function fillTemplates({ envTemplates = {} }: RunSettings, values: Values): Record<string, string> {
   return Object.fromEntries(Object.entries(envTemplates).map(([name, text]) => [name, fill(name, text, values)]))
 }
@@ -31,7 +31,7 @@ function fill(variable: string, template: string, values: Values): string {
     const value = Object.hasOwn(values, name) ? values[name] : undefined
     return (
       (value || (fallback ?? value)) ??
-      refuse(`it uses \${${name}}, which is not set here; set that in run.env, or write \${${name}:-default}`)
+      refuse(`it uses \${${name}}, which is not set here; set ${name} in run.env, or write \${${name}:-default}`)
     )
   }
   let result = ''

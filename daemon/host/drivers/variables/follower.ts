@@ -2,7 +2,9 @@ import type { RunSettings } from '../../../../protocol/index.ts'
 import type { ProgramHost, Variables } from '../runtime.ts'
 import { AddressTracker, type HostAddresses } from './address-tracker.ts'
 
-/** Choosing FLEET_ADDRESS reads the routing tables, which is too much work for every check on an idle host. */
+/**
+ * How long the host's variables are cached. Choosing FLEET_ADDRESS reads the routing tables, too costly for every poll.
+ */
 const REREAD_MS = 15_000
 
 interface Reading extends HostAddresses {
@@ -10,7 +12,7 @@ interface Reading extends HostAddresses {
   readonly at: number
 }
 
-/** Why a program has to be restarted to get the host's present values. */
+/** A change in the host's variables that a program needs a restart to pick up. */
 export interface VariableChange {
   readonly reason: string
   /** No other host can reach the program, so a restart disrupts nobody and needs no permit. */
@@ -28,7 +30,7 @@ export class VariableFollower {
     private readonly now: () => number,
   ) {}
 
-  /** Chooses the values of the variables that a run uses, and follows them. An adopted run has `recorded` ones. */
+  /** Chooses the host variable values for a run and starts tracking them. `recorded` holds an adopted run's values. */
   async begin(run: RunSettings, recorded: Variables = {}): Promise<Variables> {
     const reading = await this.read(0)
     const held = this.tracker?.step(this.now(), reading) === 'hold' ? { FLEET_ADDRESS: this.tracker.address } : {}
@@ -40,7 +42,7 @@ export class VariableFollower {
     return this.given
   }
 
-  /** Call every few seconds. */
+  /** Returns a variable change that calls for a restart, if any. Call every few seconds. */
   async check(): Promise<VariableChange | undefined> {
     if (Object.keys(this.given).length === 0) return undefined
     const reading = await this.read(REREAD_MS)
@@ -52,7 +54,7 @@ export class VariableFollower {
     })
     if (verdict === 'unreachable') return change('FLEET_ADDRESS')
     const names = Object.keys(this.given)
-    // A program that serves would not start again without a tag that it uses.
+    // Report no change if a tag in use was removed, because the running program could not be restarted without it.
     if (names.some(name => current[name] === undefined)) return undefined
     const changed = names.find(name =>
       name === 'FLEET_ADDRESS' ? verdict === 'outdated' : current[name] !== this.given[name],
@@ -70,7 +72,7 @@ export class VariableFollower {
   }
 }
 
-/** Any mention counts, since a shell or an inline script reads a variable without `${…}`. */
+/** Selects the variables named anywhere in the run settings, since scripts can read a variable without `${…}`. */
 function usedBy(run: RunSettings, variables: Variables): Variables {
   const mentioned = new Set(JSON.stringify(run).match(/FLEET_\w+/g))
   return Object.fromEntries(Object.entries(variables).filter(([name]) => mentioned.has(name)))
