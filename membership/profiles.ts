@@ -30,10 +30,10 @@ export interface Profile {
    */
   readonly unreachableGrace: number
   /**
-   * A `silence` suspicion (the daemon is silent, and its host answers or cannot be checked) lasts at least mult *
-   * max(1, log10 N) * probeInterval; two confirmations bring it down to that. Only stalled processes are detected this
-   * way, so it can be long: a larger value tolerates longer pauses (a suspended machine, a stalled disk) and detects
-   * hung processes later.
+   * Scales the minimum timeout of a `silence` suspicion (the daemon is silent, and its host answers or cannot be
+   * checked). Two confirmations reduce the timeout to that minimum: mult * max(1, log10 N) * probeInterval. It applies
+   * only to stalled processes, so it can be long. A larger value tolerates longer pauses (a suspended machine, a
+   * stalled disk) but detects hung processes later.
    */
   readonly suspicionMult: number
   /**
@@ -76,7 +76,7 @@ export interface Profile {
   readonly reapAfter: number
 }
 
-/** Members on one network, with round trips of a few milliseconds. */
+/** The timing profile for members on one network, with round trips of a few milliseconds. */
 export function lan(): Profile {
   return {
     probeInterval: 1_000,
@@ -97,7 +97,7 @@ export function lan(): Profile {
   }
 }
 
-/** Members across the internet: slower probes and longer timeouts. */
+/** The timing profile for members across the internet: slower probes and longer timeouts. */
 export function wan(): Profile {
   return {
     ...lan(),
@@ -111,7 +111,7 @@ export function wan(): Profile {
   }
 }
 
-/** All members on one machine, as in tests and demos. */
+/** The timing profile for members that all run on one machine, as in tests and demos. */
 export function local(): Profile {
   return {
     ...lan(),

@@ -15,9 +15,9 @@ interface Section {
   readonly title: string
   readonly command: string
   readonly method: string
-  /** Result files, each with the heading of its column. Those that have been recorded are shown side by side. */
+  /** Maps each result file to its column heading. The files that exist are shown side by side. */
   readonly files: Readonly<Record<string, string>>
-  /** Splits a figure's name into its row and its column, where one file holds several contenders. */
+  /** Splits a figure's name into row and column, for a file that compares several programs. */
   readonly split?: RegExp
 }
 
@@ -197,7 +197,7 @@ function section({ title, command, method, files, split }: Section): string {
   return `## ${title}\n\n${`\`npm run bench -- ${command}\` on ${[...machines].join('; ')}. ${method}`.trim()}\n\n${table(cells)}`
 }
 
-/** The experiments of the simulator that the page shows. bench/results/sim.json has all. */
+/** Matches the simulator experiments shown on the page. bench/results/sim.json has the full set. */
 const SIMULATED = /^(load|crash-one|crash-10|loss-30|partition|join)$/
 
 function simulated(): string {

@@ -3,7 +3,7 @@ import type { Group, Spec } from '../cli/spec.ts'
 
 /** A fleetctl command with its full name. */
 export interface Documented extends Spec {
-  /** `image build <path>`. */
+  /** The full usage including the command group, such as `image build <path>`. */
   readonly whole: string
 }
 

@@ -13,7 +13,7 @@ import { copyright, type PackageOptions, packageCommand, put, withTree, writePro
 
 // Builds the Debian package. It needs dpkg-deb and no root, and the same commit and Node give the same bytes.
 
-/** Writes the package and returns its path. For another architecture and no Node of it, it depends on the host's. */
+/** Builds the package and returns its path. A cross-build without a Node binary depends on the target's system Node. */
 export async function makeDeb({ version, architecture: wanted, out, node }: PackageOptions): Promise<string> {
   const hasNode = node !== undefined || wanted === undefined || wanted === ownArchitecture()
   const runtime = hasNode ? readRuntime(node ?? process.execPath, wanted) : undefined
@@ -22,17 +22,17 @@ export async function makeDeb({ version, architecture: wanted, out, node }: Pack
     await writePrograms(join(tree, 'usr/lib/fleetd'), version, architecture, runtime)
     writeSystemFiles(tree, runtime)
     writeControl(tree, version, architecture, runtime)
-    // Files that were copied have the modes of the checkout.
+    // Normalize permissions, because copied files keep the modes that they had in the checkout.
     run('chmod', ['-R', 'u+w,go=u-w', tree])
     mkdirSync(out, { recursive: true })
     const file = resolve(out, `fleetd_${debianVersion(version)}_${architecture}.deb`)
-    // xz would take a minute over Node. dpkg reads zstd from Debian 12 on.
+    // Use zstd, because xz would take a minute to compress Node. dpkg supports zstd from Debian 12 on.
     run('dpkg-deb', ['--build', '--root-owner-group', '-Zzstd', '-z3', tree, file], { SOURCE_DATE_EPOCH: sourceDate() })
     return file
   })
 }
 
-/** 1.0.0-rc.1 comes before 1.0.0, and a tilde says so to dpkg: deb-version(7). */
+/** Converts a version to Debian's form. The tilde makes dpkg sort 1.0.0~rc.1 before 1.0.0: see deb-version(7). */
 export const debianVersion = (version: string): string => version.replace('-', '~')
 
 function writeSystemFiles(tree: string, runtime: Runtime | undefined): void {
@@ -63,7 +63,7 @@ function writeControl(tree: string, version: string, architecture: Architecture,
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
-    // Earlier packages depended on it, and apps may use it. This keeps `apt autoremove` from taking it away.
+    // Suggest nodejs so that `apt autoremove` keeps it: earlier fleetd packages depended on it, and apps may use it.
     ...(runtime === undefined ? [] : ['Suggests: nodejs']),
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',

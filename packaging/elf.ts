@@ -1,11 +1,11 @@
-// Reads what an ELF file asks of the system (elf(5)). Unlike ldd and dpkg-shlibdeps, it works for any architecture.
+// Reads an ELF file's library dependencies (elf(5)). Unlike ldd and dpkg-shlibdeps, this works for any architecture.
 
 export interface Elf {
-  /** e_machine. */
+  /** The target architecture, from the ELF header's e_machine field. */
   readonly machine: number
   /** The shared libraries that it loads, such as `libc.so.6`. */
   readonly libraries: readonly string[]
-  /** The symbol versions that it needs from them, such as `GLIBC_2.28`. */
+  /** The symbol versions that the file needs from its libraries, such as `GLIBC_2.28`. */
   readonly versions: readonly string[]
 }
 
@@ -20,7 +20,7 @@ const SHT_DYNAMIC = 6
 const SHT_GNU_VERNEED = 0x6ffffffe
 const DT_NEEDED = 1
 
-/** Undefined unless the file is a complete little-endian ELF file. */
+/** Parses an ELF file. Returns undefined unless it is a complete little-endian ELF file. */
 export function parseElf(file: Buffer): Elf | undefined {
   if (file.toString('latin1', 0, 4) !== '\x7fELF' || file[5] !== 1) return undefined
   const wordBytes = file[4] === 2 ? 8 : 4
@@ -41,7 +41,7 @@ export function parseElf(file: Buffer): Elf | undefined {
   }
 }
 
-/** Every value that is read here fits in the low 32 bits of its word. */
+/** Reads the section table. It reads only the low 32 bits of each field, since every value used here fits in them. */
 function sectionsOf(file: Buffer, wordBytes: number): Section[] {
   const table = file.readUInt32LE(24 + 2 * wordBytes)
   const entryBytes = file.readUInt16LE(34 + 3 * wordBytes)
@@ -59,7 +59,9 @@ function neededLibraries(dynamic: Buffer, wordBytes: number): number[] {
   return offsets
 }
 
-/** The section is a linked list of libraries, each with a linked list of versions. */
+/**
+ * Returns the string offsets of the needed symbol versions, from a linked list of libraries that each list versions.
+ */
 function neededVersions(section: Buffer): number[] {
   const list = (at: number): number[] => {
     const next = section.readUInt32LE(at + 12)

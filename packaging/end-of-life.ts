@@ -1,4 +1,4 @@
-/** From schedule.json of github.com/nodejs/Release, for the versions that `engines` allows. */
+/** The end-of-life date of each Node version that `engines` allows, from schedule.json of github.com/nodejs/Release. */
 const LAST_DAYS: Readonly<Record<number, string>> = {
   20: '2026-04-30',
   22: '2027-04-30',
@@ -6,7 +6,9 @@ const LAST_DAYS: Readonly<Record<number, string>> = {
   25: '2026-06-01',
 }
 
-/** From 26 on, Node N comes out in April of the year 20N and is supported for three years. */
+/**
+ * Returns a Node version's end-of-life date. From 26 on, Node N is released in April 20N and supported for three years.
+ */
 const lastDayOf = (major: number): string => LAST_DAYS[major] ?? `${2003 + major}-04-30`
 
 /** A warning if this version of Node gets no more security fixes at `now`. */

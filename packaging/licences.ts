@@ -25,7 +25,7 @@ export interface Part {
   /** Its path, such as `node_modules/zod`. */
   readonly path: string
   readonly version: string
-  /** An SPDX expression; undefined where it names none. */
+  /** The package's licence as an SPDX expression, or undefined if it declares none. */
   readonly licence: string | undefined
   /** Used only to build or test. */
   readonly dev: boolean
@@ -76,7 +76,7 @@ export function parts(): Part[] {
 
 /** The paths of the named packages and of all that they depend on. */
 function closureOf(names: readonly string[], packages: Readonly<Record<string, Locked>>): Set<string> {
-  /** As Node resolves a name: in the nearest node_modules that has it. */
+  /** Resolves a package name as Node does, in the nearest node_modules directory that has it. */
   const find = (name: string, from: string): string[] => {
     const path = join(from, 'node_modules', name)
     if (path in packages) return [path]
@@ -106,7 +106,7 @@ function isAllowed(licence: string, allowed: readonly string[]): boolean {
   try {
     return satisfies(licence, [...allowed])
   } catch {
-    // Not an SPDX expression: "SEE LICENSE IN ...".
+    // The licence is not a valid SPDX expression, as with "SEE LICENSE IN ...".
     return false
   }
 }

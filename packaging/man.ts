@@ -11,7 +11,7 @@ interface Flag {
   readonly help: string
 }
 
-/** fleetd(8). */
+/** Renders the fleetd(8) man page. */
 export function fleetd(): string {
   return page('fleetd', 8, 'peer-to-peer fleet daemon', [
     section('SYNOPSIS', '.B fleetd', text('[--config FILE]... [FLAGS]')),
@@ -49,7 +49,7 @@ export function fleetd(): string {
   ])
 }
 
-/** fleetctl(1), with all its commands. */
+/** Renders the fleetctl(1) man page, with all its commands. */
 export function fleetctl(): string {
   return page('fleetctl', 1, 'control a fleetd fleet', [
     section('SYNOPSIS', '.B fleetctl', text('COMMAND [ARGUMENTS] [FLAGS]')),

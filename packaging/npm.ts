@@ -7,7 +7,7 @@ import { ROOT } from './project.ts'
 import { sbom } from './sbom.ts'
 import { put } from './self-contained.ts'
 
-// Adds to dist/ what the npm package holds besides the programs. prepare.mjs runs it after the build.
+// Adds the npm package's man pages, licence texts and SBOM to dist/. prepare.mjs runs this after the build.
 
 await replaceDist(
   dist => {

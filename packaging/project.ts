@@ -31,8 +31,8 @@ export function run(program: string, args: readonly string[], env: NodeJS.Proces
 }
 
 /**
- * Seconds since 1970 that every file of a package gets, so that the same commit gives the same package:
- * https://reproducible-builds.org/docs/source-date-epoch/. Outside a git checkout it is now.
+ * Returns the Unix timestamp for every file of a package, so that the same commit gives the same package:
+ * https://reproducible-builds.org/docs/source-date-epoch/. Outside a git checkout, returns the current time.
  */
 export function sourceDate(): string {
   if (process.env.SOURCE_DATE_EPOCH !== undefined) return process.env.SOURCE_DATE_EPOCH

@@ -5,7 +5,7 @@ import { type Elf, parseElf } from './elf.ts'
 import type { Architecture } from './native.ts'
 import { MANIFEST } from './project.ts'
 
-/** The Node that a self-contained package brings. */
+/** The Node runtime that is bundled in a self-contained package. */
 export interface Runtime {
   readonly path: string
   readonly version: string
@@ -14,10 +14,10 @@ export interface Runtime {
   readonly licence: string
 }
 
-/** By ELF's e_machine. */
+/** Maps the ELF header's e_machine value to a Debian architecture. */
 const MACHINES: Readonly<Record<number, Architecture>> = { 62: 'amd64', 183: 'arm64', 40: 'armhf' }
 
-/** Where the licence is, from the binary's directory: in a release archive, and in NodeSource's packages. */
+/** The possible paths of Node's licence relative to its binary, covering release archives and NodeSource's packages. */
 const LICENCES = ['../LICENSE', 'LICENSE', '../share/doc/node/LICENSE', '../share/doc/nodejs/LICENSE']
 
 /**
@@ -51,7 +51,7 @@ export function readRuntime(file: string, architecture?: Architecture): Runtime 
   return { path, version, architecture: found, elf, licence }
 }
 
-/** Node's inspector names itself `node.js/v22.12.0`. */
+/** Finds a Node binary's version from the inspector's name string, such as `node.js/v22.12.0`. */
 function versionIn(bytes: Buffer): string | undefined {
   const mark = 'node.js/v'
   for (let at = bytes.indexOf(mark); at >= 0; at = bytes.indexOf(mark, at + 1)) {

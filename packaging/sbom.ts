@@ -30,7 +30,7 @@ export function sbom(nodeVersion?: string): string {
   return `${JSON.stringify(document, null, 2)}\n`
 }
 
-/** Leaves out the tools, and npm's marks that call the bundled libraries optional development dependencies. */
+/** Removes build and test tools from the SBOM, and marks the bundled libraries as required instead of dev-only. */
 function onlyShipped(document: Document): Document {
   const shipped = parts()
     .filter(({ dev }) => !dev)

@@ -9,12 +9,12 @@ import { ARCHITECTURES, type Architecture } from './native.ts'
 import { MANIFEST, OUT, ROOT, run } from './project.ts'
 import type { Runtime } from './runtime.ts'
 
-// What the Debian package and the tarball share: one directory with the programs and their Node, which runs anywhere.
+// Builds the relocatable directory with the programs and Node that both the Debian package and the tarball contain.
 
 export interface PackageOptions {
   /** The version that the programs report, as package.json writes it. */
   readonly version: string
-  /** By default that of the Node. */
+  /** The target architecture. Defaults to the architecture of the Node binary. */
   readonly architecture?: Architecture | undefined
   /** The output directory. */
   readonly out: string

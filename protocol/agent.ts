@@ -1,21 +1,24 @@
-// The layer in which fleetd replaces itself, as daemons and fleetctl must both understand it.
+// Definitions that fleetd and fleetctl share for the agent layer, through which fleetd upgrades itself.
 import type { Manifest } from './manifest.ts'
 
-/** The name of the layer that a daemon has when fleetd-launcher started it. No deployer grant covers it. */
+/**
+ * The name of the layer that holds fleetd itself when fleetd-launcher starts it. Deployers cannot be granted this
+ * layer.
+ */
 export const AGENT_LAYER = 'agent'
-/** The label that names the processor of an image of fleetd, in the terms of Node's `process.arch`. */
+/** The label that gives the CPU architecture of a fleetd image, as a value of Node's `process.arch`. */
 export const ARCHITECTURE_LABEL = 'architecture'
 
 const FEATURE_PREFIX = 'agent:'
 
-/** The feature that a member announces if it has the agent layer. It reports the layer only once that is in use. */
+/** The feature flag that advertises a member's agent layer, since health reports omit the layer until it is in use. */
 export const agentFeature = (architecture: string): string => `${FEATURE_PREFIX}${architecture}`
 
 /** The architecture of a member with the agent layer. Undefined if it announces no such layer. */
 export const agentArchitectureOf = (features: readonly string[] = []): string | undefined =>
   features.find(feature => feature.startsWith(FEATURE_PREFIX))?.slice(FEATURE_PREFIX.length)
 
-/** Why an image cannot be the fleetd of a host with this architecture, if so. */
+/** Explains why an image cannot run as fleetd on a host of this architecture. Undefined if it can. */
 export function agentImageProblem(
   { release, labels }: Pick<Manifest, 'release' | 'labels'>,
   architecture: string,

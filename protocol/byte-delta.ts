@@ -5,7 +5,7 @@ import { FleetError } from './errors.ts'
 // The difference between two versions of a small message, as a msgpack list: bytes to insert, and pairs of an offset and
 // a length to copy from the base. It has no checksum, since what it encodes is signed or checked by its id.
 
-/** The base is indexed by blocks of this size, so every common run of twice the size is found. */
+/** The block size for indexing the old message. Any shared byte sequence of at least twice this size is found. */
 const BLOCK_BYTES = 8
 const COMPARE_BYTES = 64
 export const BASE_ID_BYTES = 16
@@ -26,7 +26,7 @@ function commonLength(base: Buffer, from: number, target: Buffer, at: number): n
   return length
 }
 
-/** Returns a function that gives an offset in `base` at which the target's block may be. */
+/** Indexes the blocks of `base`. Returns a lookup that gives a candidate offset in `base` for a block of the target. */
 function indexOf(base: DataView): (target: DataView, at: number) => number {
   const bits = Math.max(4, Math.ceil(Math.log2(1 + base.byteLength / BLOCK_BYTES)) + 1)
   const offsets = new Int32Array(2 ** bits)
@@ -50,7 +50,9 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
     baseWords.getInt32(from + 4) === targetWords.getInt32(at + 4)
   const parts: (Uint8Array | number)[] = []
   let done = 0
-  /** Where the last copy ended in the base. A field often changes without changing its length. */
+  /**
+   * Where the last copy ended in `base`. The same alignment is tried first, as a changed field often keeps its length.
+   */
   let end = 0
   for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
     let from = isMatch(end + at - done, at) ? end + at - done : find(targetWords, at)
@@ -70,7 +72,7 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
   return encode(parts)
 }
 
-/** Throws `corrupt` unless the delta fits the base, and `too-large` if it or its result exceeds `maxBytes`. */
+/** Applies a delta to `base`. Throws `corrupt` if they do not fit, and `too-large` for an oversized delta or result. */
 export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number): Uint8Array {
   const parts = decode(delta, 2 * maxBytes)
   if (!Array.isArray(parts)) throw new FleetError('corrupt', 'malformed delta')
@@ -88,9 +90,9 @@ export function applyDelta(base: Uint8Array, delta: Uint8Array, maxBytes: number
 function copyOf(base: Uint8Array, from: unknown, length: unknown): Uint8Array {
   const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0
   if (!isCount(from) || !isCount(length) || from + length > base.byteLength)
-    throw new FleetError('corrupt', 'a delta copies bytes that its base does not have')
+    throw new FleetError('corrupt', 'malformed delta: it copies a byte range outside the base message')
   return base.subarray(from, from + length)
 }
 
-/** Names a message as the base of a delta, by 128 bits of its SHA-256. */
+/** Returns the id by which a delta refers to the message that it applies to: the first 128 bits of its SHA-256. */
 export const baseIdOf = (bytes: Uint8Array): Uint8Array => hash('sha256', bytes, 'buffer').subarray(0, BASE_ID_BYTES)

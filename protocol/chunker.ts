@@ -16,10 +16,10 @@ export const GEAR = Int32Array.from(
 // masks take the high bits, which depend on the last 32 bytes; the low bits depend on fewer.
 const MASK_BEFORE_TARGET = 0xffff_c000 | 0
 const MASK_AFTER_TARGET = 0xfffc_0000 | 0
-/** Older bytes have been shifted out of the hash. */
+/** The window of the rolling hash. Older bytes have been shifted out and no longer affect it. */
 const HASH_WINDOW_BYTES = 32
 
-/** The length of the first chunk of `data`, which is the rest of the input or at least CHUNK.max bytes of it. */
+/** Returns the length of the chunk at `from`. `data` must hold the rest of the input, or CHUNK.max bytes of it. */
 export function cut(data: Uint8Array, from = 0): number {
   const length = data.byteLength - from
   if (length <= CHUNK.min) return length

@@ -14,7 +14,7 @@ const packr = new Packr({
 /** Encodes a plain value (no class instances, no undefined). Keys keep their insertion order, so this is repeatable. */
 export function encode(value: unknown): Uint8Array {
   const bytes = packr.encode(value)
-  // msgpackr hands out views of a pooled buffer; a copy keeps statements immutable and lets the pool go.
+  // Copy the result, as msgpackr returns a view of a pooled buffer. This keeps statements immutable and frees the pool.
   return Uint8Array.prototype.slice.call(bytes)
 }
 

@@ -5,7 +5,7 @@ import * as z from 'zod'
  * round-trip time between their nodes. Lengths are in seconds, as in Serf.
  */
 export interface Coordinate {
-  /** Eight numbers, each within +-10. */
+  /** The node's position in eight dimensions, each within +-10 seconds. */
   readonly vector: readonly number[]
   /** The relative error of its estimates: 0 is exact, 1.5 means no measurements yet. */
   readonly error: number
@@ -22,7 +22,7 @@ export const COORDINATE_ERROR_MAX = 1.5
 export const COORDINATE_SPAN = 10
 
 const FLOATS = COORDINATE_DIMENSIONS + 3
-/** 44 bytes: eleven big-endian IEEE 754 singles, which resolve a nanosecond at 10 ms. */
+/** The size of a packed coordinate: eleven big-endian 32-bit floats (44 bytes), precise to a nanosecond at 10 ms. */
 export const COORDINATE_BYTES = 4 * FLOATS
 
 /** Encodes a coordinate for the wire: vector, height, error, adjustment. */

@@ -14,7 +14,9 @@ const isKind = (given: unknown): given is DocumentKind => KINDS.includes(given)
 
 export const encodeDocument = (kind: DocumentKind, statement: Uint8Array): Uint8Array => encode([kind, statement])
 
-/** Throws `corrupt` or `too-large`, and a NeedsUpgradeError for a kind that this release does not know. */
+/**
+ * Decodes a document. Throws `corrupt` or `too-large`, or NeedsUpgradeError for a kind that this version does not know.
+ */
 export function decodeDocument(bytes: Uint8Array): { kind: DocumentKind; statement: Uint8Array } {
   const { kind, statement } = decodeAnyKind(bytes)
   if (isKind(kind)) return { kind, statement }

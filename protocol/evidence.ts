@@ -9,7 +9,7 @@ import { counter, digest, label, nodeId, time } from './statements/fields.ts'
 
 const text = z.string().max(2048)
 
-/** What is saved of a slot before it is replaced, for later diagnosis. */
+/** The diagnostic data that is saved from a slot before it is replaced. */
 export const evidenceSchema = z.object({
   format: z.literal('fleetd/evidence/1'),
   node: nodeId,
@@ -17,7 +17,7 @@ export const evidenceSchema = z.object({
   layer: label,
   image: digest,
   version: z.string().max(512).nullable(),
-  /** Empty where the layer is the host itself. */
+  /** The slot's name. Empty if the layer is the host itself. */
   slot: z.string().max(8),
   at: time,
   /**

@@ -3,8 +3,8 @@ import type { Digest } from './ids.ts'
 import { type ChunkRef, encodeIndex, INDEX_ENTRY_BYTES } from './manifest.ts'
 
 /**
- * A chunk index as a difference from another: steps of two big-endian 32-bit numbers, a position in the base and a
- * count of entries to copy from there. After the position LITERAL, the entries themselves follow.
+ * A chunk index delta is a list of steps. Each is two big-endian 32-bit numbers: a position in the old index and a
+ * count of entries to copy from there. The special position LITERAL means that the entries follow inline instead.
  */
 const LITERAL = 0xffff_ffff
 const STEP_BYTES = 8

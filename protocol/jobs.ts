@@ -1,6 +1,6 @@
-// Commands that run to their end in an app's release: its pre-deploy command, scheduled jobs and one-off commands.
+// Commands that run to completion in an app's release: its pre-deploy command, scheduled jobs and one-off commands.
 
-/** The pre-deploy command is the job of this name. Its runs are due at a generation instead of a time. */
+/** The job name reserved for the pre-deploy command. Its runs are tied to a rollout generation instead of a time. */
 export const PRE_DEPLOY = 'preDeploy'
 
 /**
@@ -17,7 +17,7 @@ export interface RunResult {
 
 export const hasSucceeded = ({ outcome, code }: RunResult): boolean => outcome === 'exited' && code === 0
 
-/** Continues a sentence whose subject is the command. */
+/** Describes a run's result as a phrase that follows the command's name, such as "timed out". */
 export function describeResult({ outcome, code }: RunResult): string {
   switch (outcome) {
     case 'exited':
@@ -27,7 +27,7 @@ export function describeResult({ outcome, code }: RunResult): string {
     case 'out-of-memory':
       return 'was killed for lack of memory'
     case 'stopped':
-      return 'was stopped before its end'
+      return 'was stopped before it finished'
     case 'not-started':
       return 'could not start'
     default:

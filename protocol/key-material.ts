@@ -2,22 +2,24 @@
 
 const PRIVATE_KEY = /"?(fleetKey|seed)"?\s*:|PRIVATE\s+KEY-----|-----BEGIN/
 const BASE64 = /^[A-Za-z0-9+/=\s]{100,}$/
-/** Starts with a directory or ends in an extension, as no generated token does. */
+/** Matches a file path: text that starts with a directory or ends in an extension. Generated tokens never match. */
 const PATH = /^(\.{1,2}|~)\/|^\/[A-Za-z][a-z0-9._-]*\/|\.[a-z]{2,5}$/
-/** Characters of the shortest encoding of an Ed25519 seed. */
+/** The length in characters of the shortest encoding of an Ed25519 seed. */
 const SEED_LENGTH = 43
 
-/** The text of a key file if `value` is one, as it is or in base64. Some CI systems take only one-line secrets. */
+/**
+ * Returns the key file content in `value`, if any. Decodes base64, since some CI systems allow only one-line secrets.
+ */
 export function keyContentOf(value: string): string | undefined {
   const decoded = BASE64.test(value) ? Buffer.from(value, 'base64').toString() : value
   return [value, decoded].find(text => PRIVATE_KEY.test(text))
 }
 
-/** Whether what should name a key file could be a key, or a part of one. */
+/** Whether a value given as a key file's path could instead be the key itself, or part of it. */
 export const mayBeKey = (value: string): boolean =>
   keyContentOf(value) !== undefined || (value.length >= SEED_LENGTH && !PATH.test(value))
 
-/** Whether what should name a token file could be a token. */
+/** Whether a value given as a token file's path could instead be the token itself. */
 export const mayBeToken = (value: string): boolean => keyContentOf(value) !== undefined || !PATH.test(value)
 
 /** An error message for a value that names no file and must not be shown. */

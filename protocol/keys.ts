@@ -26,7 +26,7 @@ export function generateKeyPair(): KeyPair {
   return keyPairFromSeed(privateKey.export({ type: 'pkcs8', format: 'der' }).subarray(PKCS8_PREFIX.length))
 }
 
-/** `seed` is 32 bytes. */
+/** Derives a key pair from a 32-byte seed. */
 export function keyPairFromSeed(seed: Uint8Array): KeyPair {
   if (seed.byteLength !== 32) throw new RangeError(`an Ed25519 seed has 32 bytes, got ${seed.byteLength}`)
   const privateKey = createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, seed]), format: 'der', type: 'pkcs8' })
@@ -59,7 +59,7 @@ const keyObjects = new Map<PublicKey, KeyObject>()
 function keyObject(key: PublicKey): KeyObject {
   let object = keyObjects.get(key)
   if (object === undefined) {
-    // OpenSSL 3 takes as long to parse a key in DER as to verify a signature.
+    // Import the key as JWK, because OpenSSL 3 takes as long to parse DER as to verify a signature.
     const x = Buffer.from(key, 'hex').toString('base64url')
     object = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' })
     if (keyObjects.size > 20_000) keyObjects.clear() // bounded: untrusted peers can send any number of keys

@@ -38,7 +38,7 @@ export function parseLaunchToken(text: string): LaunchToken {
       if (key.publicKey === launch.body.key) return { launch, key }
     }
   } catch {
-    // Reported below.
+    // Fall through to the `bad-input` error below.
   }
   throw new FleetError(
     'bad-input',

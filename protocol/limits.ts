@@ -1,20 +1,23 @@
 /** Limits on untrusted input. Input over a limit is refused, never truncated. Sizes are bytes, times milliseconds. */
 export const LIMITS = {
-  /** One frame on a link stream. Bounds what a neighbour can make us buffer. */
+  /** The maximum size of a frame on a link stream, which bounds what a neighbour can make this node buffer. */
   linkFrame: 512 * 1024,
-  /** One request or response of an RPC stream. A plan for 4 000 nodes fits. */
+  /** The maximum size of an RPC request or response. A plan for 4,000 nodes fits. */
   rpcMessage: 1024 * 1024,
-  /** One frame on a bulk channel: about 1 MiB of chunks and their framing. */
+  /** The maximum size of a frame on a bulk channel, which carries about 1 MiB of chunks plus framing. */
   channelFrame: 2 * 1024 * 1024,
   /**
    * The lowest rate limit for chunk transfers, in bytes per second. The rate limiter's smallest grant must fit within
    * its 10% tolerance, and the transfer timeouts assume at least this rate.
    */
   lowestRate: 10_000,
-  /** One gossiped envelope. */
+  /** The maximum size of a gossiped message. */
   gossip: 256 * 1024,
   record: 8 * 1024,
-  /** Ids of past and present members that a daemon keeps, so that they can return after their invites expire. */
+  /**
+   * The maximum ids of past and present members that a daemon keeps, so that they can rejoin after their invites
+   * expire.
+   */
   roll: 100_000,
   vitals: 16 * 1024,
   suspicion: 1024,
@@ -22,100 +25,106 @@ export const LIMITS = {
   certificate: 4 * 1024,
   invite: 2 * 1024,
   inviteRevocation: 6 * 1024,
-  /** Recorded invites, and how long each is kept after it expires. As many again may be revoked or used up. */
+  /**
+   * The maximum recorded invites, and how long each is kept after it expires. The limit is doubled when recording a
+   * revocation or the use of a single-use invite.
+   */
   invites: 4096,
   inviteHistory: 30 * 24 * 60 * 60_000,
-  /** Recorded hosts of one invite, and of all. Members beyond that are listed from their own certificates. */
+  /** The maximum recorded joins per invite and in total. Further members are listed from their own certificates. */
   usesPerInvite: 64,
   inviteUses: 8192,
   launch: 1024,
   claim: 1536,
   policy: 64 * 1024,
-  /** A plan names its whole roster: about 60 bytes a node. */
+  /** The maximum size of a plan, which lists its whole roster at about 60 bytes per node. */
   plan: 256 * 1024,
   order: 4 * 1024,
-  /** A one-off command with its signatures. */
+  /** The maximum size of a one-off command with its signatures. */
   runOrder: 32 * 1024,
-  /** A ledger's value: its permits, and the state and history of each app. */
+  /** The maximum size of a ledger value, which holds the permits and each app's state and history. */
   ledgerValue: 240 * 1024,
-  /** Apps of one group, and replicas of one app. */
+  /** The maximum apps per group, and replicas per app. */
   apps: 256,
   replicas: 256,
   revocation: 2 * 1024,
-  /** Names the members of a group, and holds its apps. */
+  /** The maximum size of a ledger recovery, which lists a group's members and apps. */
   recovery: 240 * 1024,
   endorsement: 1024,
   auditHead: 1024,
-  /** One bundle of evidence. */
+  /** The maximum size of an evidence bundle. */
   evidence: 256 * 1024,
-  /** Stored heads per node's audit log: the newest, the oldest and some in between. */
+  /** The maximum signed checkpoints stored for each node's audit log: the newest, the oldest and some in between. */
   auditHeads: 16,
-  /** An event with the largest payload and the longest `after`. */
+  /** The maximum size of a user event, which allows for the largest payload and the longest `after` list. */
   event: 68 * 1024,
   eventPayload: 64 * 1024,
-  /** Characters. */
+  /** The maximum characters in an event name. */
   eventName: 128,
-  /** Causal predecessors listed in an event. Ordering is exact for up to this many concurrent events. */
+  /** The maximum causal predecessors listed in an event. Ordering is exact for up to this many concurrent events. */
   eventAfter: 16,
   manifest: 64 * 1024,
-  /** Blobs of an image of kind `oci`: about 72 bytes of manifest each. */
+  /** The maximum blobs in an `oci` image. Each takes about 72 bytes of the manifest. */
   blobs: 512,
-  /** One push: two references, four digests and a certificate. */
+  /** The maximum size of a registry push statement: two references, four digests and a certificate. */
   push: 8 * 1024,
-  /** The newest pushes kept, in total and per node. */
+  /** How many of the newest registry pushes are kept, in total and per node. */
   pushes: 8192,
   pushesOfNode: 4096,
-  /** 40 bytes a chunk: about 170 GiB of image. */
+  /** The maximum size of a chunk index. At under 40 bytes per chunk, it allows an image of about 170 GiB. */
   chunkIndex: 128 * 1024 * 1024,
   roster: 4096,
-  /** Members in one recovery. Each starts with a permit, and all must fit in the ledger value. */
+  /** The maximum members in a ledger recovery. Each starts with a permit, and all must fit in the ledger value. */
   recoveredMembers: 400,
-  /** Per plan. */
+  /** The maximum waves, windows, zones and earlier images in one plan. */
   waves: 32,
   windows: 8,
   zones: 256,
   lineage: 16,
-  /** A query's own payload, and one node's response. */
+  /** The maximum size of a query's payload, and of one node's response. */
   queryPayload: 64 * 1024,
   queryResponse: 64 * 1024,
-  /** A whole query with its filters. */
+  /** The maximum size of a whole query, including its filters. */
   query: 128 * 1024,
   queryNodes: 512,
   queryLabels: 64,
   queryTimeout: 10 * 60_000,
-  /** Patterns for tags in one query, and characters of one. */
+  /** The maximum tag patterns in a query, and characters in each pattern. */
   tagPatterns: 8,
   tagPattern: 256,
   name: 128,
-  /** Characters in the reason given for an action. */
+  /** The maximum characters in the reason given for an action. */
   reason: 1024,
   tags: 64,
   tagKey: 64,
   tagValue: 512,
-  /** All keys and values of one host. More never fit in its record; a lower limit would refuse what 0.1 ran with. */
+  /**
+   * The maximum total size of a host's tags. More cannot fit in its record; less would reject tags that fleetd 0.1
+   * took.
+   */
   tagBytes: 7.5 * 1024,
   addresses: 16,
   layers: 16,
-  /** Slots of one layer, named a to i. */
+  /** The maximum slots per layer. They are named a to i. */
   slots: 9,
-  /** Secrets that one release uses, and bytes of one value. */
+  /** The maximum secrets per release, and bytes per secret value. */
   releaseSecrets: 64,
   secretValue: 64 * 1024,
-  /** A secret's statement, the extra hosts that it names, and the older versions that it keeps. */
+  /** The maximum size of a secret's statement, and the most extra hosts and older versions that it may list. */
   secret: 24 * 1024,
   secretHosts: 256,
   secretVersions: 96,
-  /** Versions and removals of secrets that one host stores, and their bytes. */
+  /** The maximum number and total size of the secret versions and removals that one host stores. */
   storedSecrets: 4096,
   storedSecretBytes: 16 * 1024 * 1024,
-  /** Services that one node offers. */
+  /** The maximum services per node. */
   services: 16,
-  /** Scheduled jobs of one app. */
+  /** The maximum scheduled jobs per app. */
   jobs: 16,
-  /** Host promises per node. */
+  /** The maximum host promises per node. */
   promises: 16,
   images: 64,
-  /** How many of `images` may be replicas, and how many missing replicas a node's inventory may list. */
+  /** The maximum image replicas named in a health report, and missing replicas listed in a node's inventory. */
   namedCopies: 32,
   lackingCopies: 8,
   /** The highest replica count for one image. */
@@ -128,8 +137,8 @@ export const LIMITS = {
    */
   admission: 15_000,
   /**
-   * Pending connections in each stage: silent, in handshake, awaiting admission. Each stage must hold what the previous
-   * one lets through.
+   * The maximum pending connections in each stage: silent, in handshake, and awaiting admission. Each stage must have
+   * room for all the connections that the previous stage lets through.
    */
   arriving: 384,
 } as const

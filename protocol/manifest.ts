@@ -25,19 +25,24 @@ export type Provenance = z.infer<typeof provenanceSchema>
 
 /** An image's name: a label, or the repository that it was pushed to. */
 export const imageName = z.union([label, repository])
-/** A label, or a tag; `sha256-HEX` for what was pushed by its digest alone. */
+/** An image's version: a label, a registry tag, or `sha256-HEX` if the image was pushed by digest only. */
 export const imageVersion = z.union([label, tag])
 
 /** One object of an image of kind `oci`, as its SHA-256 and its size in bytes. */
 export const blobSchema = z.tuple([digest, z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER)])
 
-/** Describes an image, whose digest is the SHA-256 of these bytes. It has no time or signature; see Endorsement. */
+/** Describes an image. The image's digest is the manifest's SHA-256. It has no time or signature; see Endorsement. */
 export const manifestSchema = z.object({
-  /** 2 for a release, so that a daemon which would ignore its run settings refuses it. 1 for any other image. */
+  /**
+   * 2 for a release and 1 for any other image, so that old daemons reject a release instead of ignoring its run
+   * settings.
+   */
   format: z.literal([1, 2]),
   name: imageName,
   version: imageVersion,
-  /** `tree`: a directory as a canonical tar. `file`: any blob. `oci`: what was pushed to a registry, to the byte. */
+  /**
+   * `tree`: a directory as a canonical tar. `file`: any blob. `oci`: an exact copy of an image pushed to the registry.
+   */
   kind: z.enum(['tree', 'file', 'oci']),
   /**
    * For kind `oci` only: the blobs that make up the content, in order. Each is chunked separately, so a blob has the
@@ -84,7 +89,7 @@ function canonical(value: unknown): unknown {
   return sorted(Object.fromEntries(entries.map(([key, item]) => [key, canonical(item)])))
 }
 
-/** The canonical bytes: fields in this order, the keys of maps sorted, what is absent left out. */
+/** Encodes a manifest canonically: fields in this order, map keys sorted, and absent fields omitted. */
 export function encodeManifest(manifest: Manifest): Uint8Array {
   const { configRevision, appRevision, dependencies, builder, source } = manifest.provenance
   return encode({
@@ -125,7 +130,10 @@ function hasTooManyEntries(raw: unknown): boolean {
   )
 }
 
-/** Throws `corrupt` unless these bytes are a manifest and have this digest, and a NeedsUpgradeError for a later one. */
+/**
+ * Verifies and decodes a manifest. Throws `corrupt` if it or its digest is wrong, or NeedsUpgradeError if it is too
+ * new.
+ */
 export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   const actual = sha256(bytes)
   if (actual !== expected)
@@ -171,10 +179,10 @@ export interface ChunkRef {
   readonly length: number
 }
 
-/** Bytes of one chunk in an index. */
+/** The size of one entry in a chunk index. */
 export const INDEX_ENTRY_BYTES = 36
 
-/** The chunk index as an object: 32 bytes of digest and 4 of length (big-endian) for each chunk. Named by its SHA-256. */
+/** Encodes a chunk index: a 32-byte digest and a 4-byte big-endian length per chunk. Its SHA-256 identifies it. */
 export function encodeIndex(refs: readonly ChunkRef[]): Uint8Array {
   const bytes = Buffer.alloc(refs.length * INDEX_ENTRY_BYTES)
   for (const [at, ref] of refs.entries()) {
@@ -234,7 +242,7 @@ export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
     if (length < 1 || length > CHUNK.max)
       throw new FleetError(
         'corrupt',
-        `the chunk index of ${manifest.name}:${manifest.version} has a chunk of ${length} bytes`,
+        `the chunk index of ${manifest.name}:${manifest.version} has a chunk of ${length} bytes; expected 1 to ${CHUNK.max}`,
       )
     size += length
   }
@@ -245,7 +253,7 @@ export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
     )
 }
 
-/** The chunks of an image. Throws as `assertIndex`. */
+/** Verifies and decodes an image's chunk index. Throws like `assertIndex`. */
 export function openIndex(bytes: Uint8Array, manifest: Manifest): ChunkRef[] {
   assertIndex(bytes, manifest)
   return decodeEntries(bytes)

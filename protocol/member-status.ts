@@ -1,3 +1,3 @@
-/** Whether a member is expected to answer. A suspect one is, until it is declared failed. */
+/** Whether a member is expected to answer. A suspect member counts as reachable until it is declared failed. */
 export const isReachable = (member: { readonly status: string } | undefined): boolean =>
   member?.status === 'alive' || member?.status === 'suspect'

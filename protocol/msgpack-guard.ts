@@ -19,7 +19,7 @@ export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
   if (plainLength(bytes, maxValues) !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
 }
 
-/** The length of the value with which `bytes` begin. Throws like `assertPlain`. */
+/** Returns the byte length of the first msgpack value in `bytes`. Throws like `assertPlain`. */
 export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   /** How many values remain in each open array or map, outermost first. */
@@ -32,7 +32,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
     at += length
     if (at > bytes.byteLength) throw new FleetError('corrupt', 'message is cut short')
   }
-  /** An unsigned big-endian number of 1, 2 or 4 bytes. */
+  /** Reads an unsigned big-endian number of 1, 2 or 4 bytes. */
   const length = (size: number): number => {
     skip(size)
     return size === 1 ? view.getUint8(at - 1) : size === 2 ? view.getUint16(at - 2) : view.getUint32(at - 4)
@@ -42,14 +42,16 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
     if (count > bytes.byteLength - at) throw new FleetError('corrupt', 'message is cut short')
     if (count === 0) return
     values += count
-    if (values > maxValues) throw new FleetError('corrupt', `message of more than ${maxValues} values`)
-    if (remaining.length > MAX_DEPTH) throw new FleetError('corrupt', `message nested deeper than ${MAX_DEPTH}`)
+    if (values > maxValues) throw new FleetError('corrupt', `message has more than ${maxValues} values`)
+    if (remaining.length > MAX_DEPTH)
+      throw new FleetError('corrupt', `message is nested deeper than ${MAX_DEPTH} levels`)
     remaining.push(count)
   }
   const enterMap = (count: number): void => {
     enter(2 * count)
     entries += count
-    if (entries > MAX_ENTRIES) throw new FleetError('corrupt', `message of more than ${MAX_ENTRIES} entries`)
+    if (entries > MAX_ENTRIES)
+      throw new FleetError('corrupt', `message has more than ${MAX_ENTRIES} entries in its maps`)
   }
 
   for (;;) {
@@ -81,7 +83,7 @@ export function plainLength(bytes: Uint8Array, maxValues = MAX_VALUES): number {
       enter(length(2 << (tag - 0xdc))) // array
     else if (tag === 0xde || tag === 0xdf)
       enterMap(length(2 << (tag - 0xde))) // map
-    else throw new FleetError('corrupt', 'message holds an extension type')
+    else throw new FleetError('corrupt', 'message holds an extension type; only plain msgpack is accepted')
   }
   return at
 }

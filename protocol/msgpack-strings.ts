@@ -5,7 +5,7 @@ const STR_8 = 0xd9
 
 let source: Buffer = Buffer.alloc(0)
 
-/** The string whose header is at `start`. `assertPlain` has checked its length. */
+/** Decodes the msgpack string whose header is at `start`. `assertPlain` has already checked its length. */
 export function extractStrings(start: number, _end: number, buffer: ArrayBuffer): string {
   if (source.buffer !== buffer) source = Buffer.from(buffer)
   const tag = source[start]!

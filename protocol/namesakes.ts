@@ -1,15 +1,16 @@
-// A rebuilt host joins with a new key under its old name, while its old identity is still listed.
+// Resolves members that share a name, as when a rebuilt host joins with a new key while its old identity is still
+// listed.
 
 interface Named {
   readonly name: string
   readonly status: string
 }
 
-/** `away` is normal for an intermittent member, so it still bears its name. */
+/** Whether a member still owns its name. `away` counts, because it is normal for an intermittent member. */
 export const isLiving = ({ status }: Pick<Named, 'status'>): boolean =>
   status === 'alive' || status === 'suspect' || status === 'away'
 
-/** Drops the failed, overdue and left members whose name a living member bears. */
+/** Drops the failed, overdue and left members whose name is now used by a live member. */
 export function withoutSuperseded<T extends Named>(members: readonly T[]): readonly T[] {
   const ofGone = new Set(members.filter(member => !isLiving(member)).map(({ name }) => name))
   const borne = new Set(members.filter(member => ofGone.has(member.name) && isLiving(member)).map(({ name }) => name))
@@ -18,8 +19,8 @@ export function withoutSuperseded<T extends Named>(members: readonly T[]): reado
 }
 
 /**
- * The members that a name, an id, or a prefix of either refers to. An id finds any member. A name finds its living
- * bearer if there is one, and a running one before one that is away.
+ * Finds members by name, id, or a prefix of either. An id matches any member. If several members share a name, running
+ * members are preferred, then those that are away, then the rest.
  */
 export function membersCalled<T extends Named & { readonly id: string }>(
   members: readonly T[],

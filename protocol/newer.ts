@@ -1,16 +1,17 @@
-// How a release treats what a later one wrote: it keeps it, or refuses it and says so (docs/internals/formats.md).
+// Forward compatibility: data from a newer fleetd is either preserved or explicitly refused
+// (docs/internals/formats.md).
 import * as z from 'zod'
 import { FleetError } from './errors.ts'
 import type { PublicKey } from './ids.ts'
 import type { ValidationIssue } from './schema.ts'
 
-/** A statement that this release does not understand. Its signatures are valid, but its signers may be anybody. */
+/** A statement that this version does not understand. Its signatures are valid, but its signers may be unauthorized. */
 export interface UnreadStatement {
   readonly signers: readonly PublicKey[]
   readonly body: unknown
 }
 
-/** The input is well-formed, but needs a newer release. The peer that passed it on has done nothing wrong. */
+/** Thrown for well-formed input that needs a newer fleetd. The peer that forwarded the input is not at fault. */
 export class NeedsUpgradeError extends FleetError {
   /** What is not understood, such as `the field "quorum"`. */
   readonly unknown: string
@@ -31,18 +32,21 @@ export class NeedsUpgradeError extends FleetError {
 
 const NAME = /^[a-z][a-z0-9-]{0,31}$/
 
-/** Whether a value could be an enum value or a kind of message in some release. Such a name is safe to print. */
+/** Whether a value has the form of an enum value or message kind in any fleetd version, and so is safe to print. */
 export const isName = (value: unknown): value is string => typeof value === 'string' && NAME.test(value)
 
-/** An enum that keeps the values of later releases. Its type lists only the known ones, so compare, and never index. */
+/**
+ * An enum that also accepts values from newer fleetd versions. Its type omits them, so never use a value as a lookup
+ * key.
+ */
 export const openEnum = <E extends z.ZodEnum>(known: E) =>
   z.union([known, z.string().regex(NAME)]) as unknown as z.ZodType<z.output<E>, z.output<E>>
 
-/** An enum that decisions depend on. A value of a later release is read as `fallback`. */
+/** An enum that reads values from newer fleetd versions as `fallback`. Use it where the code branches on the value. */
 export const enumOr = <E extends z.ZodEnum>(known: E, fallback: z.output<E>) =>
   openEnum(known).transform(value => (known.options.includes(value) ? value : fallback))
 
-/** An object that keeps the fields of later releases, although its type does not show them. */
+/** An object schema that preserves fields from newer fleetd versions, although its type omits them. */
 export const openObject = <S extends z.ZodRawShape>(shape: S) => z.looseObject(shape) as unknown as z.ZodObject<S>
 
 /** The fields of an `openObject` that this release does not know. */
@@ -58,8 +62,8 @@ export function criticalPaths(body: unknown): string[] | undefined {
 }
 
 /**
- * Describes what only a later release understands in a body, or returns undefined. `issue` is why the schema rejected
- * the body, if it did.
+ * Describes the part of a body that only a newer fleetd understands, if any. `issue` is the validation error, if the
+ * schema rejected the body.
  */
 export function notUnderstood(
   schema: z.ZodType,

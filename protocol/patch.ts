@@ -12,14 +12,14 @@ import { LIMITS } from './limits.ts'
 
 /** Bounds in bytes of a content-defined piece, which averages about 1 KiB. Both ends must cut identically. */
 export const PIECE = { min: 256, max: 4096 } as const
-/** Ten bits, once in 1 KiB. */
+/** The rolling hash mask for piece boundaries. Its ten bits match once per KiB on average. */
 const MASK = 0xffc0_0000 | 0
-/** Bytes of a piece's name. */
+/** The size of the truncated hash that identifies a piece. */
 export const PIECE_NAME_BYTES = 8
-/** Bytes of a salt. */
+/** The size of the per-request salt for piece hashes. */
 export const SALT_BYTES = 8
 
-/** Cuts bytes into pieces, which are views of them. */
+/** Splits bytes into content-defined pieces. The pieces are views of the input, not copies. */
 export function piecesOf(bytes: Uint8Array): Uint8Array[] {
   const pieces: Uint8Array[] = []
   for (let from = 0; from < bytes.byteLength; ) {
@@ -38,7 +38,7 @@ export function piecesOf(bytes: Uint8Array): Uint8Array[] {
 const nameOf = (salt: Uint8Array, piece: Uint8Array): bigint =>
   createHash('sha256').update(salt).update(piece).digest().readBigUInt64BE()
 
-/** The concatenated names of the pieces. */
+/** Returns the concatenated salted hashes that identify the pieces. */
 export function namesOf(salt: Uint8Array, pieces: readonly Uint8Array[]): Uint8Array {
   const names = Buffer.alloc(pieces.length * PIECE_NAME_BYTES)
   for (const [at, piece] of pieces.entries()) names.writeBigUInt64BE(nameOf(salt, piece), at * PIECE_NAME_BYTES)

@@ -1,12 +1,12 @@
 import type { NodeId, Random } from '../../protocol/index.ts'
 
-/** Placing a peer on the rings takes two hashes and an insertion into each ring. */
+/** The maximum number of peers added to the hash rings in one step. Each costs two hashes and an insertion per ring. */
 const BATCH = 64
 
-/** The peers of an earlier run, which are put on the rings a batch at a time so that no step takes long. */
+/** Adds the peers saved by an earlier run to the hash rings, in batches so that no state machine step takes long. */
 export interface Strays {
   placeBatch(): void
-  /** 0 while some are left, and then Infinity. */
+  /** Returns when the next batch is due: 0 (now) while peers remain, and Infinity afterwards. */
   nextAt(): number
 }
 
@@ -15,7 +15,7 @@ export function createStrays(nodes: readonly NodeId[], random: Random, place: (n
   return {
     placeBatch() {
       if (left.length <= BATCH) return left.splice(0).forEach(place)
-      // At random, or all hosts of a fleet that restarts would first dial the same few.
+      // Pick peers at random, or after a fleet-wide restart every host would dial the same few peers first.
       for (let placed = 0; placed < BATCH; placed++) place(left.splice(random.int(left.length), 1)[0]!)
     },
     nextAt: () => (left.length > 0 ? 0 : Number.POSITIVE_INFINITY),

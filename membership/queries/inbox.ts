@@ -9,7 +9,7 @@ import {
 } from '../../protocol/index.ts'
 import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 
-/** Size of the per-author replay window. Queries older than that count as already seen. */
+/** How many recent queries per author are tracked to detect replays. Older queries count as already seen. */
 const REPLAY_WINDOW = 512
 /** Limit on remembered authors, equal to the member limit. */
 const MAX_AUTHORS = 20_000
@@ -41,7 +41,7 @@ export interface QueryOrigin {
 export interface Inbox {
   /** Accepts each query once. `via` is the neighbour that forwarded it, and defaults to the asker. */
   hear(now: Millis, query: Statement<Query>, via?: NodeId): QueryVerdict
-  /** Undefined if the query is unknown or has expired. */
+  /** Returns a query's origin, or undefined if the query is unknown or has expired. */
   origin(now: Millis, query: Digest): QueryOrigin | undefined
   /** Claims the right to answer: one ack and one response per query, before its deadline. */
   claimAnswer(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
@@ -70,9 +70,9 @@ interface Open extends QueryOrigin {
 const MAX_LEAP = 2 ** 20
 
 /**
- * `start` is when this run began. Older queries are dropped because the previous run may have answered them. So a query
- * is answered at most once, even if it is replayed after a restart. `leadMs`: how far `start` and `now` are ahead of
- * the wall clock, by which queries are dated.
+ * Creates the query inbox. Queries older than `start`, the daemon's start time, are dropped because the previous
+ * process may have answered them. So even a replayed query is answered at most once. `leadMs` returns how far `start`
+ * and `now` are ahead of the wall clock, which query timestamps use.
  */
 export function createInbox(start: Millis, leadMs: () => number = () => 0): Inbox {
   const authors = new Map<NodeId, Author>()

@@ -1,9 +1,9 @@
 import type { NodeId } from '../../protocol/index.ts'
 
-/** The members whose snapshot may have changed, so that a copy of the list need not be rebuilt. */
+/** Tracks which members may have changed, so that a cached member list can be updated instead of rebuilt. */
 export interface MemberChanges {
   note(node: NodeId): void
-  /** Returns and forgets what was noted. Nothing is noted before the first call, which returns undefined. */
+  /** Returns and clears the changed members. The first call starts the tracking and returns undefined. */
   take(): readonly NodeId[] | undefined
 }
 

@@ -16,7 +16,7 @@ export interface Leaf {
   readonly part: number
 }
 
-/** Uses the last two bytes of a SHA-256. Part of the protocol: all nodes must compute the same leaf. */
+/** Maps a SHA-256 to its leaf, using the last two bytes. Part of the protocol: all nodes must compute the same leaf. */
 export function leafOf(hash: Digest): Leaf {
   const tail = Number.parseInt(hash.slice(-4), 16)
   return { bucket: tail % BUCKETS, part: (tail >> 8) % BUCKETS }

@@ -1,6 +1,8 @@
 import type { Digest, Dismissal, NodeRecord, Statement } from '../../protocol/index.ts'
 
-/** Dismissals kept per subject. Only a dishonest member dismisses many incarnations that do not exist yet. */
+/**
+ * The maximum dismissals (force-leaves) kept per member. Only forged dismissals of future incarnations can reach it.
+ */
 const MAX_DISMISSALS = 4
 
 type Version = Pick<Dismissal, 'epoch' | 'presence' | 'seq'>
@@ -26,9 +28,9 @@ export const dismissalOf = (
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * Adds a dismissal, keeping one per incarnation and preferring the lowest, which the subject's next record may match.
- * The signer is irrelevant, so a dishonest member can only crowd out incarnations that do not exist. Returns the same
- * array if nothing changes.
+ * Adds a dismissal, keeping one per incarnation. At the limit it keeps the lowest incarnations, whoever signed them,
+ * because the subject's next record may match one. So a dishonest member can displace only dismissals of incarnations
+ * that do not exist. Returns the same array if nothing changes.
  */
 export function withDismissal(
   held: readonly Statement<Dismissal>[],

@@ -1,6 +1,8 @@
 import { decodeDocument } from '../../protocol/index.ts'
 
-/** Limits on each of the two classes of document. */
+/**
+ * The limits on document count and size. They apply separately to plans and replica orders, and to all other documents.
+ */
 export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
 

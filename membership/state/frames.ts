@@ -50,8 +50,8 @@ export type Frame =
    */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
   /**
-   * The part digests of buckets that differ and are too large to list. Answered with the `keys` of the parts that
-   * differ.
+   * The sub-bucket digests of buckets that differ and are too large to list. Answered with the `keys` of the
+   * sub-buckets that differ.
    */
   | { readonly type: 'parts'; readonly buckets: readonly (readonly [bucket: number, digests: Uint8Array])[] }
   /** Everything that the sender has in these buckets. Answered with an `offer` and a `want`. */
@@ -61,22 +61,22 @@ export type Frame =
       readonly members: readonly Key[]
       readonly documents: readonly Digest[]
     }
-  /** What the sender has and the receiver's keys lack. Answered with a `want`. */
+  /** Lists the entries that the sender has and that were missing from the receiver's `keys`. Answered with a `want`. */
   | { readonly type: 'offer'; readonly members: readonly Key[]; readonly documents: readonly Digest[] }
   | { readonly type: 'want'; readonly members: readonly NodeId[]; readonly documents: readonly Digest[] }
   /**
-   * `last`: this frame completes the answer to a `want`. `continues` is never sent: the receiver has cut a frame into
-   * pieces, and more follow.
+   * Carries statements. `last` marks the end of the answer to a `want`. `continues` is never on the wire: the receiver
+   * sets it when it splits a frame into pieces and more pieces follow.
    */
   | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean; readonly continues?: true }
 export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
 
 /** Limit on keys per frame: twice what one bucket of a full table holds. */
 export const MAX_KEYS = 2_048
-/** Limit on names per `want`, which bounds the size of its answer. */
+/** The maximum number of member or document ids in a `want`, which bounds the size of its answer. */
 export const MAX_WANTED = 128
 const MAX_ITEMS = 2_048
-/** The table's limits on suspicions and dismissals of one member. */
+/** The maximum entries in a key's `claims`: the table's limit of 64 suspicions plus 4 dismissals per member. */
 const MAX_CLAIMS = 64 + 4
 
 const serial = z.number().int().min(0).max(0xffff_ffff)
@@ -95,7 +95,7 @@ const sums = z.custom<number[]>(
     Array.isArray(value) &&
     value.length === 2 * BUCKETS &&
     value.every(each => within(each, -0x8000_0000, 0x7fff_ffff)),
-  `expected ${2 * BUCKETS} signed numbers of 32 bits`,
+  `expected ${2 * BUCKETS} signed 32-bit integers`,
 )
 const isWord = (value: unknown): boolean => within(value, 0, 0xffff_ffff)
 const isRank = (value: unknown): boolean =>
@@ -114,7 +114,10 @@ const isKey = (value: unknown): boolean => {
 const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissal', 'document']
 const isItem = (value: unknown): value is Item =>
   Array.isArray(value) && value.length === 2 && isName(value[0]) && value[1] instanceof Uint8Array
-/** A later release may relay other kinds. They must not cost it the link, or the items beside them. */
+/**
+ * Whether this version knows an item's kind. A newer fleetd may relay other kinds, which are skipped so that the link
+ * and the frame's other items are not lost.
+ */
 const isKnown = ([kind]: Item): boolean => KINDS.includes(kind)
 const isParts = (value: unknown): boolean =>
   Array.isArray(value) &&
@@ -133,7 +136,7 @@ const members = listOf<[NodeId, Rank, Rank | null, number[]]>(MAX_KEYS, 'keys of
 const documents = z.array(digest).max(MAX_KEYS)
 const bucketNumbers = listOf<number>(BUCKETS, 'numbers of buckets', each => within(each, 0, ALL_BUCKETS - 1))
 
-// Keyed by the first element of the frame.
+// The schema of each frame type. The type is the first element of the encoded frame.
 const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type: K }>> } = {
   probe: z.tuple([z.literal('probe'), serial]).transform(([type, n]) => ({ type, serial: n })),
   ack: z
@@ -207,7 +210,7 @@ export function decodeFrame(frame: Uint8Array): Frame {
 export const encodeGossip = (gossipKind: GossipKind, statement: Uint8Array): Uint8Array =>
   encode([gossipKind, statement])
 
-/** Throws `corrupt` or `too-large`, and a NeedsUpgradeError for a kind that this release does not know. */
+/** Decodes a gossip message. Throws `corrupt` or `too-large`, or NeedsUpgradeError for an unknown kind of statement. */
 export function decodeGossip(message: Uint8Array): Item {
   const item = decode(message, LIMITS.gossip + 1024)
   if (!isItem(item)) throw new FleetError('corrupt', 'not a membership message')

@@ -53,7 +53,7 @@ const REAPED = 0x80
 const MISSING = 0x40
 const FLAGS = REAPED | MISSING
 
-/** Cached because every member event needs the coordinate. */
+/** Caches unpacked coordinates, because every member event needs one. */
 const unpacked = new WeakMap<Uint8Array, Coordinate | undefined>()
 function unpackedOf(packed: Uint8Array): Coordinate | undefined {
   if (!unpacked.has(packed)) unpacked.set(packed, unpackCoordinate(packed))
@@ -97,7 +97,7 @@ interface Columns {
   heardAt: Float64Array
   readonly rare: Map<number, Rare>
   readonly counts: number[]
-  /** The part of `counts` that is reaped. */
+  /** The number of reaped members in each status. They are also included in `counts`. */
   readonly reaped: number[]
 }
 
@@ -276,7 +276,7 @@ export interface MemberSnapshot {
   readonly epoch: number
   readonly version: string
   readonly features: readonly string[]
-  /** The bytes that releases may declare there, if its fleetd reports them. */
+  /** The memory available to apps on this member, in bytes, if its fleetd reports it. */
   readonly memory?: number | undefined
   readonly layers: readonly LayerStatus[]
   readonly health: Health
@@ -287,7 +287,7 @@ export interface MemberSnapshot {
   readonly images: readonly Digest[]
   /** The subset of `images` that the member holds completely. */
   readonly whole: readonly Digest[]
-  /** A summary of the member's replicas, if it has more than `images` lists. */
+  /** A summary of the member's image replicas, if it has more than fit in `images`. */
   readonly inventory: Inventory | null
   /** The member has no space for more replicas. */
   readonly full: boolean

@@ -16,7 +16,7 @@ export interface NodeIndex {
   /** Returns the node's entry, creating it if needed. Entries are reference-counted, and freed rows are reused. */
   hold(node: NodeId): IndexedNode
   release(indexed: IndexedNode): void
-  /** By row; undefined for a free row. */
+  /** The indexed nodes by row number. A free row is undefined. */
   readonly nodes: readonly (IndexedNode | undefined)[]
   /** All indexed nodes on each ring, clockwise. */
   readonly rings: readonly (readonly IndexedNode[])[]
@@ -24,18 +24,20 @@ export interface NodeIndex {
   /** The index on the ring of the first node at or after a placement. */
   find(ring: number, place: Placement): number
   /**
-   * Memoizes `make` by (`from`, `by`) in a shared index, so that all machines get the same object. Otherwise just calls
-   * it.
+   * Returns the result of `make`. A shared index memoizes it by (`from`, `by`), so that all simulated nodes get the
+   * same object.
    */
   derived<T extends object>(from: object, by: object | number, make: () => T): T
 }
 
-/** The memo is cleared at this size. Most values are only needed while one statement spreads. */
+/**
+ * The size at which the `derived` cache is cleared. Most values are needed only while one statement is being gossiped.
+ */
 const MAX_DERIVED = 400_000
 
 /**
- * `shared`: several machines in one process use the index, as in the simulator. Entries are then never freed, and
- * derived values are memoized.
+ * Creates a node index. Set `shared` if several state machines in one process use it, as in the simulator. Entries are
+ * then never freed, and derived values are memoized.
  */
 export function createNodeIndex({ shared = false } = {}): NodeIndex {
   const byNode = new Map<NodeId, IndexedNode>()
@@ -47,7 +49,7 @@ export function createNodeIndex({ shared = false } = {}): NodeIndex {
   const made = new Map<object, Map<object | number, object>>()
   let madeCount = 0
   /**
-   * Each node's last known index on each ring. It is looked up often and only moves when an earlier node comes or goes.
+   * Caches each node's index on each ring. It is read often, and changes only when an earlier node is added or removed.
    */
   let found = new Int32Array(0)
   /** One-entry cache: handling a statement looks up its subject a dozen times in a row. */

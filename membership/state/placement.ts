@@ -13,8 +13,8 @@ export interface Placement {
 }
 
 /**
- * Takes 6 bytes per ring from one SHA-256 of the id, which is as good as a separate hash per ring.
- * Part of the protocol: neighbours only find each other if they compute the same positions.
+ * Computes a node's ring positions from one SHA-256 of its id, 6 bytes per ring, which is as good as separate hashes.
+ * Part of the protocol: neighbours find each other only if they compute the same positions.
  */
 export function placementOf(node: NodeId): Placement {
   const hash = sha256(Buffer.from(`fleetd ring ${node}`))

@@ -3,7 +3,7 @@ import type { Suspicion } from '../../protocol/index.ts'
 /** Why an observer suspects a subject. On the wire this is a suspicion's `evidence` field. */
 export type SuspicionCause = Suspicion['evidence']
 
-/** Weakest first. */
+/** The causes of a suspicion, ordered from the weakest evidence to the strongest. */
 const STRENGTH: readonly SuspicionCause[] = ['silence', 'unreachable', 'refused']
 
 /** Higher for a stronger cause. An observer's stronger suspicion replaces its weaker one, never the reverse. */

@@ -28,11 +28,14 @@ export interface MemberEntry extends Sum {
   readonly node: NodeId
   readonly record: Statement<NodeRecord>
   readonly vitals: Statement<Vitals> | undefined
-  /** By observer. None is older than the record; only those of the record's incarnation count. */
+  /** Suspicions keyed by observer. None is older than the record, and only those of its incarnation take effect. */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
   /** At least one suspicion is of the record's incarnation. */
   readonly suspected: boolean
-  /** At most one per incarnation, none older than the record. Only the one of the record's incarnation counts. */
+  /**
+   * The member's force-leaves: at most one per incarnation, none older than the record. Only the dismissal of the
+   * record's incarnation takes effect.
+   */
   readonly dismissals: readonly Statement<Dismissal>[]
   /** The versions of these statements, for anti-entropy. */
   readonly key: Key
@@ -62,7 +65,7 @@ export interface MemberTable {
 /** The operators' documents, which membership replicates without reading them. */
 export interface DocumentTable {
   readonly documents: ReadonlyMap<Digest, Uint8Array>
-  /** False if the document is already held or the table is full. */
+  /** Adds a document. Returns false if it is already stored or the table is full. */
   addDocument(id: Digest, bytes: Uint8Array): boolean
   hasRoomFor(document: Uint8Array): boolean
   removeDocument(id: Digest): void
@@ -127,7 +130,7 @@ export function refutes(record: Statement<NodeRecord>, { body }: Statement<Suspi
   return body.epoch < epoch || (body.epoch === epoch && (presence === 'left' || body.seq < seq))
 }
 
-/** True if the suspicion names exactly this record's incarnation. One of a newer incarnation waits for its record. */
+/** True if the suspicion names exactly this record's incarnation. A newer suspicion applies once its record arrives. */
 export const counts = (record: Statement<NodeRecord>, { body }: Statement<Suspicion>): boolean =>
   body.epoch === record.body.epoch && body.seq === record.body.seq && record.body.presence === 'here'
 
@@ -237,7 +240,7 @@ function createMemberTable(
   nodeIndex: NodeIndex,
   sums: BucketSums,
 ): MemberTable & { orphans(): number; copy(other: Entries): void } {
-  /** By row of the node index. */
+  /** The member entries, indexed by their row in the node index. */
   let held: (MemberEntry | undefined)[] = []
   const orphans = new Map<NodeId, OtherStatements>()
   const changes = createMemberChanges()

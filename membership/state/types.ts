@@ -69,12 +69,10 @@ export interface MembershipInit {
 export type MembershipInput =
   /** `late`: the longest event loop stall since the previous wake, in milliseconds. */
   | { readonly type: 'wake'; readonly late: number }
-  /** May be repeated for the same link. */
+  /** A link to a peer is up. This input may be repeated for the same link. */
   | { readonly type: 'linkUp'; readonly peer: NodeId }
   | { readonly type: 'linkDown'; readonly peer: NodeId }
-  /**
-   * A `connect` effect failed; `addresses` are the effect's. `refused`: the host reported that nothing listens there.
-   */
+  /** A `connect` effect to `addresses` failed. `refused` means that the host reported that nothing listens there. */
   | {
       readonly type: 'dialFailed'
       readonly peer: NodeId | undefined
@@ -87,7 +85,9 @@ export type MembershipInput =
   | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Frame }
   | { readonly type: 'heard'; readonly peer: NodeId }
   | { readonly type: 'gossip'; readonly heard: VerifiedStatement }
-  /** A neighbour has gossiped news of `node` that could not be read, because this node missed an earlier statement. */
+  /**
+   * A neighbour gossiped an update about `node` that this node cannot decode, because it missed an earlier statement.
+   */
   | { readonly type: 'missed'; readonly peer: NodeId; readonly node: NodeId }
   /** Addresses of some member, from the operator or from mDNS. They are dialled until one answers. */
   | { readonly type: 'join'; readonly addresses: readonly Address[]; readonly peer: NodeId | undefined }
@@ -109,9 +109,12 @@ export type MembershipEffect =
   /** Requests the next `wake`, replacing any earlier request. Not repeated while the time is unchanged. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Frame }
-  /** A heartbeat, which the peer receives as `heard` and which saves it a probe. Most of an idle fleet's traffic. */
+  /** Sends a heartbeat, so that the peer gets a `heard` input and need not probe. Most idle traffic is heartbeats. */
   | { readonly type: 'heartbeat'; readonly peer: NodeId }
-  /** `nextReportOf`: a sync brought this member's next health report, and may only have overtaken its gossip. */
+  /**
+   * Gossips a message. `nextReportOf` is set if the message is that member's next health report and came from a sync,
+   * in which case the original gossip may still be on its way.
+   */
   | { readonly type: 'publish'; readonly message: Uint8Array; readonly nextReportOf?: NodeId }
   | { readonly type: 'connect'; readonly peer: NodeId | undefined; readonly addresses: readonly Address[] }
   /** Opens and at once closes a connection to each address, to see whether the host answers within `timeout` ms. */
@@ -145,9 +148,11 @@ export interface Membership {
   step(now: Millis, input: MembershipInput): MembershipEffect[]
   members(): readonly MemberSnapshot[]
   member(node: NodeId): MemberSnapshot | undefined
-  /** The nodes whose `member` may have changed since the last call. The first call returns all. For one caller only. */
+  /**
+   * Returns the nodes that may have changed since the last call, or all nodes on the first. Supports only one consumer.
+   */
   changes(): readonly NodeId[]
-  /** Cheaper than `member`, for callers that look up many nodes. */
+  /** Returns only a member's status. Cheaper than `member`, for callers that look up many nodes. */
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined
   vitals(node: NodeId): Statement<Vitals> | undefined

@@ -5,17 +5,20 @@ import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from
 import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
 
 /**
- * Limit on an `items` frame, unless a document or a member's statements are larger. Verifying it blocks the loop for about 20 ms. Well below
- * LIMITS.linkFrame.
+ * The size limit of an `items` frame, unless one document or one member's statements are larger. It is well below
+ * LIMITS.linkFrame, because verifying this much already blocks the event loop for about 20 ms.
  */
 const FRAME_BYTES = 64 * 1024
 /** Limit on the answer to one `want`: a link's send queue holds no more. The remainder is requested again. */
 const ANSWER_BYTES = 2 * 1024 * 1024
-/** A `keys` or `offer` frame is closed once it has this many keys. The last bucket of the former may exceed that. */
+/** The number of keys per `keys` or `offer` frame. A `keys` frame may exceed it, because buckets are not split. */
 const KEYS_PER_FRAME = 256
-/** A larger bucket is compared by parts, whose digests cost as much as seven keys plus an extra frame. */
+/**
+ * The most entries for which a bucket's keys are listed directly. A larger bucket is compared by sub-bucket digests,
+ * which cost as much as seven keys plus an extra frame.
+ */
 const MAX_LISTED = 32
-/** Limit on names queued per neighbour: one full table. Offering names costs a hostile peer nothing. */
+/** The maximum ids queued for fetching from one neighbour: a full table. A hostile peer could offer ids without end. */
 const MAX_QUEUED = MAX_MEMBERS + 2 * MAX_DOCUMENTS
 /** How long a neighbour has to answer a `want` before another is asked. */
 const WANT_TIMEOUT_MS = 5_000
@@ -80,7 +83,7 @@ function keysIn(table: TableDigests, buckets: Iterable<number>): Keys[] {
   return frames
 }
 
-/** What this node has in the listed buckets and the sender of the keys lacks. */
+/** Builds `offer` frames for the entries that this node has in the listed buckets and the peer lacks. */
 export function offersFor(table: TableDigests, theirs: Keys): Offer[] {
   const known = new Map(theirs.members.map(key => [key.node, key]))
   const documentsKnown = new Set(theirs.documents)
@@ -99,7 +102,7 @@ export function offersFor(table: TableDigests, theirs: Keys): Offer[] {
   return offers
 }
 
-/** What the sender of the keys has and this node lacks. */
+/** Returns the ids of the members and documents for which the peer has data that this node lacks. */
 export function lackedBy(table: TableDigests, theirs: Pick<Keys, 'members' | 'documents'>): Names {
   return {
     members: theirs.members.filter(key => lacks(table.key(key.node), key)).map(key => key.node),
@@ -123,7 +126,9 @@ export function itemFrames(table: TableDigests, { members, documents }: Names): 
   const frames: { type: 'items'; items: Item[]; last: boolean }[] = [{ type: 'items', items: [], last: false }]
   let size = 0
   let total = 0
-  /** A member's statements stay in one frame, or its status would be derived from some of them first. */
+  /**
+   * Adds items to a single frame. Splitting a member's statements would make the peer derive a status from only some.
+   */
   const add = (items: readonly Item[]): void => {
     const bytes = items.reduce((sum, item) => sum + item[1].byteLength, 0)
     total += bytes
@@ -148,7 +153,7 @@ export function itemFrames(table: TableDigests, { members, documents }: Names): 
   return frames
 }
 
-/** The record goes first, because the other statements refer to it. */
+/** Lists a member's statements. The record goes first, because the other statements refer to it. */
 function itemsOf(entry: MemberEntry): Item[] {
   const items: Item[] = [['record', entry.record.bytes]]
   if (entry.vitals !== undefined) items.push(['vitals', entry.vitals.bytes])
@@ -180,7 +185,7 @@ export interface Puller {
 
 export function createPuller(): Puller {
   const pulls = new Map<NodeId, { queue: (NodeId | Digest)[]; until: Millis; asked: (NodeId | Digest)[] }>()
-  /** Names that are requested from, or queued for, any peer. */
+  /** The member and document ids that are requested from, or queued for, any peer. */
   const asked = new Set<NodeId | Digest>()
   let missing = false
 

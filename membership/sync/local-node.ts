@@ -21,7 +21,10 @@ import type { SelfRecord, SelfVitals } from '../state/types.ts'
  * the shortest suspicion timeout, so that a refutation arrives in time.
  */
 const RECORD_INTERVAL_MS = 200
-/** How long the record reports a duplicate after its last sign. Longer than a redial and an anti-entropy round. */
+/**
+ * How long this node's record keeps reporting a duplicate identity after the other daemon was last detected. It is
+ * longer than a redial plus an anti-entropy round.
+ */
 const DUPLICATED_FOR_MS = 3 * 60_000
 
 /** This node's own record, health report and incarnation, and when to sign new ones. */

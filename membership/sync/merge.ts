@@ -9,7 +9,9 @@ import { compareRecords, compareVitals, type MembershipTable, refutes } from '..
 import type { VerifiedStatement } from '../state/types.ts'
 import type { LocalNode } from './local-node.ts'
 
-/** Being outbid this many times in a row means a duplicate identity. Once may be chance. */
+/**
+ * How many times in a row this node's new epoch must be superseded to report a duplicate identity. Once may be chance.
+ */
 const DUPLICATE_AFTER_OUTBIDS = 2
 const NO_ADDRESSES: readonly Address[] = []
 
@@ -49,7 +51,7 @@ export interface Merger {
 export function createMerger(init: MergerInit): Merger {
   const { self, table, profile, localNode, tracker, overlay, awareness, revoked, addressesOf } = init
   let hasBumped = false
-  /** How many times in a row this node's new epoch was outbid. */
+  /** How many times in a row another statement signed with this node's key has superseded its new epoch. */
   let outbids = 0
 
   const take = (now: Millis, items: readonly VerifiedStatement[], onNews?: (index: number) => void): number => {
@@ -115,8 +117,8 @@ export function createMerger(init: MergerInit): Merger {
     }
   }
   /**
-   * If this node's new epoch is outbid at once, another live process has its key. Timestamps cannot show that: host
-   * clocks get reset, and statements from an earlier run may arrive late.
+   * Raises this node's epoch above `epoch`. If the new epoch keeps being superseded, another live process has this
+   * node's key. Timestamps cannot show that: host clocks get reset, and statements from an earlier run may arrive late.
    */
   const bumpEpoch = (now: Millis, epoch: number, addresses?: readonly Address[]): void => {
     if (epoch < localNode.epoch) return
@@ -156,7 +158,8 @@ export function createMerger(init: MergerInit): Merger {
       case 'dismissal': {
         const { body } = item.statement
         if (voids(record, item.statement)) return
-        // As above. A `left` record of this epoch must come from an earlier run whose epoch was lost.
+        // Ignore an incarnation that this run never signed. A dismissed `left` record of this epoch must come from an
+        // earlier run whose epoch was lost, so it needs a new epoch.
         if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
         if (body.presence === 'left') return localNode.bumpEpoch(now, body.epoch)
         return localNode.refute(now)

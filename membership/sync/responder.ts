@@ -38,8 +38,8 @@ export const isSuspected = (member: Member | undefined): member is Member => mem
 export function createResponder(init: ResponderInit): Responder {
   const { self, tracker, relays, detector, sync, coordinates, absence, linked, send } = init
   /**
-   * A node with a stale table shares only these entries. Another intermittent member would carry the rest back to the
-   * fleet.
+   * Selects the entries that this node shares while its table is stale. If it shared the rest, another intermittent
+   * member could reintroduce forgotten members to the fleet.
    */
   const isSelfOrLinked = (node: NodeId): boolean => node === self || linked(node)
 

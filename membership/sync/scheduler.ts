@@ -7,24 +7,26 @@ import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
 import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offersFor } from './anti-entropy.ts'
 
-/** Up to this many new statements from a sync are gossiped on. More spread through further syncs. */
+/** The most new statements from a sync that are re-gossiped. A larger batch spreads through further syncs instead. */
 const MAX_REGOSSIPED = 16
-/** After a sync brought many new statements, the other neighbours are synced with after one to two times this delay. */
+/** The base delay before syncing with other neighbours after a sync brings many statements. Jitter can double it. */
 const EAGER_SYNC_MS = 400
 /**
- * This many new statements within EAGER_SYNC_MS are a burst. Tables then differ by everything in flight, so a sync
- * would be wasted.
+ * The number of new statements within EAGER_SYNC_MS that counts as a burst. Syncs are deferred during a burst, because
+ * tables then differ mostly by statements that are already in flight.
  */
 const BURST_STATEMENTS = 128
-/** A rejected document is not requested from the same peer for this long. What it depends on may arrive meanwhile. */
+/**
+ * How long to wait before asking the same peer for a rejected document again. Its dependencies may arrive meanwhile.
+ */
 const DECLINED_MS = 5 * 60_000
 const FORGOTTEN_MS = 24 * 3_600_000
 const MAX_DECLINED = 4_096
 /**
- * Rate limit on one neighbour's digests. An honest one sends one per new link, one every 30 s and a few after bursts.
+ * The rate limit on one neighbour's digests. An honest peer sends a digest per new link, every 30 s, and after bursts.
  */
 const DIGEST_RATE = { perSecond: 4, burst: 16 }
-/** The first sync counts as complete after this long: a hostile peer can offer much and send nothing. */
+/** The time limit of the first sync, because a hostile peer could offer many entries and never send them. */
 const FIRST_SYNC_LIMIT_MS = 30_000
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -32,7 +34,7 @@ export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'of
 
 /** Schedules anti-entropy: which neighbour to sync with, when, and what to request from it. */
 export interface SyncScheduler {
-  /** Sends a peer this node's digests. During a burst it waits for the end, but at most a third of `unwantedGrace`. */
+  /** Sends a peer this node's digests. A gossip burst delays this by up to a third of `unwantedGrace`. */
   compare(now: Millis, peer: NodeId): void
   /** Counts new statements, to detect bursts. */
   learned(now: Millis, count: number): void
@@ -83,12 +85,12 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const digestsOf = new Map<NodeId, TokenBucket>()
   let roundAt: number = init.start + random.int(profile.syncInterval)
   /**
-   * Deferred syncs: with `peers`; with all neighbours except a sole entry in `sources`; with a random one if
-   * `randomPeer`.
+   * The syncs that are waiting to run. `peers` are explicit targets, and `randomPeer` adds a random neighbour.
+   * `sources` sent many new statements, so every neighbour is synced, except the source if there is only one.
    */
   const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
   const recent = { since: 0, news: 0, calmAt: 0 }
-  /** The new statements in the pieces of a peer's frame that have been taken so far. */
+  /** For each peer, the new statements found so far in a frame that is being processed in pieces. */
   const freshInFrame = new Map<NodeId, Publication[]>()
   let syncedAt = NEVER
 
@@ -108,7 +110,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const isCalm = (now: Millis): boolean => now >= recent.calmAt && !isCatchingUp()
   const defer = (now: Millis, wait: number): void => {
     deferred.at = Math.min(deferred.at, now + wait)
-    // Cap the delay: any member can sustain a burst, and an unwanted link may be the only one between two partitions.
+    // Cap the delay: any member can prolong a burst, and a link due for release may be the only one between two
+    // partitions.
     deferred.latest = Math.min(deferred.latest, now + profile.unwantedGrace / 3)
   }
   const compare = (now: Millis, peer: NodeId): void => {
@@ -179,7 +182,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     if (verified.some(heard => isOutdated(record, heard)))
       send(peer, { type: 'items', items: [['record', record.bytes]], last: false })
     if (continues) return void freshInFrame.set(peer, fresh)
-    // What was new here may also be new to this node's other neighbours.
+    // Pass the new statements on, since the other neighbours may lack them too: by gossip if few, otherwise by syncing.
     if (fresh.length <= MAX_REGOSSIPED) for (const item of fresh) init.publish(...item)
     else {
       defer(now, EAGER_SYNC_MS + random.int(EAGER_SYNC_MS))
@@ -212,8 +215,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
         case 'digest': {
           const isFirst = !digestsOf.has(peer)
           if (!mayCompare(now, peer)) return
-          // Answering now would list what another peer is already sending. Defer only once per link: a hostile peer can
-          // offer much and send nothing.
+          // Defer the comparison while catching up, since it would list what another peer is already sending. Defer
+          // only once per link, because a hostile peer could offer many entries and never send them.
           if (isFirst && isCatchingUp()) return compare(now, peer)
           const answers = answerDigests(table, frame.digests)
           for (const answer of answers) send(peer, answer)
@@ -259,7 +262,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   }
 }
 
-/** The author of a health report that directly follows the one in the table. */
+/** Returns the author if the statement is the health report that directly follows the one in the table. */
 function authorIfNextReport(table: MembershipTable, heard: VerifiedStatement): NodeId | undefined {
   if (heard.kind !== 'vitals') return undefined
   const { node, epoch, seq } = heard.statement.body

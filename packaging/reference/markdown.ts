@@ -9,11 +9,11 @@ export const code = (text: string): string => `\`${text}\``
 
 export const fence = (language: string, text: string): string => `\`\`\`${language}\n${text.trimEnd()}\n\`\`\``
 
-/** Escapes what would start HTML or emphasis outside code. */
+/** Escapes `<` and `*` outside code spans, where they would start HTML or emphasis. */
 export const prose = (text: string): string =>
   text.replaceAll(/`[^`]*`|[<*]/g, found => (found.length === 1 ? `\\${found}` : found))
 
-/** A `|` ends a cell even in code. */
+/** Escapes text for a table cell, where `|` ends the cell even inside a code span. */
 const cell = (text: string): string => prose(text).replaceAll('|', '\\|')
 
 export const table = (heads: readonly string[], rows: readonly (readonly string[])[]): string =>

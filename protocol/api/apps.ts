@@ -10,7 +10,9 @@ import { list } from './fields.ts'
 import { appQuerySchema, blockedSchema, placementQuery, remedySchema, standingSchema } from './rollouts.ts'
 import type { Route } from './route.ts'
 
-/** Steps that a host remembers of one rollout, and characters of a failed program's output. */
+/**
+ * The maximum steps that a host keeps for one rollout, and the maximum characters kept of a failed program's output.
+ */
 export const MAX_STEPS = 32
 export const MAX_OUTPUT = 8 * 1024
 
@@ -20,11 +22,11 @@ const image = z.object({ digest, version: z.string().nullable() })
 const hostStage = z.enum(['fetching', 'unpacking', 'waiting', 'draining', 'starting', 'checking', 'reverting'])
 export type HostStage = z.infer<typeof hostStage>
 
-/** What one host has done for an app's newest plan. */
+/** One host's progress on an app's newest plan. */
 export const hostProgressSchema = z.object({
-  /** Oldest first. `seq` grows by one with each step. */
+  /** The host's steps, oldest first. `seq` increases by one with each step. */
   steps: z.array(z.object({ seq: counter, stage: hostStage, reason, at: time })).max(MAX_STEPS),
-  /** Why it cannot fetch or unpack the image. It keeps trying. */
+  /** Why the host cannot fetch or unpack the image. The host keeps retrying. */
   problem: reason.nullable(),
   /** Why the new program failed, and the last lines that it wrote. */
   failure: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).nullable(),
@@ -37,9 +39,12 @@ const rolloutHostSchema = hostProgressSchema.extend({
   node: nodeId,
   name: z.string(),
   outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
-  /** With `written-off`: it left or stayed down, and is not fenced. It catches up if it returns. */
+  /**
+   * Set with `written-off` if the host was only skipped, not fenced, after it left or stayed down. It updates on
+   * return.
+   */
   passedOver: z.literal(true).optional(),
-  /** It is an offline device, and the rollout waits for nothing but such devices. */
+  /** Set if the host is an offline device, and the rollout is waiting only for offline devices. */
   awaitedOffline: z.literal(true).optional(),
 })
 export type RolloutHost = z.infer<typeof rolloutHostSchema>
@@ -48,33 +53,33 @@ const appHostSchema = z.object({
   node: nodeId,
   name: z.string(),
   reachable: z.boolean(),
-  /** What it runs. */
+  /** The image that the host runs. */
   digest: digest.nullable(),
   version: z.string().nullable(),
   health,
-  /** Why it is not healthy on the target; null if it is. */
+  /** Why the host is unhealthy or does not run the target image. Null if there is no problem. */
   problem: z.string().nullable(),
-  /** Such as a limit that is not enforced, or a recent kill for lack of memory. */
+  /** Warnings about the program, such as an unenforced resource limit or a recent out-of-memory kill. */
   warnings: z.array(z.string()).optional(),
-  /** Set if it does not run the target. */
+  /** Why the host does not run the target image. Absent if it does. */
   standing: standingSchema.optional(),
   /** For an intermittent host that is offline: when this daemon last heard of it. */
   lastSeen: time.optional(),
-  /** With `lastSeen`: how many newer releases it lacked then. Absent if its release is not in the app's history. */
+  /** How many releases the host was behind at `lastSeen`. Absent if its release is not in the app's history. */
   behind: counter.optional(),
 })
 export type AppHost = z.infer<typeof appHostSchema>
 
-/** A host, and the bytes of its memory that other apps have not declared. */
+/** A host, and how many bytes of its memory other apps have not reserved. */
 const hostMemory = z.object({ name: label, left: counter })
 
 const appSchema = z.object({
-  /** The name of its layer. */
+  /** The app's name, which is also the name of its layer. */
   app: label,
   group: label,
   /** The image of the last rollout that completed; null before the first. */
   target: image.nullable(),
-  /** Its newest rollout, if that has not completed. */
+  /** The app's newest rollout, or null if that rollout has completed. */
   rollout: z
     .object({
       generation: counter,
@@ -83,7 +88,7 @@ const appSchema = z.object({
       reason: z.string(),
       blocked: blockedSchema.optional(),
       remedy: remedySchema.optional(),
-      /** It has `coordination: local`. */
+      /** True if the plan has `coordination: local`. */
       local: z.boolean().optional(),
       /** With `local`: no device starts the plan after this time. */
       expires: time.optional(),
@@ -91,7 +96,7 @@ const appSchema = z.object({
     .nullable(),
   /** Other images whose rollout completed, newest first. */
   earlier: list(image),
-  /** How its last deploy was paced; null if that plan is not known here. */
+  /** The rollout settings of the app's last deploy. Null if this node does not have that plan. */
   pace: z.object({ maxUnavailable: counter, minHealthy: counter, deadline: counter }).nullable(),
   /** How many of `hosts` run the target, and how many of those are healthy. */
   onTarget: counter,
@@ -100,13 +105,13 @@ const appSchema = z.object({
   placement: placementSchema.optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
-  /** Set if hosts have less than the `needed` bytes left for it. Each list names a few of them. */
+  /** Set if some hosts have less free memory than the `needed` bytes of the app. Each list names only a few hosts. */
   memory: z
     .object({
       needed: counter,
-      /** They would otherwise get a replica that is missing. */
+      /** Hosts that would get a missing replica if they had enough memory. */
       full: list(hostMemory),
-      /** They run it nevertheless. */
+      /** Hosts that run the app although they have too little memory for it. */
       overcommitted: list(hostMemory),
     })
     .optional(),
@@ -116,9 +121,9 @@ export type AppView = z.infer<typeof appSchema>
 /** The result of a release's preflight check on one host. */
 export const hostVerdictSchema = z.object({
   problem: reason.nullable(),
-  /** It has the layer, if only as what an undeploy left behind. */
+  /** Whether the host has the layer, even if it is only left over from an undeploy. */
   hasLayer: z.boolean(),
-  /** What the host would do differently from what the release says, and other warnings. */
+  /** Warnings, such as release settings that the host would not apply. */
   notes: z.array(reason).max(8),
 })
 export type HostVerdict = z.infer<typeof hostVerdictSchema>
@@ -126,13 +131,16 @@ export type HostVerdict = z.infer<typeof hostVerdictSchema>
 const checkedHostSchema = hostVerdictSchema.extend({
   node: nodeId,
   name: z.string(),
-  /** Why the rollout should not wait for it. `out-of-range`: an intermittent host is listed as alive, but is silent. */
+  /**
+   * Why the rollout should not wait for the host. `out-of-range`: an intermittent host is listed as alive but is
+   * silent.
+   */
   leftOut: z.enum(['down', 'too-old', 'out-of-range']).optional(),
   intermittent: z.literal(true).optional(),
 })
 export type CheckedHost = z.infer<typeof checkedHostSchema>
 
-/** `release` is absent for an image that has no run settings. */
+/** A request to check whether a host could run an image. `release` is absent if the image has no run settings. */
 export const preflightSchema = z.strictObject({
   layer: label,
   kind: manifestSchema.shape.kind,
@@ -144,9 +152,11 @@ export type Preflight = z.infer<typeof preflightSchema>
 /** Apps of one host that run as the same user, so that one can reach the secrets or volumes of another. */
 const sharedUserSchema = z.object({
   apps: list(label),
-  /** Those of `apps` whose secrets another can read. */
+  /** The apps in `apps` whose secrets another app can read. */
   exposed: list(label),
-  /** Null if the host did not report its users, and the names in the releases were compared. */
+  /**
+   * The shared uid. Null if the host did not report its users, so that the releases' user names were compared instead.
+   */
   uid: counter.nullable(),
   /** The host's daemon is not root, and runs every program as its own user. */
   unprivileged: z.boolean(),
@@ -182,7 +192,7 @@ export const APP_ROUTES = {
   'POST /v1/rollouts/:group/preflight': {
     summary: 'Check whether each host of a group could run a release, without starting or stopping anything',
     params: group,
-    /** The default is the placement that the app has. */
+    /** `placement` defaults to the app's current placement. */
     query: z.object({ placement: placementQuery.optional() }),
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,

@@ -34,7 +34,9 @@ export const auditVerifiedSchema = z.object({
       first: counter,
       last: counter,
       entries: counter,
-      /** How many signed heads the log was checked against, and how many members store one. */
+      /**
+       * How many signed checkpoints (heads) the log was verified against, and how many members store such a checkpoint.
+       */
       heads: counter,
       witnesses: counter,
       problems: list(z.object({ entry: counter, problem: z.string() })),
@@ -45,7 +47,7 @@ export const auditVerifiedSchema = z.object({
 })
 export type AuditVerified = z.infer<typeof auditVerifiedSchema>
 
-/** `entry` and `line` are the `next` of the previous page. */
+/** The query for one page of an audit export. Take `entry` and `line` from the previous page's `next`. */
 export const auditExportQuerySchema = z.strictObject({
   node: nodeRef.optional(),
   entry: number.optional(),
@@ -58,7 +60,7 @@ export const auditPageSchema = z.object({
   fleet: fleetId,
   lines: list(z.string()),
   next: z.object({ entry: counter, line: counter }).nullable(),
-  /** The heads that the node signed, in base64url. Only on the first page. */
+  /** The log checkpoints that the node signed, in base64url. Only on the first page. */
   heads: list(z.string()),
 })
 export type AuditPage = z.infer<typeof auditPageSchema>

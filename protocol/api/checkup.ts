@@ -26,11 +26,11 @@ export type PeerCheck = z.infer<typeof peerCheckSchema>
 
 /** A file of the data directory that was found damaged or missing. */
 const damagedFileSchema = z.object({
-  /** Relative to the data directory. */
+  /** The file's path, relative to the data directory. */
   file: z.string(),
   at: time,
   problem: z.enum(['damaged', 'missing']),
-  /** Nothing was lost, because the file had a spare copy. */
+  /** True if the file was restored from its backup copy, so nothing was lost. */
   restored: z.boolean(),
   consequence: z.string(),
 })
@@ -41,7 +41,7 @@ export const checkupSchema = z.object({
   /** The daemon's own clock, which never goes back, and the host's wall clock. */
   at: time,
   wall: time,
-  /** The time by which plans expire on this host. Older daemons omit it. */
+  /** The current time on the trusted clock, which this host uses to expire plans. Older daemons omit it. */
   trusted: time.optional(),
   /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),
@@ -49,21 +49,27 @@ export const checkupSchema = z.object({
   healthScore: counter,
   /** Corrupt chunks that have not been repaired from a peer yet. */
   damagedChunks: counter,
-  /** What was found in the last seven days. Older daemons omit it. */
+  /** The files found damaged or missing in the last seven days. Older daemons omit it. */
   damagedFiles: list(damagedFileSchema).optional(),
   /** Neighbours with an open link. */
   links: counter,
   /** When and where another daemon was last seen using this node's key, which means a copied data directory. */
   twin: z.object({ at: time, addresses: list(address) }).nullable(),
-  /** When and why this node was last kept out. `aheadMs`: how far that member's clock is ahead, if that matters. */
+  /**
+   * When and why a member last refused to admit this node. `aheadMs` is how far that member's clock is ahead, if
+   * relevant.
+   */
   refusal: z.object({ at: time, by: nodeId, reason: z.enum(REFUSALS), aheadMs: z.number().optional() }).optional(),
   /** The user that the daemon runs as. Older daemons omit it. */
   user: z.object({ uid: counter, name: z.string() }).optional(),
-  /** Whether the host can close a program's inherited descriptors, and protects hard links. Only under a root daemon. */
+  /**
+   * Whether the host can close a program's inherited descriptors, and protects hard links. Absent unless fleetd is
+   * root.
+   */
   protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
-  /** Whether fleetd-resolver is on, and the error code if a lookup of this node then fails. Older daemons omit it. */
+  /** Whether fleetd-resolver is enabled, and the error code if it fails to resolve this node. Older daemons omit it. */
   names: z.object({ resolver: z.boolean(), error: z.string().nullable() }).optional(),
-  /** A new sample of members each time; all of them in a small fleet. */
+  /** Connectivity to a sample of members that changes with each request, or to all members in a small fleet. */
   peers: list(peerCheckSchema),
 })
 export type CheckupResult = z.infer<typeof checkupSchema>

@@ -56,7 +56,9 @@ export const drainSchema = z.object({
   reason: text,
   /** The operators who signed the order. */
   by: text,
-  /** Why the host is returning without an order, or that it came back unhealthy. '' if nothing failed. */
+  /**
+   * Why the drain was undone without an operator's order, or a note that the host came back unhealthy. Otherwise ''.
+   */
   failure: text,
   /** What the drain is waiting for, as a sentence; '' if nothing. */
   waitingFor: text,
@@ -75,9 +77,9 @@ export type ConsentView = z.infer<typeof consentSchema>
 
 export const driftReportSchema = z.object({
   layers: z.array(layerDriftSchema).max(LIMITS.layers),
-  /** Null: in service. */
+  /** The node's current drain, or null if it is in service. */
   drain: drainSchema.nullable().default(null),
-  /** Why the last drain left the host in service, or that it came back unhealthy. '' if nothing failed. */
+  /** Why the last drain failed, or a note that the host came back unhealthy from it. Otherwise ''. */
   drainFailure: z.string().default(''),
   /** An operator's approval for a rollout to replace this host. Null if there is none or it has expired. */
   consent: consentSchema.nullable().default(null),
@@ -108,7 +110,7 @@ export const divergenceSchema = z.object({
         z.object({
           ...ran,
           nodes: counter,
-          /** When it was last rolled out to the group; null if that is no longer in the ledger's history. */
+          /** When this image was last rolled out to the group; null if that is no longer in the ledger's history. */
           since: time.nullable(),
         }),
       ),
@@ -119,13 +121,16 @@ export const divergenceSchema = z.object({
           ...ran,
           /** Since when the node has been off target; null if that is no longer in the ledger's history. */
           since: time.nullable(),
-          // An older daemon gives only the reason, as does one for a member that only needs a restart.
+          // `state` is absent if the daemon is an older version, or if the member only needs a restart.
           ...standingSchema.partial({ state: true }).shape,
         }),
       ),
       /** How many members run another image because the target's plan does not select them. */
       unselected: counter.optional(),
-      /** The layer is the hosts' system, so a member without an image runs the one that it was installed with. */
+      /**
+       * Set if the layer is the hosts' operating system. A member with no image then runs its originally installed
+       * system.
+       */
       wholeHost: z.literal(true).optional(),
     }),
   ),

@@ -41,7 +41,7 @@ export const eventViewSchema = firedSchema.extend({
   /** The author's name, or its id if it is no longer a member. */
   authorName: z.string(),
   name: eventName,
-  /** base64url. */
+  /** The event's payload, encoded as base64url. */
   payload,
   coalesce: z.boolean(),
   /** The author's wall clock when it was fired. */

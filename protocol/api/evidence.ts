@@ -16,7 +16,7 @@ export const evidenceListSchema = z.object({
       cause: evidenceSchema.shape.cause,
       reason: z.string(),
       bytes: counter,
-      /** The names of the members that store it. */
+      /** The names of the members that store this evidence. */
       holders: list(z.string()),
     }),
   ),

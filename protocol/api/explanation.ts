@@ -4,15 +4,15 @@ import { list } from './fields.ts'
 
 /** An image that no live member has in full. */
 export const missingImageSchema = z.object({
-  /** `name:version`, or the start of its digest. */
+  /** The image's `name:version`, or a prefix of its digest. */
   image: z.string(),
-  /** Some of the members that had it. */
+  /** Some of the members that last had the image. */
   holders: list(z.object({ name: z.string(), status: z.string() })),
 })
 export type MissingImage = z.infer<typeof missingImageSchema>
 
 export const explanationPartSchema = z.object({
-  /** Absent if it is about the whole host. */
+  /** The layer that the text is about. Absent if it is about the whole host. */
   layer: label.optional(),
   text: z.string(),
   missingImage: missingImageSchema.optional(),
@@ -24,7 +24,7 @@ export const explanationSchema = z.object({
   name: z.string(),
   group: label,
   reason: z.string(),
-  /** What `reason` says, by layer. */
+  /** The same explanation as `reason`, split by layer. */
   parts: list(explanationPartSchema).optional(),
 })
 export type Explanation = z.infer<typeof explanationSchema>

@@ -44,14 +44,14 @@ export const infoSchema = z.object({
   /** The taints of its layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
   taint: list(z.string()),
   dataDir: z.string(),
-  /** `0.1` if that release created the data directory. */
+  /** `0.1` if the data directory was created by fleetd 0.1. */
   upgradedFrom: z.string().optional(),
   pid: z.number().int(),
   startedAt: time,
 })
 export type Info = z.infer<typeof infoSchema>
 
-/** `away` and `overdue` are for class intermittent, which is never `failed`. */
+/** A member's status. Only intermittent members are `away` or `overdue`, and they are never `failed`. */
 export const memberStatus = z.enum(['alive', 'suspect', 'failed', 'left', 'away', 'overdue'])
 export type MemberStatus = z.infer<typeof memberStatus>
 
@@ -86,9 +86,9 @@ export const memberSchema = z.object({
   version: z.string(),
   /** The features that its fleetd supports, such as `releases`. */
   features: list(z.string()).optional(),
-  /** The bytes that releases may declare on it with `run.resources.memory`. */
+  /** The member's memory, in bytes, that apps can reserve with `run.resources.memory`. */
   memory: counter.optional(),
-  /** When this daemon saw it enter this status, by the daemon's own clock. */
+  /** When this daemon saw the member enter its current status, by the daemon's own clock. */
   since: time,
 })
 export type MemberView = z.infer<typeof memberSchema>
@@ -114,10 +114,10 @@ const rttEnd = z.object({ node: nodeId, name: label })
 export const rttSchema = z.object({
   from: rttEnd,
   to: rttEnd,
-  /** Measured if this node is one of the two and has a measurement, otherwise estimated. */
+  /** The round-trip time: measured if this node is one of the endpoints and has a measurement, otherwise estimated. */
   rttMs: z.number(),
   measured: z.boolean(),
-  /** Estimated from network coordinates; null if one is missing. */
+  /** The round-trip time estimated from network coordinates. Null if either node has no coordinate. */
   estimatedRttMs: z.number().nullable(),
 })
 export type Rtt = z.infer<typeof rttSchema>

@@ -21,7 +21,7 @@ export const buildSchema = z.strictObject({
 })
 export type Build = z.output<typeof buildSchema>
 
-/** In bytes. `total` is null while it is unknown. */
+/** The progress of an operation, in bytes. `total` is null while it is unknown. */
 export const progressSchema = z.object({ done: counter, total: counter.nullable() })
 export type Progress = z.infer<typeof progressSchema>
 
@@ -35,7 +35,9 @@ export type SpareCopyProgress = z.infer<typeof spareCopyProgressSchema>
 export const spareCopySchema = z.object({
   /** The names of the live members that have the whole image. */
   holders: list(z.string()),
-  /** Why each member that was asked made no copy. Empty if one did, or there was none to ask. */
+  /**
+   * Why each member that was asked failed to copy the image. Empty if any succeeded, or if there was no member to ask.
+   */
   problems: list(z.string()),
 })
 export type SpareCopy = z.infer<typeof spareCopySchema>
@@ -44,12 +46,14 @@ export const builtSchema = z.object({
   digest,
   name: imageName,
   version: imageVersion,
-  /** Bytes. */
+  /** The image's size in bytes. */
   size: counter,
   chunks: counter,
   /** Chunks that were not in the store yet. */
   newChunks: counter,
-  /** What the image could not preserve, or what will not work on a host. Absent if there is nothing to report. */
+  /**
+   * Warnings about content that the image could not preserve or that will not work on a host. Absent if there are none.
+   */
   warnings: list(z.string()).optional(),
 })
 export type Built = z.infer<typeof builtSchema>
@@ -75,7 +79,7 @@ export const imageSchema = z.object({
   name: imageName,
   version: imageVersion,
   kind: imageKind,
-  /** Bytes. */
+  /** The image's size in bytes. */
   size: counter,
   chunks: counter,
   /** How many verified chunks this node has. The image is complete when this equals `chunks`. */
@@ -84,7 +88,7 @@ export const imageSchema = z.object({
   endorsed: z.boolean(),
   /** A pinned image is never garbage collected on this node. */
   pinned: z.boolean(),
-  /** Why it is protected on this node. If empty, it is removed when space is needed. */
+  /** Why this node protects the image from garbage collection. If empty, the image is removed when space is needed. */
   kept: list(keptFor),
   /** Null if no replicas were requested. */
   copies: copiesSchema.nullable(),
@@ -162,11 +166,13 @@ export const diffQuerySchema = z.strictObject({
   since: imageRef,
 })
 const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
-/** What a host receives for the chunks that it lacks, after patching and compression and without framing. */
+/** The estimated download size of the chunks that a host lacks, after patching and compression, excluding framing. */
 const transferEstimateSchema = z.object({
-  /** From another zone, or under a download limit. */
+  /** The bytes transferred from another zone or under a download limit. */
   bytes: counter,
-  /** Within a zone and without limits, where a patch or compression is skipped if it would cost time. */
+  /**
+   * The range of bytes transferred within a zone with no limit, where patching and compression are skipped if slower.
+   */
   fastLink: z.object({ minBytes: counter, maxBytes: counter }),
 })
 export type TransferEstimate = z.infer<typeof transferEstimateSchema>
@@ -178,7 +184,7 @@ export const imageDiffSchema = z.object({
   total: counter,
   /** The chunks of `to` that `from` does not have, at their full size. */
   lacking: z.object({ chunks: counter, bytes: counter }),
-  /** Null if this host does not have all of both images. Absent from older daemons. */
+  /** The estimated download size. Null unless this host has both images in full. Older daemons omit it. */
   transfer: transferEstimateSchema.nullable().optional(),
 })
 export type ImageDiff = z.infer<typeof imageDiffSchema>
@@ -188,7 +194,7 @@ export const exportQuerySchema = z.strictObject({
   since: imageRef.optional(),
   /** `true` includes the newest plans that roll out this image. */
   plan: z.enum(['true', 'false']).default('false'),
-  /** 2 is compressed and has no Content-Length. `auto` is 2, unless a member that runs 0.1 might import the bundle. */
+  /** The bundle format. 2 is compressed and has no Content-Length. `auto` picks 2 unless fleetd 0.1 might import it. */
   format: z.enum(['1', '2', 'auto']).default('1'),
 })
 
@@ -200,12 +206,12 @@ export const importedSchema = z.object({
   digest,
   name: imageName,
   version: imageVersion,
-  /** Bytes. */
+  /** The image's size in bytes. */
   size: counter,
   chunks: counter,
   /** Chunks read from the bundle. The others were already here. */
   newChunks: counter,
-  /** Policies that this daemon did not know yet. */
+  /** The number of policies in the bundle that were new to this daemon. */
   policies: counter,
   plans: list(
     z.object({
@@ -229,7 +235,7 @@ export const verifyQuerySchema = z.strictObject({
 export const verifiedSchema = z.object({
   digest,
   chunks: counter,
-  /** Chunks that are not here. */
+  /** The number of chunks that this node does not have. */
   missing: counter,
   /** Chunks whose bytes do not match their digest. */
   damaged: list(digest),

@@ -28,7 +28,7 @@ const inviteViewSchema = z.object({
   zone: label.optional(),
   tags: tags.optional(),
   revocation: z.object({ at: time, by: list(publicKey), reason }).nullable(),
-  /** Oldest first. */
+  /** The hosts that joined with this invite, oldest first. */
   hosts: list(invitedHostSchema),
   /** The signed invite in base64url, which a revocation embeds. It does not include the token's private key. */
   statement: z.string(),

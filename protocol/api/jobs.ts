@@ -8,7 +8,7 @@ export const jobRunSchema = z.object({
   node: nodeId,
   name: z.string(),
   since: time,
-  /** Null while it runs. */
+  /** The run's result and end time, or null while it is still running. */
   end: runResultSchema.extend({ at: time }).nullable(),
 })
 export type JobRunView = z.infer<typeof jobRunSchema>
@@ -17,9 +17,11 @@ const jobSchema = z.object({
   job: z.string(),
   /** Null for the pre-deploy command, and for a job that the current release no longer has. */
   schedule: z.object({ cron: z.string(), timezone: z.string(), next: time.nullable() }).nullable(),
-  /** Oldest first. Each is for a scheduled time, or for a generation if the job is `preDeploy`. */
+  /** The job's runs, oldest first. Each has its `scheduled` time, or its `generation` if the job is `preDeploy`. */
   runs: list(jobRunSchema.extend({ scheduled: time.optional(), generation: counter.optional() })),
-  /** Consecutive times without a run. `to` and `count` are null for more than 100. */
+  /**
+   * Ranges of consecutive scheduled times at which the job did not run. `to` and `count` are null beyond 100 misses.
+   */
   missed: list(z.object({ from: time, to: time.nullable(), count: counter.nullable() })),
 })
 export type JobView = z.infer<typeof jobSchema>

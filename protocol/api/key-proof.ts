@@ -9,7 +9,10 @@ export interface TlsSession {
   exportKeyingMaterial(length: number, label: string, context: Buffer): Buffer
 }
 
-/** The prefix keeps this signature from counting as a statement's, whose signed bytes are a CBOR array. */
+/**
+ * Builds the challenge that the client signs. The prefix stops the signature from being reused for a statement, whose
+ * signed bytes are a msgpack array.
+ */
 const challengeOf = (session: TlsSession): Buffer =>
   Buffer.concat([
     Buffer.from('fleetd/api-key-proof/1\0'),
@@ -20,7 +23,7 @@ const challengeOf = (session: TlsSession): Buffer =>
 export const proveKey = (key: KeyPair, session: TlsSession): string =>
   `${KEY_SCHEME} ${key.publicKey}.${Buffer.from(key.sign(challengeOf(session))).toString('base64url')}`
 
-/** The key that an Authorization header proves on this connection, if any. */
+/** Verifies an Authorization header against this connection, and returns the client's public key if it is valid. */
 export function provenKey(authorization: string, session: TlsSession): PublicKey | undefined {
   const [, key, signature] = /^\S+ +([0-9a-f]{64})\.([\w-]{86})$/.exec(authorization) ?? []
   if (key === undefined || signature === undefined) return undefined

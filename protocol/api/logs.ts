@@ -4,7 +4,7 @@ import { counter, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
 import type { Route } from './route.ts'
 
-/** Characters of one line. A longer line arrives as several. */
+/** The maximum characters in one log line. A longer line is split into several. */
 export const MAX_LOG_LINE = 16 * 1024
 
 const wholeNumber = (what: string) =>
@@ -16,18 +16,18 @@ const wholeNumber = (what: string) =>
 const logLineSchema = z.object({
   node: nodeId,
   name: z.string(),
-  /** Set if a job or the pre-deploy command wrote it. */
+  /** The name of the job, if a job or the pre-deploy command wrote the line. */
   job: z.string().optional(),
   /** When the line was written, by its host's clock. */
   at: time,
-  /** Without the newline. Secrets are redacted; control characters are not, so escape it before you display it. */
+  /** The line without its newline. Secrets are redacted, but control characters remain, so escape it before display. */
   text: z.string().max(MAX_LOG_LINE),
 })
 export type LogLine = z.infer<typeof logLineSchema>
 
 const logUpdateSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('lines'), lines: list(logLineSchema) }),
-  /** Output is missing, or a host is back. `message` is a sentence that names the host. */
+  /** A notice that output is missing or that a host has reconnected. `message` is a sentence that names the host. */
   z.object({ type: z.literal('notice'), node: nodeId.nullable(), message: z.string(), lostLines: counter.optional() }),
 ])
 export type LogUpdate = z.infer<typeof logUpdateSchema>
@@ -44,7 +44,7 @@ export const LOG_ROUTES = {
       node: nodeRef.optional(),
       /** Only the output of this job, or of `preDeploy`. */
       job: jobName.optional(),
-      /** Keeps the stream open for new lines. It then has no result. */
+      /** Keeps the stream open for new lines. The stream then sends no final `result` event. */
       follow: z.enum(['true', 'false']).optional(),
       since: wholeNumber('milliseconds since 1970').optional(),
       /** How many recent lines to return per host. Defaults to all retained lines. */

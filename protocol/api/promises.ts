@@ -10,11 +10,11 @@ export const hostPromiseViewSchema = z.object({
   node: nodeId,
   nodeName: label,
   status: memberStatus,
-  /** Also `unknown` if the node is unreachable. */
+  /** The promise's last reported state, or `unknown` if the node is unreachable. */
   state: promiseState,
   /** The reason, if the promise is not kept. */
   reason: z.string(),
-  /** The fraction of the last 24 hours in which it was kept, from 0 to 1; null if there is no data yet. */
+  /** The fraction of the last 24 hours in which the promise held, from 0 to 1. Null if there is no data yet. */
   kept: z.number().min(0).max(1).nullable(),
   /** When it was last broken, and when a repair last began. */
   brokenAt: time.nullable(),

@@ -17,7 +17,7 @@ const payloadOf = (max: number) =>
 export const queryRequestSchema = z.strictObject({
   name: queryName,
   payload: payloadOf(LIMITS.queryPayload).default(new Uint8Array()),
-  /** Names or ids. */
+  /** The names or ids of the nodes to query. */
   nodes: z.array(nodeRef).max(LIMITS.queryNodes).default([]),
   /** RE2 expressions over the whole value of a tag. */
   tags: tagPatterns.default({}),

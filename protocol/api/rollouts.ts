@@ -18,7 +18,7 @@ export const permitSchema = z.object({
   name: z.string(),
   kind: z.string(),
   since: time,
-  /** Absent if the permit is for the whole host. */
+  /** The app that the permit is for. Absent if it is for the whole host. */
   app: label.optional(),
 })
 export type PermitView = z.infer<typeof permitSchema>
@@ -33,7 +33,7 @@ export const waveSchema = z.object({
 })
 export type WaveView = z.infer<typeof waveSchema>
 
-/** The layer and the limits of a plan that rolls out the image which the layer already had. */
+/** The layer and rollout limits of a plan that redeploys the layer's previous image. */
 const repeatSchema = z.object({
   layer: label,
   coordination,
@@ -67,12 +67,12 @@ export type Remedy = z.infer<typeof remedySchema>
 /** Why a member does not run a layer's target. */
 export const standingSchema = z.object({
   /**
-   * `unselected` is as the operator wants it. `rollout` and `converging` end by themselves. A `stuck` member tries and
-   * cannot, and a `held` one stays until an operator acts.
+   * `unselected`: the operator left the member out. `rollout` and `converging`: it will update without help. `stuck`:
+   * it is trying to update but cannot. `held`: it stays on its image until an operator acts.
    */
   state: z.enum(['unselected', 'rollout', 'converging', 'stuck', 'held', 'down']),
   reason: z.string(),
-  /** A command to run. */
+  /** A command that the operator can run to resolve this. */
   remedy: z.string().optional(),
 })
 export type Standing = z.infer<typeof standingSchema>
@@ -91,25 +91,26 @@ export const rolloutStatusSchema = z.object({
   ok: counter,
   failed: counter,
   pending: counter,
-  /** The rest of the roster: hosts that left or stayed down, and catch up if they return. Absent if there are none. */
+  /** How many roster hosts were skipped because they left or stayed down. They update if they return. Absent if 0. */
   passedOver: counter.optional(),
-  /** The rest of the roster: hosts that an operator wrote off. Absent if there are none. */
+  /** How many roster hosts an operator wrote off. Absent if 0. */
   writtenOff: counter.optional(),
   permits: list(permitSchema),
   /**
-   * With `surge`, a permit holder keeps serving until its replacement takes over. Absent if the plan is unknown here.
+   * The plan's strategy, if this node has the plan. With `surge`, a permit holder serves until its replacement takes
+   * over.
    */
   strategy: strategy.optional(),
   /** The canaries and the rest, or the waves, in order. Empty if the rollout has no stages. */
   waves: list(waveSchema),
-  /** Why it is in this phase. */
+  /** Why the rollout is in this phase. */
   reason: z.string(),
   /**
-   * Set if the generation repeats the image before it, so that only a new plan can take it back. Null if an undo order
-   * applies. Absent if the plan is unknown here.
+   * Set if this generation redeploys the previous image, so that rolling back needs a new plan. Null if an undo order
+   * would work. Absent if this node does not have the plan.
    */
   repeat: repeatSchema.nullable().optional(),
-  /** Set while no host can move because of hosts that do not serve. */
+  /** Set while unavailable hosts prevent the rollout from updating any other host. */
   blocked: blockedSchema.optional(),
   /** The next step for a rollout that is paused, or was aborted after it had updated hosts. */
   remedy: remedySchema.optional(),
@@ -117,13 +118,16 @@ export const rolloutStatusSchema = z.object({
   alternatives: list(remedySchema).optional(),
   /** Set while hosts cannot fetch the image from anybody. */
   missingImage: missingImageSchema.optional(),
-  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`, or `host-failed` or `pre-deploy-failed` with the host. */
+  /**
+   * The machine-readable form of `reason`. `code` is `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`,
+   * `host-failed` or `pre-deploy-failed`. The last two also identify the host.
+   */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
     .optional(),
-  /** The run of its pre-deploy command, once that has started. */
+  /** The run of the rollout's pre-deploy command, once it has started. */
   preDeploy: jobRunSchema.optional(),
-  /** It failed with nothing to go back to, so its program is stopped. */
+  /** Set if the rollout failed with no earlier release to roll back to, so the app is stopped. */
   stopped: z.literal(true).optional(),
   /** The group's other apps whose rollouts have not ended. Absent if there are none. */
   otherActive: list(label).optional(),
@@ -137,7 +141,7 @@ export const rolloutsSchema = z.object({
 })
 export type RolloutList = z.infer<typeof rolloutsSchema>
 
-/** Without `app`, a route means the group's newest rollout. */
+/** Selects an app's rollout. Without `app`, the route uses the group's newest rollout. */
 export const appQuerySchema = z.object({ app: label.optional() })
 
 /** A placement, or null, as JSON in a query. */
@@ -166,7 +170,7 @@ export const historySchema = z.object({
       reason: z.string(),
       ok: counter,
       failed: counter,
-      /** The last grant, release or change of phase. */
+      /** The time of the last permit grant, permit release or phase change. */
       at: time,
     }),
   ),
@@ -184,13 +188,15 @@ export const draftSchema = z.object({
   generation: counter,
   /** The image that a rollback restores. 64 zeros stand for the system that the hosts were installed with. */
   previous: digest.nullable(),
-  /** The layer is the hosts' system, so one that is not selected never installs the image. */
+  /** Set if the layer is the hosts' operating system. A host that is not selected then never installs the image. */
   wholeHost: z.literal(true).optional(),
   /** The phase of the rollout that must end before the plan can start. */
   phase,
-  /** That rollout, if it has not ended. */
+  /** The unfinished rollout, if any, that must end before the plan can start. */
   waitsFor: z.object({ app: label, generation: counter, cause: z.string().optional() }).optional(),
-  /** The plan's fields of these names. They are set if the query changes the placement, or replicas must move. */
+  /**
+   * The `placement` and `assignment` to put in the plan. Set if the query changes the placement or replicas must move.
+   */
   placement: placementSchema.nullable().optional(),
   assignment: list(nodeId).optional(),
   /** Hosts that run the app, and stop it once the plan is done. */
@@ -204,7 +210,7 @@ export const draftSchema = z.object({
   lineage: list(
     z.object({ image: digest, version: z.string(), barrier: z.boolean(), reversible: z.boolean().nullable() }),
   ),
-  /** Roster nodes whose other layers do not meet the image's requirements. They wait until they do. */
+  /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
   lacking: list(z.object({ node: nodeId, name: label, layer: label, requires: digest, runs: digest.nullable() })),
   roster: list(
     z.object({
@@ -224,9 +230,9 @@ export const draftSchema = z.object({
       surges: z.boolean().default(false),
     }),
   ),
-  /** The plan's `select`. Absent if hosts could not evaluate the patterns; the plan then binds only its roster. */
+  /** The plan's `select`. Absent if hosts could not evaluate the patterns; the plan then applies only to its roster. */
   select: selectorSchema.optional(),
-  /** Members of the group that the plan leaves out, and why. `writtenOff` marks one that runs after its write-off. */
+  /** The members that the plan leaves out, and why. `writtenOff` marks a member that was written off but is running. */
   excluded: list(z.object({ node: nodeId, name: label, reason: z.string(), writtenOff: z.boolean().optional() })),
   /** How many members of the group have the layer but do not match `select`. */
   unselected: z.int().min(0).default(0),
@@ -243,7 +249,7 @@ export const draftQuerySchema = z.strictObject({
   image: imageRef,
   /** With `local`, the roster includes members that are away. */
   coordination: coordination.default('group'),
-  /** The default is the placement that the app has. */
+  /** The requested placement. Defaults to the app's current placement. */
   placement: placementQuery.optional(),
   select: z
     .union([pattern, z.array(pattern).max(LIMITS.tags)])
@@ -261,11 +267,11 @@ const nodeAndName = z.object({ node: nodeId, name: z.string() })
 /** A group's ledger, as its voters hold it. */
 export const ledgerSchema = z.object({
   group: label,
-  /** Whether it keeps its state per app. Daemons of 0.1 and 0.2 cannot read such a ledger. */
+  /** Whether the ledger keeps separate state for each app. fleetd 0.1 and 0.2 cannot read such a ledger. */
   perApp: z.boolean().optional(),
   /** The number of writes to this ledger. */
   version: counter,
-  /** Numbers the current set of voters. */
+  /** The version number of the current set of voters. */
   epoch: counter,
   voters: list(nodeAndName),
   generation: counter,
@@ -281,7 +287,7 @@ export const ledgerSchema = z.object({
   fenced: list(nodeId),
   /** How many older denied images and written-off nodes still count, but are no longer listed. */
   unlisted: z.object({ denied: counter, fenced: counter }).optional(),
-  /** The last grant, release or change of phase. */
+  /** The time of the last permit grant, permit release or phase change. */
   progressAt: time,
 })
 export type LedgerView = z.infer<typeof ledgerSchema>
@@ -293,7 +299,9 @@ export type LedgerView = z.infer<typeof ledgerSchema>
 export const recoveryDraftSchema = z.object({
   recovery: recoverySchema,
   silent: list(z.object({ node: nodeId, reason: z.string() })),
-  /** No copy of the ledger survives: the targets are what members run, and denials and write-offs are lost. */
+  /**
+   * True if no copy of the ledger survived. Targets then come from what members run; denials and write-offs are lost.
+   */
   rebuilt: z.boolean().optional(),
 })
 export type RecoveryDraft = z.infer<typeof recoveryDraftSchema>

@@ -13,7 +13,8 @@ export interface Route {
   readonly result?: z.ZodType
   readonly events?: z.ZodType
   /**
-   * Every update is delivered, and a caller that falls too far behind is disconnected. Otherwise it gets the newest.
+   * If set, every update is delivered, and a caller that falls too far behind is disconnected. If not set, a slow
+   * caller gets only the newest update.
    */
   readonly lossless?: true
   /**

@@ -341,11 +341,11 @@ export type RouteName = keyof Routes
 type Field<R, K extends string, Otherwise> = R extends Record<K, infer S extends z.ZodType> ? S : Otherwise
 type In<R, K extends string> = Field<R, K, never> extends infer S extends z.ZodType ? S : never
 
-/** What a caller sends. */
+/** The path parameters, query and body that a client sends to a route. */
 export type Call<N extends RouteName> = {
   [K in 'params' | 'body' as K extends keyof Routes[N] ? K : never]: z.input<In<Routes[N], K>>
 } & ('query' extends keyof Routes[N] ? QueryOf<z.input<In<Routes[N], 'query'>>> : unknown)
-/** A query may be left out if all its fields may. */
+/** Makes `query` optional if all of its fields are optional. */
 type QueryOf<Q> = Record<string, never> extends Q ? { query?: Q | undefined } : { query: Q }
 /** What a handler receives: a `Call` after validation, with base64url decoded and types branded. */
 export type Received<N extends RouteName> = {

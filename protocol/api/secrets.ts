@@ -11,9 +11,9 @@ const secretViewSchema = z.object({
   version: digest,
   setAt: time,
   setBy: list(publicKey),
-  /** False once the policy no longer names its signer. New releases cannot use it then. */
+  /** False once the secret's signer is removed from the policy. New releases then cannot use the secret. */
   trusted: z.boolean(),
-  /** Hosts that may hold it although their invite does not bind them to the group. */
+  /** Extra hosts that may store the secret although their invite does not restrict them to the group. */
   hosts: list(z.object({ node: nodeId, name: z.string() })),
 })
 export type SecretView = z.infer<typeof secretViewSchema>
@@ -29,11 +29,11 @@ export type SecretDelivery = z.infer<typeof secretDeliverySchema>
 
 const secretDraftSchema = z.object({
   isSet: z.boolean(),
-  /** The next statement has to be signed later than this. */
+  /** The next change to the secret must be signed after this time. */
   after: time,
   /** The extra hosts of the current version that are still members of the group. */
   hosts: list(nodeId),
-  /** The versions that the next statement should keep. */
+  /** The versions of the secret that the next change should keep. */
   keep: list(digest),
 })
 export type SecretDraft = z.infer<typeof secretDraftSchema>
@@ -44,7 +44,7 @@ export const SECRET_ROUTES = {
   'GET /v1/secrets/:group': {
     summary: "List the names and current versions of a group's secrets. No route returns a value",
     params: group,
-    /** `unreachable`: members of the group that did not answer, and may know of others. */
+    /** `unreachable` lists the group's members that did not answer, and so may have secrets that are not listed. */
     result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
   },
   'GET /v1/secrets/:group/:name/draft': {

@@ -18,7 +18,7 @@ export const serviceInstanceSchema = z.object({
   group: label,
   tags,
   taint: list(z.string()),
-  /** True if DNS returns it: its node is up, it is healthy, and it is not about to stop. */
+  /** Whether DNS returns this instance: its node is up, it is healthy, and it is not about to stop. */
   available: z.boolean(),
 })
 export type ServiceInstance = z.infer<typeof serviceInstanceSchema>

@@ -7,17 +7,17 @@ import { builtSchema, progressSchema } from './images.ts'
 import type { Route } from './route.ts'
 
 export const UPLOAD_LIMITS = {
-  /** Index entries in one request. */
+  /** The maximum chunk index entries in one request. */
   indexEntries: 4096,
-  /** Chunks and their positions in one request. */
+  /** The maximum bytes of chunks and their position prefixes in one request. */
   batchBytes: 4 * 1024 * 1024,
-  /** Uploads that a daemon has open at one time. */
+  /** The maximum uploads that a daemon has open at one time. */
   open: 32,
   /** An upload that gets no request for this long is dropped. */
   idleMs: 5 * 60_000,
 } as const
 
-/** In a batch, each chunk follows its position in the index, a big-endian number of this many bytes. */
+/** The size of the prefix before each chunk in a batch. It holds the chunk's position in the index, big-endian. */
 export const POSITION_BYTES = 4
 
 const upload = z.strictObject({ id: z.string().regex(/^[0-9a-f]{32}$/, 'expected the id of an upload') })

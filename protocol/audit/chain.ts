@@ -50,7 +50,7 @@ export interface AuditReport {
   readonly entries: number
   /** Signed heads that were compared with the log. */
   readonly heads: number
-  /** In the order found, up to `MAX_PROBLEMS`. */
+  /** The problems in the order in which they were found, up to `MAX_PROBLEMS`. */
   readonly problems: readonly AuditProblem[]
 }
 
@@ -106,7 +106,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       if (entry.seq - from > begun) report(from + 1, `${span(from + 1, entry.seq - 1)} missing or damaged`)
       const links = broken.at(-1)!
       if (entry.seq - from === 1 && broken.length === 1 && ![links.stated, links.actual].includes(entry.previous))
-        report(entry.seq, `it does not follow from entry ${from}`)
+        report(entry.seq, `it does not follow from entry ${from}: the hash chain is broken`)
       return
     }
     if (expected === undefined) return

@@ -59,18 +59,18 @@ export type AuditKind = (typeof AUDIT_KINDS)[number]
 export const auditEntrySchema = z.object({
   /** Starts at 1 and continues across restarts. */
   seq: counter.min(1),
-  /** The node's wall clock when it wrote it. */
+  /** The node's wall-clock time when it wrote the entry. */
   at: time,
   kind: z.string().regex(/^[a-z][a-z-]{0,31}$/, 'expected the kind of an entry'),
-  /** What it is about: a group, a layer, a node, an image. */
+  /** The group, layer, node or image that the entry is about. */
   subject: z.string().max(256),
   /** The operator keys that signed the action, `fleetctl` on this host, or '' if the node acted on its own. */
   by: z.string().max(512),
-  /** One sentence. */
+  /** A one-sentence description of the event. */
   text: reason,
   /** Fields that link related entries: `plan`, `generation`, `token`, `image`, `layer`. */
   detail: recordOf(z.string().max(32), z.string().max(512), 16),
-  /** The hash of the entry before; of the first, `auditGenesis`. */
+  /** The hash of the previous entry, or `auditGenesis` for the first entry. */
   previous: digest,
 })
 export type AuditEntry = z.infer<typeof auditEntrySchema>
@@ -105,7 +105,7 @@ export function readLine(line: string): ReadLine {
   const stated = /^([0-9a-f]{64}) /.exec(line)?.[1] as Digest | undefined
   const json = line.slice(65)
   const actual = sha256(Buffer.from(json))
-  // This cannot match inside a JSON string, where quotes are escaped.
+  // Count the entries that start in this line. The marker cannot occur inside a JSON string, where quotes are escaped.
   const begun = line.split('{"seq":').length - 1
   if (stated !== actual || line.length > MAX_AUDIT_LINE_BYTES) return { entry: undefined, stated, actual, begun }
   try {

@@ -23,13 +23,13 @@ export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId):
     )
   }
   if (root.body.version !== 1 || root.body.previous !== null)
-    throw new FleetError('unauthorized', 'a fleet begins with policy 1')
+    throw new FleetError('unauthorized', 'invalid policy chain: a fleet begins with policy 1, which has no predecessor')
   assertThreshold(root, root.body)
   const fleet = root.id as string as FleetId
   return rest.reduce(withPolicy, { fleet, chain: [root], policy: root.body, revoked: new Map() })
 }
 
-/** The authority after one more policy. The current policy again is a no-op. */
+/** Verifies the next policy and returns the updated authority. Passing the current policy again is a no-op. */
 export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
   const current = authority.chain.at(-1)!
   // Skip the signature checks, so that a token which repeats one policy many times costs little.
@@ -48,13 +48,13 @@ export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
 }
 
 /**
- * Adds a revocation. One by a current operator replaces one by a removed operator, because nodes that join later accept
- * only the former.
+ * Adds a node revocation. A revocation signed by a current operator replaces one signed by a removed operator, because
+ * nodes that join later accept only current operators.
  */
 export function withRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   const known = authority.revoked.get(revocation.body.node)
-  // A current operator has reissued it. Members store and forward both, so the old one is not an error.
+  // Keep the known revocation if a current operator signed it. Members also forward older ones, which is not an error.
   if (known !== undefined && isSignedByOperator(authority, known) && wasEverOperator(authority, revocation))
     return authority
   assertOperator(authority, revocation)
@@ -120,7 +120,7 @@ export function assertWithinInvite(
 export const approvalsMissing = ({ policy }: Pick<Authority, 'policy'>, plan: Statement<Plan>): number =>
   planGrants(policy, plan).length > 0 ? 0 : signaturesMissing(policy, plan)
 
-/** How many more signatures the next policy needs, from the current policy's operators and from its own. */
+/** How many more signatures the next policy needs from the current operators, and from the operators that it names. */
 export const policyApprovalsMissing = (
   { policy }: Authority,
   next: Statement<Policy>,
@@ -141,7 +141,9 @@ export function genesisVotersOf({ chain }: Authority, group: string): readonly N
   return undefined
 }
 
-/** Whether a current operator or publisher signed the order. A removed key's orders lapse, as its images do. */
+/**
+ * Whether a current operator or publisher signed the replica order. Removing a key invalidates its orders and images.
+ */
 export const mayOrderCopies = ({ policy }: Authority, { signers }: Statement<CopiesOrder>): boolean =>
   signers.some(key => policy.operators.includes(key) || policy.publishers.includes(key))
 
@@ -171,7 +173,7 @@ function assertThreshold(statement: Statement<Policy>, policy: Policy): void {
   if (lacking > 0) {
     throw new FleetError(
       'unauthorized',
-      `policy ${statement.body.version} has ${policy.threshold - lacking} of the ${policy.threshold} signatures that policy ${policy.version}  requires`,
+      `policy ${statement.body.version} has ${policy.threshold - lacking} of the ${policy.threshold} signatures that policy ${policy.version} requires`,
     )
   }
 }

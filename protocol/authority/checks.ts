@@ -39,7 +39,9 @@ export function keyOf(node: NodeId): PublicKey | undefined {
   }
 }
 
-/** Throws `refused`, not `unauthorized`: the peer that relayed the statement may not know of the revocation yet. */
+/**
+ * Throws `refused` if the node is revoked. Not `unauthorized`: the relaying peer may not know of the revocation yet.
+ */
 export function assertNotRevoked(authority: Authority, node: NodeId): void {
   if (authority.revoked.has(node)) throw new FleetError('refused', `node ${node} was revoked`)
 }

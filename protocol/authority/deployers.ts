@@ -15,7 +15,7 @@ export interface RunCandidate {
   readonly endorsement: Uint8Array | undefined
   readonly layer: string
   readonly group: string
-  /** The plan that brings this image to this layer, if it is the group's newest. */
+  /** The plan that deploys this image to this layer, if that plan is the group's newest. */
   readonly plan: Statement<Plan> | undefined
 }
 
@@ -67,7 +67,7 @@ function planProblem(
     return `the deployer key that signed the plan may not deploy ${name} there`
   if (release !== undefined && release.layer !== layer) return `it is a release for layer ${release.layer}`
   if (signed === undefined) return 'nobody has signed this image'
-  // A publisher chose the program that gets the secrets, so going back to its release reveals none.
+  // Let a deployer roll back to a publisher's release: the publisher chose the program, so no secret is exposed.
   if (isPublisher(authority, signed)) return undefined
   return isGranted(authority, [...planners, ...signed.signers], { ...useOf(manifest), layer, group })
     ? undefined
@@ -75,8 +75,9 @@ function planProblem(
 }
 
 /**
- * Judges each key by the newest policy that granted it this app and group. Hosts can so still fetch and repair what a
- * key deployed before it was removed. It cannot deploy anything new, because a plan needs the current policy.
+ * Whether any of the keys has a grant for this use, under the newest policy that granted it the app and group. This
+ * lets hosts fetch and repair what a key deployed before its removal. A removed key cannot deploy anything new, because
+ * plans are checked against the current policy.
  */
 function isGranted({ chain }: Authority, keys: readonly PublicKey[], use: Use): boolean {
   const grantsIn = ({ body }: Authority['chain'][number], key: PublicKey): Deployer[] =>

@@ -6,7 +6,7 @@ import type { Statement } from '../statement.ts'
 import type { Deployer, Policy } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
 
-/** What a deployer key is used for. A field that is left out is not checked. */
+/** The resources that a deployer key is being used for. Omitted fields are not checked. */
 export interface Use {
   readonly app?: string
   readonly layer?: string
@@ -18,7 +18,7 @@ export interface Use {
 export const grantsOf = ({ deployers = [] }: Policy, keys: readonly PublicKey[]): Deployer[] =>
   deployers.filter(({ key }) => keys.includes(key))
 
-/** Deployer grants never cover the agent layer, because replacing fleetd gives full control of the host. */
+/** Whether a deployer grant permits a use. None covers the agent layer: replacing fleetd gives control of the host. */
 export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use): boolean =>
   layer !== AGENT_LAYER &&
   (app === undefined || grant.apps.includes(app)) &&
@@ -26,7 +26,7 @@ export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use
   (group === undefined || grant.groups.includes(group)) &&
   secrets.every(name => grant.secrets.includes(name))
 
-/** What a release needs of a grant. Undefined for an image that is not a release, which no grant covers. */
+/** Returns the permissions needed to deploy a release. Undefined for other images, which no deployer grant covers. */
 export const useOf = ({ name, release }: Manifest): Use | undefined =>
   release && { app: name, layer: release.layer, secrets: Object.keys(release.secrets) }
 
@@ -34,7 +34,7 @@ export const useOf = ({ name, release }: Manifest): Use | undefined =>
 export const planGrants = (policy: Policy, { signers, body }: Statement<Plan>): Deployer[] =>
   grantsOf(policy, signers).filter(grant => covers(grant, { layer: body.layer, group: body.group }))
 
-/** Whether a plan counts only because a deployer signed it. */
+/** Whether a plan is authorized only by a deployer's signature, without enough operator signatures. */
 export const isDeployerPlan = (policy: Policy, plan: Statement<Plan>): boolean =>
   planGrants(policy, plan).length > 0 &&
   plan.signers.filter(key => policy.operators.includes(key)).length < policy.threshold
@@ -46,8 +46,8 @@ interface Member {
 }
 
 /**
- * Throws `refused` if the next policy grants something new while a member would reject what deployers sign. An old
- * member never holds up other changes, such as the removal of a stolen key.
+ * Throws `refused` if the next policy adds a deployer grant while a member is too old to accept deployer keys. Old
+ * members never block other changes, such as the removal of a stolen key.
  */
 export function assertDeployersUnderstood(current: Policy, next: Policy, members: readonly Member[]): void {
   const within = (some: readonly string[], all: readonly string[]): boolean => some.every(each => all.includes(each))

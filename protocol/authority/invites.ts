@@ -37,7 +37,9 @@ export function openInviteUse(authority: Authority, bytes: Uint8Array): Extract<
   return { kind: 'use', statement, invite: inviteOf(authority, statement) }
 }
 
-/** Throws `unauthorized`, `corrupt` or `too-large`. */
+/**
+ * Verifies an invite, a certificate made with it, or its revocation. Throws `unauthorized`, `corrupt` or `too-large`.
+ */
 export function openInviteFact(authority: Authority, kind: InviteFactKind, bytes: Uint8Array): InviteFact {
   if (kind === 'invite') {
     const invite = openInvite(authority, bytes)
@@ -50,12 +52,15 @@ export function openInviteFact(authority: Authority, kind: InviteFactKind, bytes
   return { kind, statement, invite }
 }
 
-/** A revocation outlasts its signer's removal, but a removed key cannot revoke the invites that were made later. */
+/**
+ * Whether a signer was an operator at any time since the invite was created. So a revocation stays valid after its
+ * signer is removed, but a removed key cannot revoke later invites.
+ */
 function heldOfficeSince({ chain }: Authority, { signers }: Statement<unknown>, invite: Statement<Invite>): boolean {
   const last = chain.findLastIndex(({ body }) => signers.some(key => body.operators.includes(key)))
   return last >= 0 && invite.clock <= (chain[last + 1]?.clock ?? Number.POSITIVE_INFINITY)
 }
 
-/** False once the invite's signer was removed from the policy, which ends the invite like its expiry. */
+/** Whether the invite's signer is still an operator. If not, the invite is treated as expired. */
 export const hasCurrentSigner = (authority: Authority, invite: Statement<Invite>): boolean =>
   isSignedByOperator(authority, invite)

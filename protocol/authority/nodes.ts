@@ -35,7 +35,10 @@ export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis)
   return body === record.body ? record : { ...record, body }
 }
 
-/** fleetd 0.1, which announces no features, cannot read a tag such as `aws:zone` in its invite. It has it all the same. */
+/**
+ * Adds the invite's extended tags, such as `aws:zone`, to a record from fleetd 0.1, which cannot parse them. Such a
+ * record is recognized by having no `features`.
+ */
 function withUnreadTags(record: NodeRecord, invite: Invite): NodeRecord {
   if (record.features !== undefined) return record
   const unread = extendedTagsOf(invite.tags)

@@ -98,7 +98,7 @@ export function openStoredRecovery(authority: Authority, bytes: Uint8Array): Sta
   return recovery
 }
 
-/** Opens an order of an operator, or of a deployer of its group. For the latter `assertMayOrder` has to pass too. */
+/** Verifies an order signed by an operator or a deployer of its group. A deployer's must also pass `assertMayOrder`. */
 export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Order> {
   const order = open(ORDER, authority.fleet, bytes)
   const { verb, group } = order.body
@@ -109,13 +109,15 @@ export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Or
   return order
 }
 
-/** Throws `unauthorized` for a deployer's order unless `layer`, which its generation is for, is one of its apps. */
+/**
+ * Throws `unauthorized` if a deployer signed the order but has no grant for `layer`, the app that the order affects.
+ */
 export function assertMayOrder(authority: Authority, order: Statement<Order>, layer: string | undefined): void {
   if (isSignedByOperator(authority, order)) return
   const { verb, group, generation } = order.body
   const grants = grantsOf(authority.policy, order.signers)
   if (layer === undefined || !grants.some(grant => covers(grant, { layer, group })))
-    throw notGranted(`${verb} generation ${generation} of group ${group}, which is of another app`)
+    throw notGranted(`${verb} generation ${generation} of group ${group}, which belongs to another app`)
 }
 
 const notGranted = (what: string): FleetError =>

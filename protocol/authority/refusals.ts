@@ -1,23 +1,28 @@
 import { LIMITS } from '../limits.ts'
 
-/** Why a member does not admit a node of its fleet. Only the code travels, so a peer cannot put text into a log. */
+/**
+ * The reasons that a member sends for refusing to admit a node. Only a code is sent, so peers cannot inject log text.
+ */
 export const SENT_REFUSALS = ['revoked', 'expired', 'invalid', 'invite-revoked', 'invite-used'] as const
-/** The others are the refused host's own conclusions. `unexplained`: the member hung up on seeing the certificate. */
+/**
+ * All refusal reasons, including those that the refused host infers itself. `unexplained` means that the member closed
+ * the connection after receiving the certificate.
+ */
 export const REFUSALS = [...SENT_REFUSALS, 'unexplained', 'token-expired', 'own-clock', 'member-clock'] as const
 export type Refusal = (typeof REFUSALS)[number]
 
-/** Why a host is kept out. `aheadMs`: how far the member's clock is ahead of the host's, if that matters. */
+/** Why a host was refused admission. `aheadMs` is how far the member's clock is ahead of the host's, if relevant. */
 export interface Rejection {
   readonly reason: Refusal
   readonly aheadMs?: number | undefined
 }
 
-/** A smaller difference between two clocks may be network delay. */
+/** The clock difference above which a clock is reported as wrong. A smaller difference may be just network delay. */
 const CLOCK_TOLERANCE_MS = 5_000
 
 const JOIN_AGAIN = 'run "fleetctl invite" on a member, and "fleetctl join TOKEN" on this host'
 
-/** Each refusal in words, for the host that was refused. */
+/** The cause and remedy shown on the refused host for each refusal reason. */
 const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly remedy: string }>> = {
   revoked: {
     cause: 'an operator has revoked this node',
@@ -66,8 +71,8 @@ function roughly(ms: number): string {
 }
 
 /**
- * Tells an expired invite from a wrong clock. The operator's clock, when it signed the invite, is the only third
- * opinion: it can prove that this host is behind, but not that the member is ahead.
+ * Distinguishes an expired invite from a wrong clock. The invite's signing time is the only independent reference: it
+ * can prove that this host's clock is behind, but not that the member's is ahead.
  */
 export function explainExpiry(
   invite: { readonly clock: number; readonly body: { readonly expires: number } },

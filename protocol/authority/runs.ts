@@ -7,7 +7,7 @@ import type { RunOrder } from '../statements/run.ts'
 import { signaturesMissing } from './checks.ts'
 import { covers, grantsOf, useOf } from './grants.ts'
 
-// A one-off command needs the signatures that a deploy of its release needs, because it gets that release's secrets.
+// A one-off command needs the same signatures as a deploy of its release, because it gets that release's secrets.
 
 const isDeployerOfRun = (policy: Policy, keys: readonly PublicKey[], order: RunOrder, manifest: Manifest): boolean =>
   grantsOf(policy, keys).some(grant => covers(grant, { ...useOf(manifest), layer: order.app, group: order.group }))
@@ -25,7 +25,7 @@ export function assertMaySignRun(policy: Policy, key: PublicKey, order: RunOrder
   )
 }
 
-/** Throws `unauthorized` unless the order has its signatures, and the caller is one of the signers that count. */
+/** Throws `unauthorized` unless the order has enough signatures, and the caller is one of its authorized signers. */
 export function assertMayStartRun(
   policy: Policy,
   order: Statement<RunOrder>,

@@ -12,7 +12,7 @@ const HOST_PORT = /^(?:\[([^\]]+)\]|([^:]*))(?::(\d{1,5}))?$/
 // RFC 1123 host names: letters, digits and hyphens in labels of at most 63.
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i
 
-// As in node:net, which this folder may not import.
+// Equivalents of node:net's isIPv4 and isIPv6, because this folder may not import that module.
 const isIPv4 = (text: string): boolean => /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){4}$/.test(`${text}.`)
 const isIPv6 = (text: string): boolean =>
   /^[\da-f:.]+(%[\da-z.:-]+)?$/i.test(text) && URL.canParse(`http://[${text.replace(/%.*/, '')}]`)
@@ -43,7 +43,7 @@ export function parseEndpoint(given: string, defaults: Partial<Endpoint> = {}): 
   return isIPv6(host) || (!text.startsWith('[') && (isIPv4(host) || isName)) ? portable(endpoint) : undefined
 }
 
-/** A trailing `/p2p/ID` is dropped. */
+/** Parses a TCP multiaddr, ignoring a trailing `/p2p/ID`. Undefined if it is invalid. */
 export function parseMultiaddr(text: string): Endpoint | undefined {
   const [, family, host, port] = MULTIADDR.exec(text) ?? []
   if (host === undefined || Number(port) > 65_535) return undefined
@@ -51,20 +51,20 @@ export function parseMultiaddr(text: string): Endpoint | undefined {
   return valid ? portable({ host, port: Number(port) }) : undefined
 }
 
-/** A zone id (fe80::1%eth0) is only meaningful on the host that has that interface. */
+/** Lowercases the host. Rejects an IPv6 zone id (fe80::1%eth0), which only the host with that interface can use. */
 const portable = ({ host, port }: Endpoint): Endpoint | undefined =>
   host.includes('%') ? undefined : { host: host.toLowerCase(), port }
 
 export const formatEndpoint = ({ host, port }: Endpoint): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
-/** Completes an address with `defaults`. A multiaddr, and text that is no address, stay as they are. */
+/** Fills in a missing host or port from `defaults`. Multiaddrs and invalid addresses are only trimmed. */
 export function completeAddress(given: string, defaults: Partial<Endpoint>): string {
   const text = given.trim()
   const endpoint = text.startsWith('/') ? undefined : parseEndpoint(text, defaults)
   return endpoint === undefined ? text : formatEndpoint(endpoint)
 }
 
-/** What to write instead of an ambiguous address. Undefined for any other text. */
+/** Returns an error hint if the text is an ambiguous address, and undefined otherwise. */
 export function addressAmbiguity(given: string): string | undefined {
   const text = given.trim()
   if (/^:?\d{1,5}$/.test(text) && Number(text.replace(':', '')) <= 65_535)

@@ -1,7 +1,7 @@
 const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, 1],
   [/^(s|secs?|seconds?)$/i, 1_000],
-  // A capital M could be months.
+  // Accept only a lower-case m for minutes, because M could mean months.
   [/^m$/, 60_000],
   [/^(mins?|minutes?)$/i, 60_000],
   [/^(h|hrs?|hours?)$/i, 3_600_000],
@@ -16,10 +16,10 @@ export function parseDuration(given: string): number | undefined {
   return Number.isSafeInteger(total) ? total : undefined
 }
 
-/** Says so if `parseDuration` drops a fraction of a millisecond. Undefined for any other text. */
+/** Returns a warning if `parseDuration` would round away a fraction of a millisecond, and undefined otherwise. */
 export function durationRounding(given: string): string | undefined {
   const [exact, rounded] = [exactMs(given), parseDuration(given)]
-  // 1.1s is not exactly 1100 in floating point.
+  // Allow for floating-point error: 1.1s does not come out as exactly 1100 ms.
   const isExact = rounded === undefined || Math.abs(exact - rounded) <= exact * 1e-12
   return isExact ? undefined : `${given.trim()} is rounded to ${rounded}ms`
 }
@@ -33,7 +33,7 @@ function exactMs(given: string): number {
   return parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs(unit!), 0)
 }
 
-/** What to write instead of an ambiguous duration. Undefined for any other text. */
+/** Returns an error hint if the text is an ambiguous duration, and undefined otherwise. */
 export function durationAmbiguity(given: string): string | undefined {
   const text = given.trim()
   if (parseDuration(text) !== undefined) return undefined
@@ -47,7 +47,7 @@ export function durationAmbiguity(given: string): string | undefined {
   return undefined
 }
 
-/** Writes milliseconds in the largest unit that loses nothing, as `parseDuration` reads them. */
+/** Formats milliseconds in the largest unit that divides them exactly, in a form that `parseDuration` accepts. */
 export function formatDuration(ms: number): string {
   const unit = ['d', 'h', 'm', 's'].find(name => ms % exactMs(`1${name}`) === 0) ?? 'ms'
   return `${ms / exactMs(`1${unit}`)}${unit}`

@@ -1,5 +1,5 @@
-// Parsers for what people type, shared by the flags, files and variables of both programs. They load no library, so
-// that fleetctl starts fast. yaml.ts does, and is imported separately.
+// Parsers for user input, shared by the flags, files and variables of fleetd and fleetctl. They load no library, so
+// that fleetctl starts fast. yaml.ts needs a library, so it is imported separately.
 export * from './address.ts'
 export * from './duration.ts'
 export * from './names.ts'

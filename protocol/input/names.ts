@@ -1,7 +1,7 @@
-// Names that people use but that signed manifests, paths or container tags cannot hold. They are mapped where they are
-// typed, so every daemon in a fleet sees only names that it accepts.
+// Normalizes names with characters that signed manifests, paths or container tags do not allow. This happens on input,
+// so that every daemon in a fleet sees only names that it accepts.
 
-/** `v1.2.3+build5` becomes `v1.2.3_build5`, as Helm stores it in a registry. Also for `name:version`. */
+/** Converts `v1.2.3+build5` to `v1.2.3_build5`, as Helm does for registries. Also accepts `name:version`. */
 export const storedVersion = (version: string): string => version.replaceAll('+', '_')
 
 /** `acme/shop` and `@acme/shop` become `acme_shop`: an app's name is also a directory and a part of a URL. */

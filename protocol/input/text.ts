@@ -16,7 +16,9 @@ export function parseBoolean(text: string): boolean | undefined {
   return /^(false|no|off|0)$/i.test(text.trim()) ? false : undefined
 }
 
-/** For the end of a message about a refused value: names a character that is hard to see or looks valid. Or ''. */
+/**
+ * Returns an error message suffix that names the value's first non-ASCII character, which may be hard to spot, or ''.
+ */
 export function characterHint(value: unknown): string {
   const [character] = (typeof value === 'string' && /[^\0-\x7f]/u.exec(value)) || []
   if (character === undefined) return ''

@@ -1,6 +1,9 @@
 import { isAlias, isCollection, isMap, isNode, isPair, isScalar, type Node, type Scalar, type YAMLMap } from 'yaml'
 
-/** Far more than any valid file needs. The library's own limit does not count aliases of empty lists. */
+/**
+ * The maximum values in a file after alias expansion, far more than any valid file needs. The YAML library's own limit
+ * does not count aliases of empty lists.
+ */
 const MAX_VALUES = 100_000
 const MAX_CHARACTERS = 4 * 1024 * 1024
 
@@ -8,7 +11,7 @@ export type Finding = readonly [offset: number, text: string]
 
 export interface Review {
   readonly problems: Finding[]
-  /** Text that looks like a value, and that YAML drops. */
+  /** Warnings about text that looks like a value but that YAML discards. */
   readonly warnings: Finding[]
 }
 
@@ -20,7 +23,7 @@ interface Size {
 
 interface Anchor {
   readonly node: Node
-  /** Undefined while the walk is inside the node. */
+  /** The anchored node's expanded size. Undefined until the node has been fully visited. */
   size?: Size
   isUsed?: true
 }
@@ -29,7 +32,7 @@ const QUOTE_IT = 'to keep it, put the value in quotes'
 
 const offsetOf = (node: Node): number => node.range?.[0] ?? 0
 
-/** A key as it was typed: `010` is not `10`. */
+/** Returns a map key exactly as it was written, so that `010` does not become `10`. */
 export const keyText = ({ value, source }: Scalar): string => (typeof value === 'string' ? value : (source ?? ''))
 
 /** Checks a parsed document in one pass, without expanding its aliases. */
@@ -67,7 +70,7 @@ export function review(contents: unknown, text: string): Review {
 
   const { values, characters } = walk(contents)
   if (values > MAX_VALUES || characters > MAX_CHARACTERS)
-    found.problems.push([0, 'it is too large with its aliases expanded; use fewer aliases'])
+    found.problems.push([0, 'the file is too large with its aliases expanded; use fewer aliases'])
   for (const { node, isUsed } of declared)
     if (isScalar(node) && isUsed === undefined)
       found.warnings.push([offsetOf(node), `&${node.anchor} is a YAML anchor, and is dropped; ${QUOTE_IT}`])
@@ -79,18 +82,18 @@ const sum = (sizes: readonly Size[]): Size => ({
   characters: sizes.reduce((total, { characters }) => total + characters, 0),
 })
 
-/** The library's own check for duplicates takes quadratic time. */
+/** Reports duplicate and forbidden keys in a map. The YAML library's own duplicate check takes quadratic time. */
 function reviewKeys({ items }: YAMLMap, { problems, warnings }: Review): void {
   const seen = new Map<string, Scalar>()
   for (const { key } of items) {
-    // A merge key's value is a symbol, and it may be repeated.
+    // Skip merge keys (`<<`), which the library parses as symbols and which may be repeated.
     if (!isScalar(key) || typeof key.value === 'symbol') continue
     const name = keyText(key)
     const earlier = seen.get(name)
     seen.set(name, key)
     if (name === '__proto__') problems.push([offsetOf(key), '__proto__ cannot be a key; choose another name'])
     if (earlier === undefined) continue
-    // To YAML, 1 and "1" are different keys.
+    // YAML treats 1 and "1" as different keys, so that collision gets a warning instead of an error.
     if (earlier.value === key.value) problems.push([offsetOf(key), 'not valid YAML: Map keys must be unique'])
     else warnings.push([offsetOf(key), `${name} is given more than once; only the last value is used`])
   }

@@ -5,16 +5,16 @@ import { decodeText } from './text.ts'
 import { type Finding, keyText, review } from './yaml-review.ts'
 
 const MAX_PROBLEMS = 20
-/** The parser needs up to a kilobyte for each. The largest valid file has fewer than 100,000. */
+/** The maximum YAML tokens in a file, as each can cost the parser a kilobyte. Valid files have fewer than 100,000. */
 const MAX_TOKENS = 150_000
 const MAX_DEPTH = 64
-/** Each is resolved by a search through all the others. */
+/** The maximum aliases in a file, because the parser resolves each alias by searching through all the others. */
 const MAX_ALIASES = 4_096
 
 export interface ParsedYaml {
   /** The content, with a `Literal` for each scalar that is not text. Pass it to `coerce`. */
   readonly content: unknown
-  /** Text that looks like a value and that YAML drops, each as `FILE:LINE: ...`. */
+  /** Warnings about text that looks like a value but that YAML discards, each as `FILE:LINE: ...`. */
   readonly warnings: readonly string[]
   /** The line of the key at `path` or, if it is missing, of its nearest ancestor. */
   lineOf(path: readonly PropertyKey[]): number
@@ -26,7 +26,7 @@ export function parseYaml(file: string, bytes: Uint8Array): ParsedYaml {
   return { content: contentOf(file, document), warnings, lineOf: path => lineAt(offsetOf(document, path)) }
 }
 
-/** Like `parseYaml`, for a caller that needs the nodes. They are within the limits also with their aliases expanded. */
+/** Like `parseYaml`, but returns the syntax tree. The tree stays within the size limits even with aliases expanded. */
 export function parseYamlDocument(
   file: string,
   bytes: Uint8Array,
@@ -50,7 +50,7 @@ export function parseYamlDocument(
   return { document, warnings: placed(warnings), lineAt }
 }
 
-/** Runs before the parser, since the lexer alone needs no memory. */
+/** Rejects a file with too many tokens, brackets or aliases. It runs only the lexer, which needs almost no memory. */
 function assertSmall(file: string, text: string): void {
   const refusal = (excess: string): FleetError =>
     new FleetError('bad-input', `${file}: it is too large for a settings file: it has more than ${excess}`)
@@ -64,7 +64,9 @@ function assertSmall(file: string, text: string): void {
   }
 }
 
-/** Most errors after the first are its consequences. Tabs are not. */
+/**
+ * Reports the first syntax error, since later ones usually result from it. Tab errors are independent, so all are kept.
+ */
 const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =>
   errors
     .filter(({ code }, at) => at === 0 || (code === errors[0]!.code && code === 'TAB_AS_INDENT'))
@@ -74,7 +76,9 @@ const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =
       return [at, `not valid YAML: ${causeOf(error, text, at)}`]
     })
 
-/** A key with a no-break space after it is read as text, so the parser may fail only at a later line. */
+/**
+ * Finds the offset that caused an error. A no-break space after a key may make the parser fail only on a later line.
+ */
 function originOf({ code, pos }: YAMLError, text: string): number {
   const key = code === 'TAB_AS_INDENT' ? -1 : text.slice(0, pos[0]).search(/^ *[\w-]+:\u00a0/m)
   return key === -1 ? pos[0] : key

@@ -1,10 +1,10 @@
-// Earlier releases pack some sources differently. A script that builds one version again must get the image that it got
-// before the upgrade, or the version would name two images.
+// Earlier fleetd versions pack some sources differently. Rebuilding an existing image version after an upgrade must
+// give the same image as before, or one version would name two images.
 import type { Digest } from '../ids.ts'
 import { sha256 } from '../keys.ts'
 import { encodeManifest, type Manifest } from '../manifest.ts'
 
-/** How an earlier release packs a source, as options for reading it. */
+/** The options that reproduce how an earlier fleetd version packed a source. */
 export interface EarlierPacking {
   readonly keepCredentials: true
   readonly dropMetadata: boolean
@@ -16,22 +16,22 @@ export const PACKING_0_1: EarlierPacking = { keepCredentials: true, dropMetadata
 export interface EarlierImage {
   readonly digest: Digest
   readonly manifest: Manifest
-  /** Says how it differs from the image that would be built today. */
+  /** Describes how this image differs from the one that the current fleetd would build. */
   readonly warning: string
 }
 
 export interface EarlierSearch {
-  /** The image as it is built today. */
+  /** The manifest of the image as the current fleetd builds it. */
   readonly manifest: Manifest
-  /** The images that have its name and version already. */
+  /** The existing images with the same name and version. */
   readonly namesakes: readonly Digest[]
-  /** False where 0.1 has never run. There, a change of modes alone makes a new image. */
+  /** Whether fleetd 0.1 has ever run here. If not, a change of file modes alone produces a new image. */
   readonly wasUpgradedFromFirst: boolean
   /** Reads the source again, and stores nothing. */
   measure(packing: EarlierPacking): Promise<Pick<Manifest, 'size' | 'chunks' | 'index'>>
 }
 
-/** The image that an earlier release built from the same source, unless today's image exists too. */
+/** Finds the image that an earlier fleetd built from the same source. Undefined if the current build already exists. */
 export async function findEarlierImage(search: EarlierSearch): Promise<EarlierImage | undefined> {
   const { manifest: current, namesakes } = search
   if (current.kind !== 'tree' || namesakes.length === 0 || namesakes.includes(digestOf(current))) return undefined

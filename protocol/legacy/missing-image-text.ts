@@ -2,7 +2,7 @@ import type { MissingImage } from '../api/explanation.ts'
 
 const SENTENCE = /no live member has all of image ([^\s,]{1,300}?)(?:, last held by ([^:]{1,1000}))?: /g
 
-/** fleetd 0.2 reports an image without a live holder only in a sentence. */
+/** Parses missing images out of a status message, because fleetd 0.2 reports them only as text. */
 export const missingImagesInText = (text: string): MissingImage[] =>
   [...text.matchAll(SENTENCE)].map(([, image, heldBy]) => ({
     image: image!,

@@ -98,16 +98,18 @@ const FILE: Notes = {
   rollout: { text: 'How fast the hosts take a new release, and when it is rolled back.', keys: ROLLOUT },
 }
 
-/** The parser merges these before it applies its schema. */
+/**
+ * The description of the `environments` key. It is separate because environments are merged before the schema applies.
+ */
 export const ENVIRONMENTS: string = `Up to ${MAX_ENVIRONMENTS} named sections, of which \`fleetctl deploy --env NAME\` merges one over the rest of the file. A section takes every key except \`environments\`. Maps are merged key by key, a list or any other value replaces the file's, and \`null\` removes a key. Every deploy checks all sections.`
 
-/** Every key but `environments`. */
+/** Describes every key of deploy.yaml except `environments`. */
 export function deployKeys(): Key[] {
   const { environments: _, ...schemas } = deployFileSchema.shape
   return describeKeys(schemas, FILE).map(allowEmpty)
 }
 
-/** As `withoutEmptyKeys` in cli/apps/file.ts, for the keys at the top and in `run`. */
+/** Marks the top-level and `run` keys that may be left empty, to match `withoutEmptyKeys` in cli/apps/file.ts. */
 function allowEmpty(key: Key): Key {
   const { name, shape, isRequired } = key
   return {

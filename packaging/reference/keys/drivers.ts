@@ -7,7 +7,7 @@ const driver = (text: string, keys: Notes): Note => ({
   keys: { driver: 'How an image of this layer is activated.', ...LAYER, ...keys },
 })
 
-/** A command line, or a section that also has its timeout. */
+/** Describes a driver step, which is either a command line or a section with `run` and `timeout`. */
 const step = (text: string): Note => ({
   text,
   keys: { run: 'The shell command.', timeout: 'How long the command may take.' },

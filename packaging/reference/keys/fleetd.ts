@@ -52,7 +52,7 @@ const ONLY_IN_FILE: Notes = {
   },
 }
 
-/** For the keys whose --help text suits only the flag. */
+/** Replacement descriptions for keys whose --help text makes sense only for the command-line flag. */
 const REWORDED: Notes = {
   tag: `Up to ${LIMITS.tags} tags of this node, by which placements and queries select hosts. A key has at most ${LIMITS.tagKey} characters, and a value ${LIMITS.tagValue}.`,
   releases: {
@@ -72,7 +72,7 @@ const REWORDED: Notes = {
 
 const DEPENDS_ON_MACHINE: readonly string[] = ['dataDir', 'name', 'operatorKey', 'logFormat']
 
-/** Splits a text such as "Set the zone (repeatable; default: none)". */
+/** Splits a flag's help, such as "Set the zone (repeatable; default: none)", into a description and a default. */
 function noteOf({ key, help }: Option): Note {
   const [, text = help, remark = ''] = /^(.*) \(((?:repeatable|default)[^()]*)\)$/.exec(help) ?? []
   const stated = /default: (.*)/.exec(remark)?.[1]

@@ -6,7 +6,7 @@ import { formatDuration } from '../../../protocol/input/duration.ts'
 import { code } from '../markdown.ts'
 import type { Bounds, Key, Note, Notes, Shape } from './types.ts'
 
-/** Throws for a key without a description, and for a description without a key. */
+/** Combines each key's schema with its description. Throws if either one is missing. */
 export function describeKeys(schemas: Readonly<Record<string, unknown>>, notes: Notes = {}, prefix = ''): Key[] {
   const stale = Object.keys(notes).find(name => !Object.hasOwn(schemas, name))
   if (stale !== undefined)
@@ -69,7 +69,7 @@ function scalarShape(schema: unknown, { choices, isInterpolated }: Note, path: s
   return { kind: 'number', isInteger, isInterpolated: isInterpolated === true, ...boundsOf(schema) }
 }
 
-/** A pipe hides a function, so what it accepts is found by trying values. */
+/** Infers the shape of a zod pipe. Its transform function cannot be inspected, so sample values are parsed instead. */
 function pipeShape(schema: z.ZodPipe, inner: (part: unknown) => Shape): Shape {
   if (schema.in === settings.timeText) {
     const range = /from (\w+ to \w+)/.exec(schema.safeParse('').error!.message)?.[1]

@@ -1,4 +1,4 @@
-// Describes the keys of protocol/settings, which both files have.
+// Describes the keys of protocol/settings, which deploy.yaml and fleetd.yaml share.
 import type { Note, Notes } from './types.ts'
 
 export const CHECK: Notes = {

@@ -1,15 +1,17 @@
 // The keys of a settings file as plain data, from which its reference page and its JSON Schema are written.
 
-/** What a zod schema does not say about a key. It is kept apart from the schema, so that no daemon loads the text. */
+/**
+ * The documentation of a settings key. It is kept apart from the zod schema, so that the daemon does not load the text.
+ */
 export interface Note {
   readonly text: string
-  /** In Markdown, for a default that is applied after parsing or that depends on the machine. */
+  /** The default value in Markdown, if it is applied after parsing or depends on the machine. */
   readonly default?: string
-  /** The values of a text that a function parses. */
+  /** The allowed values of a string that a custom function parses, since the schema cannot list them. */
   readonly choices?: readonly string[]
   /** A number that may be written as a reference to a variable. */
   readonly isInterpolated?: true
-  /** The keys below this one, through any list or map. For a layer, the drivers. */
+  /** The notes for nested keys, including those inside lists and maps. For a layer, the notes for its drivers. */
   readonly keys?: Notes
 }
 
@@ -20,9 +22,9 @@ export interface Key {
   readonly description: string
   readonly shape: Shape
   readonly isRequired: boolean
-  /** Whether the key may have nothing after it. */
+  /** Whether the key may be written without a value, as in `key:`. */
   readonly mayBeEmpty: boolean
-  /** In Markdown. */
+  /** The default value, formatted as Markdown. */
   readonly default: string | undefined
 }
 
@@ -42,12 +44,14 @@ export type Shape =
   | { readonly kind: 'map'; readonly namePattern: string | undefined; readonly value: Shape }
   | { readonly kind: 'section'; readonly keys: readonly Key[] }
   | { readonly kind: 'either'; readonly options: readonly Shape[] }
-  /** Sections that the key `tag` chooses between. Each variant is named after its value of that key. */
+  /**
+   * A tagged union of sections. `tag` is the key that selects the variant, and each variant's name is that key's value.
+   */
   | { readonly kind: 'variants'; readonly tag: string; readonly variants: readonly Key[] }
 
 export type ShapeOf<K extends Shape['kind']> = Extract<Shape, { kind: K }>
 
-/** The keys directly below a value, through any list or map. */
+/** Returns a shape's child keys, looking inside lists and maps. */
 export function keysIn(shape: Shape): readonly Key[] {
   if (shape.kind === 'list') return keysIn(shape.item)
   if (shape.kind === 'map') return keysIn(shape.value)

@@ -51,7 +51,7 @@ function optionTable(options: readonly Option[], keys: readonly Key[]): string {
   return table([...KEY_HEADS, 'Flag and variable'], rows)
 }
 
-/** The keys that all drivers share, and then each driver's own. */
+/** Renders the `layers` section: the keys that all drivers share, and then each driver's own keys. */
 function layerSections({ description, shape }: Key): string[] {
   const drivers = keysIn(shape)
   const first = keysIn(drivers[0]!.shape)

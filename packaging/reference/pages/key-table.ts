@@ -1,4 +1,4 @@
-// The tables of keys, and what else the pages of both settings files have.
+// The key tables and other blocks that the reference pages of deploy.yaml and fleetd.yaml share.
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type Bounds, type Key, keysIn, type Shape } from '../keys/types.ts'
@@ -19,10 +19,10 @@ export const keyNamed = (keys: readonly Key[], name: string): Key => keys.find(k
 export const keysExcept = (keys: readonly Key[], names: readonly string[]): Key[] =>
   keys.filter(({ name }) => !names.includes(name))
 
-/** A table of the keys and of all below them. */
+/** Renders a table of the keys and all their nested keys. */
 export const keyTable = (keys: readonly Key[], prefix = ''): string => table(KEY_HEADS, rowsOf(keys, prefix))
 
-/** Checks occur in several places, so their keys are listed once. */
+/** Renders the keys of a health check as a separate section, because checks occur in several places. */
 export const checksSection = (checks: Key): string[] => [
   '## Checks',
   'Each item of a `checks` list has exactly one of `http`, `tcp` and `exec`.',

@@ -1,4 +1,4 @@
-// Turns keys into JSON Schema. Rules between keys, and texts that a function parses, are left to the programs.
+// Converts keys to JSON Schema. Cross-key rules and custom string formats are checked only by fleetd and fleetctl.
 import { isDeepStrictEqual } from 'node:util'
 import { type Key, keysIn, type Shape, type ShapeOf } from '../keys/types.ts'
 import {
@@ -11,7 +11,10 @@ import {
   textSchema,
 } from './scalars.ts'
 
-/** A `partial` section may leave required keys to an environment. An `override` may also remove any key with null. */
+/**
+ * How strictly a section is checked. `partial` may omit required keys, which an environment can supply. `override` may
+ * also remove any key with null.
+ */
 export type Mode = 'complete' | 'partial' | 'override'
 
 export const orNull = (schema: JsonSchema): JsonSchema => ({ anyOf: [schema, { type: 'null' }] })
@@ -22,7 +25,7 @@ export function requiredOf(keys: readonly Key[]): string[] | undefined {
 }
 
 export class SchemaBuilder {
-  /** What the returned schemas refer to. */
+  /** The shared definitions that the returned schemas refer to with `$ref`. */
   readonly definitions: Record<string, JsonSchema> = {}
 
   section(keys: readonly Key[], mode: Mode): JsonSchema & { properties: JsonSchema } {
@@ -37,7 +40,7 @@ export class SchemaBuilder {
   private key(key: Key, mode: Mode): JsonSchema {
     const value = this.reference(key.name, key.shape, mode)
     const description = key.default === undefined ? key.description : `${key.description} Default: ${key.default}.`
-    // In draft 7, a description beside a $ref is ignored.
+    // Wrap the $ref, because JSON Schema draft 7 ignores a description directly beside one.
     return { description, ...(key.mayBeEmpty || mode === 'override' ? orNull(value) : { allOf: [value] }) }
   }
 
@@ -79,7 +82,10 @@ export class SchemaBuilder {
     }
   }
 
-  /** An environment replaces a list as a whole, so its items are always complete. One item needs no brackets. */
+  /**
+   * Builds a list's schema, which also accepts one bare item. Items must be complete, as environments replace whole
+   * lists.
+   */
   private list(name: string, { item, min = 0, max }: ShapeOf<'list'>): JsonSchema {
     const one = this.reference(name, item, 'complete')
     const items = item.kind === 'text' ? orNull(one) : one
@@ -99,7 +105,9 @@ export class SchemaBuilder {
     return { anyOf: [map, { type: 'array', items: pair }, pair] }
   }
 
-  /** With `if` in place of `oneOf`, an editor reports only the mistakes of the chosen variant. */
+  /**
+   * Builds a tagged union's schema. It uses `if`, not `oneOf`, so that editors report only the chosen variant's errors.
+   */
   private variants({ tag, variants }: ShapeOf<'variants'>, mode: Mode): JsonSchema {
     const { description } = keysIn(variants[0]!.shape).find(({ name }) => name === tag)!
     const enumDescriptions = variants.map(variant => variant.description)

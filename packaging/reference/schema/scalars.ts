@@ -3,11 +3,11 @@ import type { ShapeOf } from '../keys/types.ts'
 
 export type JsonSchema = Readonly<Record<string, unknown>>
 
-/** A pattern in JSON Schema has no flags. */
+/** Builds a pattern that matches any of the words in any case, since JSON Schema has no case-insensitive flag. */
 const anyCase = (words: readonly string[]): string =>
   `^\\s*(${words.join('|').replaceAll(/[a-z]/gi, letter => `[${letter.toLowerCase()}${letter.toUpperCase()}]`)})\\s*$`
 
-/** Editors show `patternErrorMessage` in place of the pattern. */
+/** Builds the schema of a string that matches a pattern. Editors show `patternErrorMessage` instead of the pattern. */
 export const matching = (pattern: string, expected: string): JsonSchema => ({
   type: 'string',
   pattern,
@@ -16,7 +16,10 @@ export const matching = (pattern: string, expected: string): JsonSchema => ({
 
 const otherSpelling = (words: readonly string[], expected: string): JsonSchema => matching(anyCase(words), expected)
 
-/** `8080` and `true` are text where text is expected. With a list of types, editors would suggest `true`. */
+/**
+ * Builds a string schema that also accepts `8080` and `true`. Uses `if`: with a type list, editors would suggest
+ * `true`.
+ */
 export const textSchema = ({ pattern, max }: ShapeOf<'text'>): JsonSchema => ({
   if: { type: ['number', 'boolean'] },
   else: { type: 'string', pattern, maxLength: max },

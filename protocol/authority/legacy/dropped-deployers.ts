@@ -2,8 +2,9 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Policy } from '../../statements/policy.ts'
 
 /**
- * Whether `next` may lack the deployers only because fleetctl 0.1 wrote it, which does not know them. 0.2 leaves the
- * field out too when it removes the last one, but 0.1 signs no policy in which it sees no change.
+ * Whether `next` may have lost its deployers by accident, because fleetctl 0.1 does not know the field. fleetctl 0.2
+ * also omits the field when it removes the last deployer. But 0.1 signs a policy only if a field that it knows has
+ * changed, so a policy without such a change is a deliberate removal.
  */
 export function mayHaveDroppedDeployers(current: Policy, next: Policy): boolean {
   if ((current.deployers ?? []).length === 0 || next.deployers !== undefined) return false
