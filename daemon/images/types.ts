@@ -66,9 +66,9 @@ export interface ImageLookup {
 
 export interface ImageFetchOptions {
   readonly signal: AbortSignal
-  /** The whole group is fetching it now, so stagger the start. */
+  /** Set if the whole group is fetching the image now, to stagger the start. */
   readonly withAll?: boolean
-  /** It will be unpacked while it arrives, so prefer its chunks in order. */
+  /** Set if the image will be unpacked while it arrives, to prefer fetching its chunks in order. */
   readonly isFollowed?: boolean
   readonly onProgress?: (progress: ImageFetchProgress) => void
 }
@@ -105,7 +105,7 @@ export interface TransferStats {
   traffic(): { readonly received: number; readonly sent: number }
 }
 
-/** The whole image service. Consumers should depend on one of its roles. */
+/** The whole image service. Consumers should depend on one of the narrower interfaces that it extends. */
 export interface Images extends ImageIntake, ImageLookup, ImageFetcher, ImageContent, TransferStats {
   stop(): Promise<void>
 }
@@ -120,7 +120,7 @@ export interface ImageProviders {
   readonly isNear: (peer: NodeId) => boolean
   /** Whether this node and a peer are behind different NATs. Default: false. */
   readonly isRemote?: ((peer: NodeId) => boolean) | undefined
-  /** Whether a peer's release exchanges patches. */
+  /** Whether a peer's fleetd version supports image patches. */
   readonly knowsPatches: (peer: NodeId) => boolean
   /** The number of hosts in this node's group, which will all want the same image. */
   readonly groupSize: () => number

@@ -7,17 +7,20 @@ const FILE = 'voter-offers'
 const fileSchema = z.array(z.tuple([fields.label, fields.counter]))
 
 export interface AcceptedOffer {
-  /** The epoch whose closing may make this node a voter. */
+  /** The ledger epoch in which the offer was made. This node may become a voter when that epoch ends. */
   readonly epoch: number
-  /** Absent if it was accepted before this daemon started. */
+  /** When the offer was accepted. Absent if that was before this daemon started. */
   readonly at?: Millis
 }
 
 type Offers = ReadonlyMap<string, AcceptedOffer>
 
-/** The newest offer to vote that this node has accepted, by group. It is on disk, since a proposal outlasts a restart. */
+/**
+ * The latest invitation to become a voter that this node has accepted, per group. Stored on disk, because the proposed
+ * voter change can still commit after this node restarts.
+ */
 export interface AcceptedOffers {
-  /** Waits for the additions that have begun. */
+  /** Returns all accepted offers, after pending writes have finished. */
   all(): Promise<Offers>
   add(group: string, epoch: number, at: Millis): Promise<void>
   forget(isSettled: (group: string, epoch: number) => boolean): Promise<void>

@@ -18,16 +18,24 @@ import { messageParser } from '../cluster/incoming.ts'
 import type { Network } from '../network/index.ts'
 import type { SignedValue } from './notices.ts'
 
-/** Request: a group, a notice's id, and whether the asker has its base. Response: a delta, against nothing if not. */
+/**
+ * The RPC that fetches a ledger notice (a signed ledger value). The request holds the group, the notice's id, and
+ * whether the caller has the delta base. The response is a delta against that base, or else against empty input.
+ */
 const SERVICE = 'ledger-notice'
 const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
 const parse = messageParser('request for a ledger notice', 1_024)
-/** The neighbour may be waiting for the notice itself. A timeout loses it for every node behind this one. */
+/**
+ * The timeout for fetching a notice. It is long because the neighbour may still be fetching the notice too, and a
+ * timeout also loses it for all nodes downstream.
+ */
 const REQUEST_TIMEOUT_MS = 20_000
-// Both limits apply to voters and to other signers separately, so that the others cannot displace a voter's notice.
-/** Notices that are kept for each group, as bases and for neighbours that are behind. Several voters may publish. */
+// The next two limits apply separately to voters and non-voters, so that non-voters cannot displace a voter's notice.
+/** The number of notices kept per group, as delta bases and for lagging neighbours. Several voters may publish. */
 const MAX_KEPT = 6
-/** Each is a request to a neighbour, which any member can cause at a node that does not follow the group. */
+/**
+ * The maximum number of pending notice fetches. Any member can trigger them on a node that does not poll the ledger.
+ */
 const MAX_UNRESOLVED = 16
 const NOTHING = new Uint8Array()
 
@@ -35,7 +43,7 @@ export interface AnnouncementsDeps {
   readonly network: Pick<Network, 'request'>
 }
 
-/** A notice's envelope, and `baseIdOf` that. */
+/** A signed notice used as a delta base. `id` is `baseIdOf(bytes)`. */
 export interface Base {
   readonly id: Uint8Array
   readonly bytes: Uint8Array
@@ -44,7 +52,7 @@ export interface Base {
 interface Resolved {
   /** The NOTICE envelope, which has the announced id and is otherwise unchecked. */
   readonly bytes: Uint8Array
-  /** Against the announced base, if that was used. */
+  /** The notice as a delta against the announced base, if it was reconstructed from that base. */
   readonly delta: Uint8Array | undefined
 }
 
@@ -52,7 +60,7 @@ interface Entry extends Position {
   readonly id: Uint8Array
   readonly isFromVoter: boolean
   readonly resolved: Promise<Resolved | undefined>
-  /** Set once it is resolved. */
+  /** The full notice, set once it has been reconstructed or fetched. */
   bytes?: Uint8Array | undefined
 }
 
@@ -69,12 +77,14 @@ export function serveAnnouncements(network: Network, of: (group: string) => Anno
   })
 }
 
-/** The last notices that were gossiped for one group. It turns a notice into an announcement, and back. */
+/** Caches a group's recent ledger notices, and converts between full notices and delta-encoded announcements. */
 export class Announcements {
   readonly #group: string
   readonly #deps: AnnouncementsDeps
   readonly #kept = new Map<string, Entry>()
-  /** The newest notice of a voter that is no longer kept. Anything up to it is a replay. */
+  /**
+   * The position of the newest voter's notice evicted from the cache. Announcements up to it are ignored as replays.
+   */
   #floor: Position = { epoch: 0, version: 0 }
   readonly #unresolved = { voters: 0, others: 0 }
 
@@ -83,7 +93,7 @@ export class Announcements {
     this.#deps = deps
   }
 
-  /** Keeps a notice of this node, and returns its announcement. */
+  /** Caches a notice that this node signed, and returns the announcement to gossip for it. */
   add({ value: { epoch, version }, bytes }: SignedValue): Announcement {
     const base = this.newest()
     const delta = encodeDelta(base?.bytes ?? NOTHING, bytes)
@@ -97,8 +107,8 @@ export class Announcements {
   }
 
   /**
-   * Returns undefined unless the announcement is new. Otherwise resolves with its notice, or with undefined if neither
-   * the delta nor the neighbour that sent it gives that.
+   * Reconstructs an announced notice from its delta, or fetches it from neighbour `from`. Returns undefined if the
+   * announcement is not new. The promise resolves with undefined if both methods fail.
    */
   take(announcement: Announcement, from: NodeId, isFromVoter: boolean): Promise<Uint8Array | undefined> | undefined {
     const { epoch, version, notice } = announcement
@@ -117,17 +127,19 @@ export class Announcements {
     })
   }
 
-  /** Waits if this node is still fetching the notice, so that requests follow an announcement's path back to its signer. */
+  /**
+   * Looks up a notice, waiting for any fetch in progress. Requests thus chain back along the gossip path to the signer.
+   */
   async find(id: Uint8Array): Promise<Resolved | undefined> {
     return this.#kept.get(keyOf(id))?.resolved
   }
 
-  /** The last notice of a voter that this node has in full. */
+  /** Returns the latest voter-signed notice that this node has in full. */
   newest(): Base | undefined {
     return baseOf([...this.#kept.values()].findLast(entry => entry.isFromVoter && entry.bytes !== undefined))
   }
 
-  /** Undefined unless this node has that notice in full. */
+  /** Returns the notice with this id, if this node has it in full. */
   get(id: Uint8Array): Base | undefined {
     return baseOf(this.#kept.get(keyOf(id)))
   }

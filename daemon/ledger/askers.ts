@@ -5,7 +5,10 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import { mayOmitSignature } from './legacy/unsigned-orders.ts'
 import type { Plans } from './plans.ts'
 
-/** Why this voter will not propose an action for a member. `read` gives the ledger's value, which only orders need. */
+/**
+ * Returns why this voter refuses to propose a member's action, or undefined if it agrees. `read` fetches the ledger
+ * value, which is needed only to check an operator's order.
+ */
 export type CheckAsker = (
   from: NodeId,
   group: string,
@@ -43,7 +46,8 @@ export function createAskerCheck(
   return async (from, group, action, read) => {
     const value = 'order' in action && action.order !== undefined ? await read() : null
     const reason = forbidden(group, action, askerOf(from, group, value))
-    if (reason !== undefined) log.debug({ from, group, action: action.type, reason }, 'refused to propose for a member')
+    if (reason !== undefined)
+      log.debug({ from, group, action: action.type, reason }, "refused to propose a member's ledger action")
     return reason
   }
 }

@@ -35,7 +35,7 @@ export function planAccepted(note: AuditWriter, plan: Statement<Plan>): void {
   })
 }
 
-/** `plan` is undefined if it failed verification. Then only its digest is recorded. */
+/** Audits a refused plan. `plan` is undefined if it failed verification, and then only its digest is recorded. */
 export function planRefused(
   note: AuditWriter,
   bytes: Uint8Array,

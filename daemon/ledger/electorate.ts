@@ -10,14 +10,14 @@ const MIN_ALIVE_MS = 2_000
 export interface ElectorateInit extends Pick<NodeContext, 'now'> {
   readonly directory: Pick<NodeContext['directory'], 'all' | 'find' | 'isSpare'>
   readonly isRevoked: (node: NodeId) => boolean
-  /** When this daemon began to watch the voters. It cannot know how long one was absent before. */
+  /** When this daemon began to watch the voters. A voter's absence is counted from this time at the earliest. */
   readonly startedAt: Millis
   readonly replaceAfterMs: number
 }
 
 /**
- * A group's voters and possible voters according to the member list. A host that is being replaced may not become a
- * voter. Nor may its replacement, except `successor`, which took over, or a daemon that cannot read the ledger.
+ * Lists a group's voters and voter candidates from the member list. Not eligible are daemons that cannot read the
+ * ledger's format, hosts that are being replaced, and replacement hosts other than `successor`, which has taken over.
  */
 export function electorateOf(
   { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,
@@ -52,7 +52,7 @@ export function electorateOf(
   }
 }
 
-/** The groups that have a ledger, or will need one: those of the members, and those that a policy names. */
+/** Lists the groups that have or will need a ledger: every group that has members or is named in a policy. */
 export function groupsOf({ directory, trust }: Pick<NodeContext, 'directory' | 'trust'>): Set<string> {
   const named = trust.authority()?.chain.flatMap(({ body }) => Object.keys(body.groups)) ?? []
   return new Set([...directory.groups(), ...named.filter(group => group !== '*')])

@@ -17,16 +17,22 @@ import { decodeAnswer } from './outcome-deltas.ts'
 import { PROPOSE_TIMEOUT_MS, QUEUE_TIMEOUT_MS } from './proposal-server.ts'
 
 export const PROPOSE_SERVICE = 'ledger-propose'
-/** Longer than the voter's own timeouts, so that one that is only busy does not get a competing proposer. */
+/**
+ * The timeout for a forwarded proposal. It exceeds the voter's own timeouts, so that a busy voter does not get a
+ * competing proposer.
+ */
 const FORWARD_TIMEOUT_MS = QUEUE_TIMEOUT_MS + PROPOSE_TIMEOUT_MS + 9_000
-/** How long a voter waits for a batch before it writes a release itself. A leave allows 4 s for that. */
+/**
+ * How long a voter waits for another voter to batch its permit release before proposing it itself. This must fit in the
+ * 4 s that a graceful leave allows.
+ */
 const JOIN_BATCH_MS = 2_500
-/** How long a voter that did not answer or reached no majority is asked last. */
+/** How long a voter is tried last after it failed to answer or to reach a majority. */
 const SKIP_VOTER_MS = 60_000
 /** How often to check that the voter being waited for is still alive. */
 const ALIVE_POLL_MS = 1_000
 
-/** What the voters that were asked answered. Neither field is set if none was asked. */
+/** The result of forwarding a proposal. Neither field is set if no voter was asked. */
 export interface Forwarded {
   readonly outcome?: ProposerOutcome
   readonly error?: string
@@ -42,7 +48,7 @@ export function createForwarder(init: {
   readonly network: Pick<Network, 'self' | 'request'>
   readonly members: Pick<LedgerMembers, 'isAlive' | 'isDown' | 'isOldRelease' | 'addresses'>
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
-  /** The group's newest notice, so that the answer can be a delta. */
+  /** Returns the group's newest ledger notice, against which the voter can delta-encode its answer. */
   readonly baseOf?: (group: string) => Base | undefined
   readonly known?: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
@@ -52,7 +58,9 @@ export function createForwarder(init: {
   const isPreferred = (voter: NodeId): boolean =>
     members.isAlive(voter) && now() - (skippedAt.get(voter) ?? Number.NEGATIVE_INFINITY) > SKIP_VOTER_MS
 
-  /** The voters to ask, in order. A node that may write does so itself before it turns to doubtful ones. */
+  /**
+   * Lists the voters to ask, in order. Voters that seem unresponsive are omitted if this node can propose by itself.
+   */
   function candidates({ group, voters }: LedgerValue, action: LedgerAction | null): NodeId[] {
     const own = voters.indexOf(network.self)
     const joinsBatch = action !== null && isRoutine(action) && takesBatches(init.known?.(group))

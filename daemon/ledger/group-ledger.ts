@@ -20,20 +20,21 @@ import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
 import { Quorum, type QuorumDeps } from './quorum.ts'
 
 /**
- * How often a followed ledger is polled, during a rollout and otherwise. During a rollout voters read by quorum. All
- * other polls ask a neighbour, which repairs lost gossip without a connection to a voter. News puts a poll off.
+ * How often a ledger is polled, during a rollout and otherwise. During a rollout, voters poll by quorum read. All other
+ * polls ask a neighbour, which makes up for lost gossip without connecting to a voter. A new value postpones the next
+ * poll.
  */
 const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
-/** A slow poll puts the next off by a multiple of its duration, so that polls cannot keep a busy fleet busy. */
+/** A slow poll delays the next one by a multiple of its duration, so that polling does not prolong an overload. */
 const POLL_BACKOFF = { factor: 8, mostMs: 15_000 }
-/** How many polls may fail to bring a value that is known to exist, before the voters are asked. */
+/** How many neighbour polls may fail to fetch an announced value before this node reads from the voters. */
 const POLLS_BEFORE_READ = 3
 /** Timeouts of successive reads from voters that may have been replaced. Neighbours are asked again before each. */
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
 /** How long a proposal waits for neighbours to name the voters. */
 const PROPOSAL_DISCOVERY_MS = 1_000
-/** A doubtful notice may reach every node, so the quorum reads that check it are spread over this time. */
+/** The jitter for quorum reads that verify an untrusted notice, since every node may receive that notice at once. */
 const VERIFY_JITTER_MS = 10_000
 
 export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoterDeps, QuorumDeps {
@@ -43,8 +44,8 @@ export interface GroupLedgerDeps extends NewsDeps, NoticePublisherDeps, OwnVoter
 }
 
 /**
- * One group's ledger on this node. Only this object changes the last known value, from its own reads and writes and from
- * voters' notices. Each of its parts calls only those that are listed after it.
+ * One group's ledger on this node. Only this class updates the last known value, from its own reads and writes and from
+ * voters' notices. Each component field below calls only the components declared after it.
  */
 export class GroupLedger {
   readonly quorum: Quorum
@@ -54,10 +55,10 @@ export class GroupLedger {
   readonly news: GroupNews
   readonly view: GroupView
   readonly #deps: GroupLedgerDeps
-  /** Set once the ledger is followed. */
+  /** The poll timer, set once this node has started polling the ledger. */
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
-  /** The first value that this node has heard of and has no voter's notice for, and the polls answered since. */
+  /** The first ledger version that this node heard of without a voter's signature, and the number of polls since. */
   #lacking: { readonly position: Position; polls: number } | undefined
   #lastPollMs = 0
 
@@ -76,7 +77,7 @@ export class GroupLedger {
     const needsDiscovery = this.#needsQuorumRead || this.view.value === undefined || !this.quorum.isMajorityAlive()
     this.#needsQuorumRead = false
     const value = await (needsDiscovery ? this.#readWithDiscovery(signal) : this.quorum.readNearby(signal))
-    // The voters may have been replaced. Find out for the next read.
+    // The voters may have been replaced, so ask the neighbours for the current voters before the next read.
     if (value === null) void this.news.discover(stopping)
     // A voter gossips what is new to it, since the writer may have crashed before doing so.
     else if (value.voters.includes(network.self) && this.view.value !== undefined) this.#announce(value)
@@ -105,8 +106,8 @@ export class GroupLedger {
       void this.news.discover(stopping)
       return answer
     }
-    // A newer voter gossips what it commits for others. Anything else may have been written from here, even the value of
-    // a refusal, which holds the other actions of its batch.
+    // Gossip the value if this node may have written it; voters newer than 0.1 gossip what they commit for others. Even
+    // a refusal can carry a new value, written for the other actions in its batch.
     const wasWrittenHere =
       mayHaveWritten || (answer.type === 'committed' && needsMemberProposers(members, answer.value.voters))
     if (wasWrittenHere) this.#announce(answer.value)
@@ -122,7 +123,7 @@ export class GroupLedger {
     return outcome
   }
 
-  /** Returns whether to pass the notice on. */
+  /** Applies a ledger notice if its signer is trusted. Returns whether to forward it to other peers. */
   receive(notice: SignedValue, source: 'gossip' | 'poll' | 'link' = 'gossip'): boolean {
     const { view } = this
     const { value, signer } = notice
@@ -135,18 +136,19 @@ export class GroupLedger {
       return view.isBehind(value) && this.#learn(value)
     }
     if (!view.isBehind(value)) return false
-    // A neighbour learns values from its own requests before the voter's notice is due.
+    // Poll again instead of reading by quorum: a neighbour can learn a value before the voter's delayed notice is sent.
     if (source === 'poll' && value.epoch === epoch && spacingOf(value) > 0) {
       this.#missed(value)
       return false
     }
-    // A node that does not follow the group has lost track of its voters. It leaves the judgement to those that do.
+    // Verify an untrusted notice by quorum read. A node that does not poll this ledger may not know the current voters,
+    // so it drops its cached value and forwards the notice instead.
     if (this.#isFollowed) this.verifySoon()
     else view.forgetValue()
     return !this.#isFollowed
   }
 
-  /** Returns whether to pass the announcement on, by the rules of `receive`. `from` is the neighbour that sent it. */
+  /** Handles a delta-encoded notice from neighbour `from`. Returns whether to forward it, by the rules of `receive`. */
   hear(announcement: SignedAnnouncement, from: NodeId): boolean {
     const { view } = this
     const { body, signer } = announcement
@@ -174,10 +176,10 @@ export class GroupLedger {
     this.voter.reconcile(value).catch(error => log.debug({ group, err: error }, 'failed to update the voter state'))
   }
 
-  /** Directs requests to the founder's heir, if no value of the ledger is known. */
+  /** If no ledger value is known, directs requests to the node that took over from the founder as initial voter. */
   async followHandovers(): Promise<void> {
     if (this.view.value !== undefined) return
-    // Without them, discovery finds a ledger that has begun.
+    // Ignore a failure to read the handovers: asking neighbours still finds the voters of an existing ledger.
     const first = await this.voter.inherited().catch(() => undefined)
     if (first !== undefined) this.view.useVotersOf(first)
   }
@@ -195,14 +197,14 @@ export class GroupLedger {
     }
   }
 
-  /** Starts to poll. False if it polls already. */
+  /** Starts polling the ledger. Returns false if it is already being polled. */
   follow(): boolean {
     if (this.#isFollowed) return false
     this.#schedulePoll()
     return true
   }
 
-  /** Asks this neighbour, or any, for a newer value. */
+  /** Asks `peer`, or else a random neighbour, for a newer ledger value. */
   async catchUp(peer?: NodeId): Promise<void> {
     const { members, stopping } = this.#deps
     const { value } = this.view
@@ -211,7 +213,7 @@ export class GroupLedger {
       this.receive(notice, peer === undefined ? 'poll' : 'link')
   }
 
-  /** Follows the ledger, and has its next poll soon and by quorum. */
+  /** Schedules an early quorum read, and starts polling the ledger if necessary. */
   verifySoon(): void {
     if (this.#needsQuorumRead) return
     this.#needsQuorumRead = true
@@ -227,7 +229,7 @@ export class GroupLedger {
     return this.#pollTimer !== undefined
   }
 
-  /** Asks another neighbour soon. The sender may only be busy, and then so are the voters that a read would dial. */
+  /** Schedules an early neighbour poll for a missed value. A quorum read would add load to voters that may be busy. */
   #missed(position: Position): void {
     if (this.#isLacking) return
     this.#lacking = { position, polls: 0 }
@@ -253,15 +255,15 @@ export class GroupLedger {
 
   #announce(value: LedgerValue): void {
     const isNew = this.#learn(value)
-    // A concurrent read may have seen this node's write first.
+    // Publish this node's write even if the value is not new here, since a concurrent read may have seen it first.
     if (this.quorum.hasProposed(value) && (isNew || this.#publisher.isPending(value))) this.#publisher.publish(value)
     else if (isNew) this.#publisher.backUp(value)
   }
 
   /**
-   * Reads from the last known voters, which may all have been replaced, and restarts the read if neighbours name newer
-   * ones. Both run concurrently, because busy neighbours could use up the whole timeout. After a restart of the whole
-   * fleet only the voters know, so later attempts also ask members that are not neighbours.
+   * Reads from the last known voters while asking neighbours for newer voters, and restarts the read if any are found.
+   * The two run concurrently, because busy neighbours could use up the whole timeout. After a fleet-wide restart only
+   * the voters know the voter set, so later attempts also ask members that are not neighbours.
    */
   async #readWithDiscovery(signal: AbortSignal): Promise<LedgerValue | null> {
     for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {

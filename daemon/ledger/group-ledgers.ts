@@ -37,7 +37,7 @@ export interface GroupLedgers {
 export interface LedgerTable extends GroupLedgers {
   of(group: string): GroupLedger
   has(group: string): boolean
-  /** The groups whose voters this node has needed. */
+  /** Lists the groups whose voters this node has looked up. */
   used(): readonly string[]
   /** The groups whose ledgers this node has stored, or may be about to. */
   begun(): Promise<readonly string[]>
@@ -59,7 +59,7 @@ export interface LedgerTableInit
   readonly latest: () => Millis
 }
 
-/** Registers an RPC service, so call it before the network starts. */
+/** Creates the table of group ledgers. It registers RPC services, so call it before the network starts. */
 export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const { network, trust, members, plans, validator, now, log } = init
   const { self } = network
@@ -68,7 +68,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const stopping = new AbortController()
   const mayWrite = (voters: readonly NodeId[]): boolean =>
     voters.includes(self) || needsMemberProposers(members, voters)
-  // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
+  // Do not recheck a stored plan's signers: they were authorized when it was accepted, and may have been removed since.
   const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => openOrReuse(PLAN, trust.demand().fleet, bytes)
   const store = createVoterStore(init.dataDir, openStoredPlan, log)
   const context = {

@@ -10,21 +10,23 @@ import {
 } from '../../rollout/index.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 
-/** What a voter must know before it takes the seat that a recovery gives it. */
+/** The checks that a node makes before it becomes a voter through a ledger recovery. */
 export interface RecoveryReview {
-  /** It was drafted while this daemon ran, so state that was lost before cannot be of its era. */
+  /**
+   * Whether the recovery was drafted after this daemon started, so that any state lost earlier predates the recovery.
+   */
   readonly isNew: boolean
-  /** Why it is wrong, given the value on this voter's disk. */
+  /** Returns why the recovery conflicts with the ledger value stored on this voter, if it does. */
   findDefect(stored: LedgerValue | undefined): string | undefined
 }
 
 interface AcceptedRecovery {
-  /** The first value of its era. */
+  /** The first ledger value after the recovery. */
   readonly first: LedgerValue
   readonly review: RecoveryReview | undefined
 }
 
-/** Throws `refused` if no policy names voters for the group. */
+/** Returns a group's initial voters. Throws `refused` if no policy names any. */
 export function genesisVoters(trust: Trust, group: string): readonly NodeId[] {
   const voters = genesisVotersOf(trust.demand(), group)
   if (voters === undefined)
@@ -54,17 +56,17 @@ export class GroupView {
     return this.#recovery
   }
 
-  /** False while this node has not needed the voters, as for a group that a peer has only asked about. */
+  /** Whether this node has looked up the group's voters. False for a group that a peer has merely asked about. */
   get isUsed(): boolean {
     return this.#epoch !== undefined
   }
 
-  /** Throws `refused` if no policy names voters for the group. */
+  /** Returns the ledger's initial value. Throws `refused` if no policy names voters for the group. */
   genesis(): LedgerValue {
     return genesis(this.group, genesisVoters(this.#trust, this.group))
   }
 
-  /** Throws like `genesis`. */
+  /** Returns the newest known epoch. Throws `refused` if no policy names voters for the group. */
   epoch(): KnownEpoch {
     if (this.#epoch === undefined) {
       this.#epoch = new KnownEpoch(this.genesis())
@@ -85,7 +87,7 @@ export class GroupView {
     if (this.isKnownEra(value)) this.epoch().advance(value, source)
   }
 
-  /** The last known value, or the first of a later epoch. */
+  /** Returns the last known value, or the first value of a later epoch if one is known. */
   newest(only?: 'verified'): LedgerValue | undefined {
     const first = only === 'verified' ? this.#epoch?.verified : this.#epoch?.first
     return first !== undefined && first.epoch > 1 && this.isBehind(first) ? first : this.#value
@@ -95,7 +97,7 @@ export class GroupView {
     return this.#value === undefined || isNewer(value, this.#value)
   }
 
-  /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
+  /** Whether this node has stored the last recovery that precedes a value. Until it has, the value cannot be used. */
   isKnownEra({ epoch }: Position): boolean {
     return eraOf(epoch) <= eraOf(this.#recovery?.first.epoch ?? 0)
   }
@@ -103,7 +105,8 @@ export class GroupView {
   /** Keeps a committed value if it is new, and returns whether it was. */
   update(value: LedgerValue): boolean {
     const before = this.#value
-    // A quorum's value replaces one that is implausibly far ahead, which came from a false notice.
+    // Allow moving backwards if the cached value is implausibly far ahead, which means that it came from a false
+    // notice.
     const isCorrection = value.epoch === before?.epoch && before.version - value.version > MAX_VERSION_JUMP
     if (value.group !== this.group || !this.isKnownEra(value) || !(this.isBehind(value) || isCorrection)) return false
     this.#value = value

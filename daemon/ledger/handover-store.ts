@@ -27,7 +27,10 @@ export const handoversSchema = z.array(fields.bytes(HANDOVER.maxBytes)).max(MAX_
 
 type Disk = Pick<DataDir, 'readFile' | 'writeDurably' | 'forbidDowngrade'>
 
-/** The chain of handovers (rollout/ledger/succession.ts). Nothing is shown or acted on before it is on disk. */
+/**
+ * Stores the chain of handovers, which pass the initial-voter role from node to node (rollout/ledger/succession.ts). A
+ * handover is neither shared nor acted on until it is on disk.
+ */
 export class HandoverStore {
   readonly #disk: Disk
   readonly #trust: Trust
@@ -40,12 +43,14 @@ export class HandoverStore {
     this.#trust = trust
   }
 
-  /** Waits for pending changes. Throws `corrupt`, since a lost handover may be this node's own. */
+  /**
+   * Returns the chain after pending writes. A damaged file throws `corrupt`, as it may hold this node's own handover.
+   */
   read(): Promise<Handovers> {
     return this.#enqueue(() => this.#load())
   }
 
-  /** Where the handovers that have been read put a ledger that had not begun. */
+  /** Returns the initial value that the loaded handovers give to a ledger that did not exist when they were signed. */
   inherited(group: string): LedgerValue | undefined {
     return this.#chain && inheritedValue(this.#trust.demand(), this.#chain, group)
   }
@@ -58,7 +63,9 @@ export class HandoverStore {
     return firstVoter(this.#trust.demand(), await this.read())
   }
 
-  /** Takes a peer's handovers from position `from` on, as far as they continue the chain. Returns its length. */
+  /**
+   * Appends a peer's handovers, which start at position `from`, while they are valid. Returns the chain's new length.
+   */
   add(
     from: number,
     statements: readonly Uint8Array[],
@@ -78,7 +85,10 @@ export class HandoverStore {
     })
   }
 
-  /** Gives up this node's seat, irrevocably. A ledger that begins after `begun` is called has to wait in `read`. */
+  /**
+   * Irrevocably hands the initial-voter role to `heir`, except for the existing ledgers that `begun` lists. A ledger
+   * created meanwhile waits in `read` until the handover is stored.
+   */
   handTo(heir: NodeId, begun: () => Promise<readonly string[]>): Promise<void> {
     return this.#enqueue(async () => {
       const chain = await this.#load()
@@ -87,11 +97,14 @@ export class HandoverStore {
       const authority = this.#trust.demand()
       const next = open(HANDOVER, authority.fleet, bytes)
       if (!mayExtend(authority, chain, next))
-        throw new FleetError('refused', 'this node does not hold the seat, or it has been handed on too often')
-      // An older daemon would ignore the handover, and begin ledgers that belong to the heir.
+        throw new FleetError(
+          'refused',
+          'this node is not the initial voter for new groups, or that role has been handed over too often',
+        )
+      // Forbid downgrades: an older daemon would ignore the handover and create ledgers that now belong to `heir`.
       await this.#disk.forbidDowngrade()
       await this.#save([...chain, next]).catch(error => {
-        // The handover may be on disk, and take effect at the next start.
+        // Fail all later reads, because the handover may have reached the disk and would then apply after a restart.
         this.#failure = error
         throw error
       })

@@ -32,7 +32,10 @@ export interface Ledger extends GroupLedgers {
   readonly voters: VoterUpkeep
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries
-  /** Follows this node's group and those that it votes for. Stored plans and recoveries must be applied first. */
+  /**
+   * Starts polling the ledgers of this node's group and the groups it votes for. Load stored plans and recoveries
+   * first.
+   */
   start(group: string): Promise<void>
   stop(): void
 }
@@ -52,7 +55,8 @@ export function createLedger(
       if (value?.plan !== plan.id) host.reconcile()
     },
     onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
-    // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.
+    // Keep all plans during startup, when no ledger is known and no document can be dropped. The next plan evicts any
+    // excess.
     isNeeded: plan => directory.members() === undefined || groups.isCurrent(plan),
   })
   const handovers = new HandoverStore(node.dataDir, trust)
@@ -67,7 +71,7 @@ export function createLedger(
   })
   serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
   const registers = registersOf(groups, handovers, network.self)
-  // A group with members is excepted too, in case this node has lost its record of beginning that ledger.
+  // Exclude every known group from a handover, in case this node has lost its record of creating the group's ledger.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
   const succession = new Succession(node, { handovers, members, begun })
   const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })
@@ -81,7 +85,7 @@ export function createLedger(
       // A host that was disconnected has results to report, or has missed decisions.
       host.reconcile()
       const { group, class: hostClass } = node.labels()
-      // A device may be offline again before its next poll, on any number of visits.
+      // An intermittent host catches up on each new link, because it may always be offline again before its next poll.
       if (hostClass !== 'intermittent' || !groups.has(group)) return
       groups
         .of(group)

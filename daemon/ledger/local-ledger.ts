@@ -13,11 +13,13 @@ import {
 } from '../../rollout/index.ts'
 import { createSerialQueue } from '../base/serial-queue.ts'
 
-/** This node's local ledgers on disk. Each group that it has been in has its own, so generations never repeat. */
+/**
+ * Stores this node's local ledgers, separately for each group that it has been in, so that generations never repeat.
+ */
 export interface LocalLedgerStore {
-  /** Reads the disk on first use. Throws `corrupt`. */
+  /** Returns the local ledgers, reading them from disk on first use. Throws `corrupt`. */
   load(): Promise<LocalState>
-  /** Undefined until it is loaded. */
+  /** Returns the cached local ledgers, or undefined if they are not loaded yet. */
   known(): LocalState | undefined
   /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
   propose(layer: string, action: LedgerAction): Promise<ProposerOutcome>
@@ -43,7 +45,7 @@ export function createLocalLedgerStore(init: {
     let state = loaded.get(group)
     if (state === undefined) {
       const bytes = await store.load(group)
-      // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
+      // Do not recheck a stored plan's signers: they were authorized at acceptance, and may have been removed since.
       state =
         bytes === undefined ? emptyLocalState(group, node) : decodeLocal(bytes, plan => open(PLAN, init.fleet(), plan))
       loaded.set(group, state)

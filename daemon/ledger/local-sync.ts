@@ -24,7 +24,7 @@ import type { Plans } from './plans.ts'
 
 /** How long to wait for the voters before continuing without them. */
 const VOTER_TIMEOUT_MS = 5_000
-/** Backoff between attempts to reach the voters while the two ledgers differ. */
+/** The backoff between attempts to reach the voters while the local ledger differs from the group's. */
 const RETRY_MS = { first: 5_000, last: 60_000 }
 
 /** Starts the plans with `coordination: local`, and reconciles the local ledgers with the group's. */
@@ -38,7 +38,7 @@ export interface LocalSync {
   stop(): void
 }
 
-/** Matches selectors against a host's tags, once they have been compiled. */
+/** Compiles selectors and matches them against a host's tags. */
 export interface Selectors {
   compileSelectors(selectors: readonly Selector[]): Promise<void>
   labelsOf(host: { readonly name: string; readonly tags: Readonly<Record<string, string>> }): HostLabels
@@ -49,11 +49,11 @@ export interface LocalSyncInit {
   readonly groups: Pick<GroupLedgers, 'known' | 'propose' | 'read'>
   readonly plans: Plans
   readonly validator: Pick<PlanValidator, 'checkStart'>
-  /** Whether the layer holds a permit. That replacement is finished before its next local plan starts. */
+  /** Whether the layer holds a permit. If so, its current update must finish before its next local plan starts. */
   readonly holdsPermit: (layer: string) => boolean
 }
 
-/** What local plans choose this host by. */
+/** Returns the properties of this host that decide whether a local plan targets it. */
 export function hostOf(
   { network, labels }: NodeContext,
   { labelsOf }: Selectors,
@@ -84,7 +84,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     now: latest(),
   })
 
-  /** The local ledgers, once this host's tags can be matched against the known plans. */
+  /** Compiles the selectors of the known plans if needed, then loads the local ledgers. */
   const load = async (): Promise<LocalState> => {
     if (context.labels().class === 'intermittent')
       await selectors.compileSelectors(plans.of(ownGroup()).map(({ body }) => body.select ?? []))
@@ -149,7 +149,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
     const wanted = [true, false].flatMap(hasQuorum => reconcileSteps(inputOf(state, cached, hasQuorum)))
     // The voters have not learned of a local plan, or this node's copy of their value is stale.
     const isAhead = state.ledgers.some(({ value }) => (cached?.generation ?? 0) < value.generation)
-    // The time for the next attempt at a postponed plan comes without any event.
+    // Keep polling while a plan is postponed, because no event signals that its next attempt is due.
     if (wanted.length === 0 && !isAhead)
       return state.ledgers.some(({ value }) => isPostponed(value)) ? retryLater() : undefined
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)

@@ -18,7 +18,7 @@ import { alreadyRecoveredError } from './refusal-error.ts'
 const SERVICE = 'ledger-news'
 const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
 const REQUEST_TIMEOUT_MS = 5_000
-/** How long to wait for a second member to confirm or contradict who the voters are. */
+/** How long voter discovery waits for a second member to confirm or contradict the first answer. */
 const DISCOVERY_TIMEOUT_MS = 2_000
 /** How many neighbours are asked at once. */
 const FANOUT = 5
@@ -32,7 +32,7 @@ export interface NewsDeps extends NoticeDeps {
 
 interface Witnessed {
   readonly position: Position
-  /** There is nobody left to ask. */
+  /** Whether the result is final: a neighbour has answered, or this node has never had peers. */
   readonly isComplete: boolean
 }
 
@@ -45,11 +45,11 @@ export function serveNews(network: Network, newsOf: (group: string) => GroupNews
   })
 }
 
-/** A relayed notice speaks for its signer as well as for the member that passed it on. */
+/** Counts a relayed notice as a claim by both its signer and the peer that relayed it. */
 const claimsOf = (peer: NodeId, { value, signer }: SignedValue): Claim[] =>
   [...new Set([peer, signer])].map(from => ({ from, value }))
 
-/** What members tell each other about a group's ledger, without a quorum. Only a voter's signature proves a value. */
+/** Exchanges a group's ledger values with peers, without a quorum. A value is trusted only with a voter's signature. */
 export class GroupNews {
   readonly #view: GroupView
   readonly #deps: NewsDeps
@@ -60,14 +60,14 @@ export class GroupNews {
     this.#deps = deps
   }
 
-  /** Keeps a voter's notice, to pass it on with that signature. */
+  /** Caches a voter's notice, so that it can be relayed with the voter's signature. */
   keep(notice: SignedValue): void {
     if (this.#kept === undefined || isNewer(notice.value, this.#kept.value)) this.#kept = notice
   }
 
   /** The notice for a peer at this position, if this node knows a newer value. */
   noticeAfter(position: Position): Uint8Array | undefined {
-    // An unverified value is never signed: the asker may take this node for a voter, or count it as a second member.
+    // Never sign an unverified value: the caller may mistake this node for a voter, or count it as a confirmation.
     const value = this.#view.newest('verified')
     if (value === undefined || !isNewer(value, position)) return undefined
     const kept = this.#kept
@@ -85,8 +85,8 @@ export class GroupNews {
   }
 
   /**
-   * Asks neighbours who the voters are, and directs requests to those. With `widely` it asks other members too.
-   * `onFound` is called for each newer epoch.
+   * Asks neighbours for the current voters, and sends future requests to those voters. With `widely`, asks other
+   * members too. `onFound` is called for each newer epoch.
    */
   async discover(outer: AbortSignal, options?: { widely: boolean; onFound(): void }): Promise<void> {
     const { network, members } = this.#deps
@@ -136,7 +136,7 @@ export class GroupNews {
         return notice === undefined ? [] : claimsOf(peer, notice)
       }),
     )
-    // The result is shown to an operator, and directs no request of this node.
+    // Use the most lenient rules, because the result is only shown to an operator and never routes a request.
     const context = { ...view.lastVoters(), isNew: true, isComplete: true, isAlive: members.isAlive }
     return credibleClaim(answers.flat(), context) ?? known
   }

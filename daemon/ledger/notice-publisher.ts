@@ -8,17 +8,20 @@ import { type NoticeDeps, signNotice } from './notices.ts'
 import type { LedgerStats } from './stats.ts'
 
 export interface NoticePublisherDeps extends NoticeDeps {
-  /** Whether every member reads announcements. */
+  /** Whether every member understands delta-encoded notices (announcements). */
   readonly takesDeltas: () => boolean
   readonly stats: LedgerStats
 }
 
-/** How long a voter waits for the writer's notice to arrive, after that was due. */
+/** How long a voter waits for another voter's overdue notice before it gossips the value itself. */
 const BACKUP_MS = 1_500
-/** Gossip takes longer in a large rollout, and a second signer's notice has a base that members may have to fetch. */
+/**
+ * Extends BACKUP_MS to this many notice intervals. Gossip is slower in a large rollout, and a duplicate notice is
+ * costly because members may have to fetch its delta base.
+ */
 const BACKUP_SPACINGS = 3
 
-/** Gossips the values that this node has written to one ledger. While that is busy, one notice covers several. */
+/** Gossips the values that this node writes to one ledger. Under load, one notice covers several writes. */
 export class NoticePublisher {
   readonly #news: GroupNews
   readonly #announcements: Announcements
@@ -41,12 +44,12 @@ export class NoticePublisher {
     return this.#pending !== undefined && !isNewer(this.#pending.value, value)
   }
 
-  /** Gossips another voter's write unless that voter does, which may have crashed. Voters of 0.1 leave it to others. */
+  /** Gossips another voter's write if that voter fails to, because it crashed or runs fleetd 0.1. */
   backUp(value: LedgerValue): void {
     this.#schedule(value, takesBatches(value) ? Math.max(BACKUP_MS, BACKUP_SPACINGS * spacingOf(value)) : 0)
   }
 
-  /** Another voter has gossiped this value. */
+  /** Records that another voter has gossiped this value, and cancels any pending notice that is no newer. */
   heard(value: LedgerValue): void {
     if (this.#last === undefined || isNewer(value, this.#last.value)) this.#last = { value, at: performance.now() }
     if (this.#pending === undefined || isNewer(this.#pending.value, value)) return

@@ -2,17 +2,17 @@ import { applyDelta, encodeDelta, LIMITS } from '../../protocol/index.ts'
 import { decodeOutcome, encodeOutcome, type LedgerValue, type ProposerOutcome } from '../../rollout/index.ts'
 import type { Base } from './announcements.ts'
 
-// The answer to a forwarded proposal holds the whole value, which grows with the permits. So the asker names the newest
-// notice that it has, and the voter answers with the difference from that.
+// Delta-encodes the answer to a forwarded proposal. The answer holds the whole ledger value, which grows with the
+// number of permits, so the caller identifies its newest notice and the voter sends only the difference.
 
-/** The byte that msgpack never uses. It begins an answer that is a delta. */
+/** The first byte of a delta-encoded answer. msgpack never uses this value. */
 const DELTA = 0xc1
-/** A smaller answer is sent as it is. */
+/** The minimum size at which an answer is delta-encoded. */
 const MIN_BYTES = 4_096
-/** Answers that are kept for one value. */
+/** The maximum number of encoded answers cached per ledger value. */
 const MAX_CACHED = 16
 
-/** The requests of one batch get the same answers, apart from their refusals. */
+/** A cache of encoded answers. The requests in one batch get identical answers unless they were refused. */
 const answers = new WeakMap<LedgerValue, Map<string, Uint8Array>>()
 
 export function encodeAnswer(outcome: ProposerOutcome, base: Base | undefined): Uint8Array {

@@ -18,7 +18,7 @@ import { abstentionError, askRemoteVoter, type Peers, requireKnownEra } from './
 import type { CheckedVoterStore } from './voter-store.ts'
 
 const PEEK_TIMEOUT_MS = 1_000
-/** How long a voter waits for others that seem alive, or after its start for any peer, before it trusts its own disk. */
+/** How long a voter waits for other live voters (or, just after startup, for any peer) before trusting its own disk. */
 const PATIENCE_MS = 4_000
 const RETRY_MS = 200
 
@@ -47,7 +47,7 @@ export class OwnVoter {
     this.#deps = deps
   }
 
-  /** Throws `unavailable` while it must not vote. */
+  /** Answers a Paxos request, catching up first if needed. Throws `unavailable` while this node must not vote. */
   async answer(request: VoterRequest): Promise<VoterReply> {
     const { network, voter, store } = this.#deps
     const { group } = request
@@ -55,7 +55,7 @@ export class OwnVoter {
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
-    // This marks the group as used, so that a handover which is signed after the check below excepts it.
+    // Mark the group as in use, so that a handover of the initial-voter role signed after the next check excludes it.
     if (request.type === 'install') this.#view.epoch()
     const inherited = await this.inherited()
     if (inherited !== undefined && epoch < inherited.epoch) return { type: 'moved', first: inherited }
@@ -68,7 +68,10 @@ export class OwnVoter {
     return this.answer(request)
   }
 
-  /** Where handovers have moved the ledger. They never override a recovery, or state that this voter has or had. */
+  /**
+   * Returns the ledger's initial value according to the handovers of the initial-voter role. Handovers never override a
+   * recovery, or state that this voter has or once had.
+   */
   async inherited(): Promise<LedgerValue | undefined> {
     const { handovers } = this.#deps
     if (this.#view.recovery !== undefined || (await this.recall()) !== null || (await this.hasLostState()))
@@ -86,8 +89,8 @@ export class OwnVoter {
   }
 
   /**
-   * Takes a committed value. Lost state is restored from the other voters, and state of an earlier epoch is replaced, so
-   * that a former voter directs requests to the current ones.
+   * Updates this voter's state for a committed value. Restores lost state from the other voters, and replaces state
+   * from an earlier epoch, so that a former voter redirects requests to the current voters.
    */
   async reconcile(committed: LedgerValue): Promise<void> {
     const { network, voter, store } = this.#deps
@@ -137,7 +140,8 @@ export class OwnVoter {
       const result = catchUp({ self, state, hasForgotten, answers, witnessed: witnessed.position, hasWaited })
       if (result.type === 'abstain') throw abstentionError('lost-state', result.reason)
       if (result.type === 'wait') continue
-      // Nothing else changes the state of an epoch before this, but a later epoch may have been installed.
+      // Store the caught-up state, unless a later epoch was installed meanwhile. No other concurrent change is
+      // possible.
       await voter.update(group, now => (now !== null && now.first.epoch > epoch ? now : result.state))
       this.#caughtUpIn = epoch
       if (hasForgotten) log.warn({ group }, `restored the ledger state of group ${group} from the other voters`)
@@ -164,7 +168,9 @@ export class OwnVoter {
     )
   }
 
-  /** Throws `unavailable` if this voter disputes the recovery that names it. */
+  /**
+   * Checks a recovery that makes this node a voter. Throws `unavailable` if it conflicts with this node's stored state.
+   */
   async #enterRecovery(epoch: number): Promise<void> {
     const { network, voter, store } = this.#deps
     const { group, recovery } = this.#view

@@ -5,8 +5,8 @@ import type { MemberLookup } from '../cluster/members/lookup.ts'
 type Member = Pick<ReturnType<MemberLookup['all']>[number], 'id' | 'group' | 'zone' | 'status'>
 
 /**
- * Whether a majority of the voters may be at work behind a broken uplink. That is likely if they have vanished together
- * with every other member of their group and zone.
+ * Whether a majority of the voters may still be running behind a network partition. This is likely if they became
+ * unreachable together with all other members of their group and zone.
  */
 export function mayBePartitioned(group: string, voters: readonly NodeId[], members: readonly Member[]): boolean {
   const reachable = members.filter(({ status }) => status === 'alive')

@@ -5,16 +5,16 @@ import { createRefusalAuditor } from './audit-entries.ts'
 
 /** Checks plans against the policy, the member list and the trusted clock. */
 export interface PlanValidator {
-  /** Why the plan may not start. `value`: its group's ledger, if known. `isFresh`: that value is from a quorum read. */
+  /** Returns why the plan may not start. `value` is its group's ledger, if known; set `isFresh` after a quorum read. */
   check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): PlanRejection | undefined
   /** `check` without a ledger value, for a plan that is about to start. A refusal is logged and audited. */
   checkStart(plan: Statement<Plan>): PlanRejection | undefined
   logRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
   /** Audits the refusal of a plan that came from a peer, once for each plan and reason. */
   auditRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
-  /** Audits bytes that a peer sent or proposed as a plan, and that too few operators have signed. */
+  /** Audits a plan from a peer that lacks the required operator signatures. */
   auditForged(plan: Uint8Array, reason: FleetError): void
-  /** Whether this node may have to run the plan by itself (`coordination: local`). Its tags are matched later. */
+  /** Whether this node may have to run the plan by itself (`coordination: local`). Tag selectors are checked later. */
   runsLocally(plan: Statement<Plan>): boolean
 }
 

@@ -3,9 +3,9 @@ import type { Digest, Plan, Statement } from '../../protocol/index.ts'
 /** The verified plans that this node has seen, by digest. Only the newest of each group are kept. */
 export interface Plans {
   get(id: Digest): Statement<Plan> | undefined
-  /** Idempotent. */
+  /** Adds a plan, unless it is already known. */
   add(plan: Statement<Plan>): void
-  /** Newest generation first. */
+  /** Lists a group's plans, newest generation first. */
   of(group: string): readonly Statement<Plan>[]
   /** The newest plan for each layer of each group. */
   newest(): readonly Statement<Plan>[]

@@ -17,19 +17,19 @@ import type { CheckAsker } from './askers.ts'
 export const QUEUE_TIMEOUT_MS = 8_000
 export const PROPOSE_TIMEOUT_MS = 8_000
 const MAX_QUEUED = 256
-/** Each layer of a host may ask at the same time, but one host must not fill the queue. */
+/** The maximum number of queued proposals per host: one for each layer, so that no host can fill the queue. */
 const MAX_QUEUED_PER_NODE = LIMITS.layers
 
 const BUSY: ProposerOutcome = { type: 'no-quorum', reason: 'the voter that proposes for the group is busy' }
 
 /**
- * Proposes for another member, if that member may ask for it. Throws if this node is no voter or reaches no majority, so
- * that the member tries another.
+ * Proposes an action on behalf of an authorized member. Throws if this node is not a voter or cannot reach a majority,
+ * so that the member tries another voter.
  */
 export type ProposeFor = (from: NodeId, proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
 
 export interface ProposalServerInit {
-  /** The voters of the epoch in which this node has state; empty if it has none. */
+  /** Returns the voters in this node's stored state for the group, or else the last known voters. */
   readonly votersOf: (group: string) => Promise<readonly NodeId[]>
   readonly self: NodeId
   readonly checkAsker: CheckAsker
@@ -41,7 +41,10 @@ export interface ProposalServerInit {
   readonly now: () => Millis
 }
 
-/** A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead. */
+/**
+ * Replaces an action's timestamp with the voter's if they differ too much, so that a member's clock cannot shift a soak
+ * period or deadline. `soaked` and `stall` are exempt, because their time comes from the ledger.
+ */
 export function withVoterTime(action: LedgerAction, now: Millis, toleranceMs: number): LedgerAction {
   if (!('now' in action) || action.type === 'soaked' || action.type === 'stall') return action
   return Math.abs(action.now - now) > toleranceMs ? { ...action, now } : action
@@ -79,7 +82,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const since = now()
     const voters = await init.votersOf(group)
     if (!voters.includes(init.self))
-      throw new FleetError('refused', `cannot forward the proposal: this daemon is no voter of group ${group}`)
+      throw new FleetError('refused', `cannot forward the proposal: this daemon is not a voter of group ${group}`)
     const read = async (): Promise<LedgerValue | null> => {
       const outcome = await propose({ group, action: null }, since, signal)
       return outcome.type === 'no-quorum' ? null : outcome.value
@@ -87,7 +90,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const reason =
       action === null || voters.includes(from) ? undefined : await init.checkAsker(from, group, action, read)
     if (reason !== undefined) return { type: 'no-quorum', reason: `the voters refuse: ${reason}` }
-    // A whole group asks for permits and reports at once. A release or an order must not wait behind that.
+    // Queue only the actions that a whole group sends at once. Permit releases and operators' orders skip the queue.
     const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
     if (!isFrequent) return propose(proposal, since, signal)
     const enqueue = takesBatches(init.cached(group)) ? inBatches : oneByOne

@@ -24,11 +24,16 @@ import type { LedgerStats } from './stats.ts'
 import { surveyVoters, type VoterSurvey } from './survey.ts'
 import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 
-/** How often a proposal follows the ledger to other voters. */
+/** The maximum number of times that a proposal is retried because the voters have changed. */
 const MAX_MOVES = 3
-/** How long a read waits for the proposing voter before it asks all. It covers that voter's wait for a batch. */
+/**
+ * How long a read waits for the proposing voter before it asks all voters. This allows for that voter's batching delay.
+ */
 const HEDGE_MS = 2_000
-/** A permit holder waits longer the more there are: if that voter is only busy, they would all dial the others. */
+/**
+ * The same delay for permit holders, scaled by the number of permits. Otherwise a busy voter would cause all holders to
+ * dial the other voters at once.
+ */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
 export interface QuorumDeps extends Peers {
@@ -36,7 +41,7 @@ export interface QuorumDeps extends Peers {
   readonly rules?: GroupRules
   readonly forward: Forward
   readonly stats: LedgerStats
-  /** Whether this node may write to the epoch of these voters. */
+  /** Whether this node may propose directly to these voters, instead of forwarding. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
   readonly now: () => Millis
   readonly random: Random
@@ -57,15 +62,15 @@ export class Quorum {
     this.#deps = deps
   }
 
-  /** Null if too few voters answer. */
+  /** Reads the ledger from a quorum. Returns null if too few voters answer. */
   async read(signal: AbortSignal): Promise<LedgerValue | null> {
     const outcome = await this.run(null, signal)
     return outcome.type === 'committed' ? outcome.value : null
   }
 
   /**
-   * Like `read`, for a node that knows the voters. If it would have to dial some, it asks only the one that proposes:
-   * every host reads before its flip, and a handshake costs both ends more than the rest of the read.
+   * Like `read`, for a node that already knows the voters. If it is not connected to all of them, it first asks only
+   * the proposing voter: every host reads before its flip, and a handshake costs more than the read itself.
    */
   async readNearby(signal: AbortSignal): Promise<LedgerValue | null> {
     const { network, members, forward } = this.#deps
@@ -85,8 +90,9 @@ export class Quorum {
   }
 
   /**
-   * Proposes, or reads if `action` is null. A read is forwarded to a voter only if the voters differ. A proposal that no
-   * voter takes is made here, which at least finds where the ledger moved.
+   * Proposes an action, or reads if `action` is null. A read is forwarded to a voter only if a direct read fails, as
+   * when the voters disagree. If no voter takes a proposal, this node runs it itself, which at least reveals new
+   * voters.
    */
   async run(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
     const { forward, mayWrite } = this.#deps
@@ -111,7 +117,7 @@ export class Quorum {
     return action === null ? this.#ownClient().read(signal) : this.#propose(action, signal)
   }
 
-  /** Like `runHere`, for another member. Its read shares the next write, if there is one. */
+  /** Like `runHere`, on behalf of another member. A read is batched with the next write, if there is one. */
   runFor(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
     return takesBatches(this.#view.value) ? this.#propose(action, signal) : this.runHere(action, signal)
   }
@@ -156,7 +162,7 @@ export class Quorum {
     await this.#ask(node, { type: 'read', group: this.#view.group, epoch: 1, peek: true }, signal)
   }
 
-  /** Gives a committed value to each live voter that it names and that lacks its epoch. Failures are only logged. */
+  /** Sends an epoch's committed first value to its live voters, in case they lack it. Failures are only logged. */
   async install(first: LedgerValue, signal: AbortSignal): Promise<void> {
     const { members, log } = this.#deps
     const { group } = first
@@ -185,7 +191,7 @@ export class Quorum {
 
   async #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
     if (to !== this.#deps.network.self) return askRemoteVoter(this.#deps, to, request, signal)
-    // The proposer has just applied this change, and the voter does so again.
+    // Yield to the event loop, because the local voter is about to repeat the work that the proposer just did.
     if (request.type === 'accept') await (request.change?.action.type === 'batch' ? nextTurn() : yieldIfBusy())
     return this.#voter.answer(request)
   }

@@ -32,16 +32,16 @@ export interface DraftInput {
   readonly all: ReturnType<MemberLookup['all']>
   /** The group's members that may be out of service, according to any live member. */
   readonly mayBeOut: Recovery['members']
-  /** See `unreachedPeers`. */
+  /** The known peers, if this daemon has reached none of them since it started. See `unreachedPeers`. */
   readonly unreached: readonly NodeId[] | undefined
-  /** What this node knew before the last recovery, if it disputes that one. */
+  /** The ledger value from before the last recovery, if this node disputes that recovery. */
   readonly disputed: LedgerValue | undefined
   readonly plans: Plans
   readonly now: Millis
   readonly random: Random
 }
 
-/** Room for the operator's reason and the signatures. */
+/** The bytes reserved in a recovery statement for the operator's reason and the signatures. */
 const SIGNING_BYTES = 4 * 1024
 const UNREACHED = 'a known peer that this host has not reached since it started'
 
@@ -49,8 +49,8 @@ const cannotRecover = (group: string, cause: string): FleetError =>
   new FleetError('refused', `cannot recover the ledger of group ${group}: ${cause}`)
 
 /**
- * The recovery that drops the voters that do not answer. Throws `refused` if a majority answers, if no member can vote,
- * if the ledger's state may be on a host that is off, or if the group is too large.
+ * Drafts a recovery that drops the unresponsive voters. Throws `refused` if a majority answers, if no member can vote,
+ * if the ledger's state may be on a host that is offline, or if the group is too large.
  */
 export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraft {
   assertLost(survey)
@@ -59,7 +59,7 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   const noneHasState = survey.hasLostState && voters.every(voter => survey.silent.has(voter))
   const rebuilt = noneHasState && plan === null && input.disputed === undefined
   const lost = lostVoters(survey)
-  // The operator has to name these too, since this daemon cannot tell which of them may be out of service.
+  // The operator must also confirm unreached peers as lost, since this daemon cannot tell which are out of service.
   const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))
   const known = withDisputed(survey.newest, input.disputed)
   const base: LedgerValue = {
@@ -77,10 +77,13 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
     chance: input.random.int(RECOVERY_CHANCES),
   })
   if (isLocalToken(recovery.nextToken * 2))
-    throw cannotRecover(group, 'it was recovered so often that its tokens are used up; move its hosts to a new group')
+    throw cannotRecover(group, 'its permit tokens are used up by repeated recoveries; move its hosts to a new group')
   const maxBytes = (isPerApp(base) ? LIMITS.recovery : MAX_LEGACY_BYTES) - SIGNING_BYTES
   if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > maxBytes)
-    throw cannotRecover(group, 'it has no room for a permit for each member; move its hosts to a new group')
+    throw cannotRecover(
+      group,
+      'the ledger would be too large with a permit for each member; move the hosts to a new group',
+    )
   const silent = [
     ...lost.map(node => ({ node, reason: survey.silent.get(node)! })),
     ...peers.map(node => ({ node, reason: UNREACHED })),
@@ -88,7 +91,7 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   return { recovery, silent, ...(rebuilt ? { rebuilt } : {}) }
 }
 
-/** Puts back what a disputed recovery dropped. */
+/** Restores the exclusions and counters that a disputed recovery dropped. */
 const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValue => ({
   ...withExclusionsOf(base, before),
   generation: Math.max(base.generation, before.generation),
@@ -116,7 +119,7 @@ function membersOf(base: LedgerValue, listed: Recovery['members'], isOut: (node:
   if (members.size <= LIMITS.recoveredMembers) return [...members.values()]
   throw new FleetError(
     'refused',
-    `group ${base.group} has ${members.size} members, and a ledger of more than ${LIMITS.recoveredMembers} cannot be recovered; move its hosts to a new group`,
+    `group ${base.group} has ${members.size} members, but a ledger with more than ${LIMITS.recoveredMembers} members cannot be recovered; move its hosts to a new group`,
   )
 }
 

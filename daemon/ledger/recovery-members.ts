@@ -15,7 +15,7 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 
-/** Request: a group. Response: its members that may be out of service, as the peer lists them. */
+/** The RPC that asks a peer which members of a group may be out of service. */
 const SERVICE = 'ledger-members'
 const listSchema = z.array(z.object({ node: fields.nodeId, zone: fields.label })).max(LIMITS.recoveredMembers)
 const TIMEOUT_MS = 3_000
@@ -23,14 +23,14 @@ const MAX_CONCURRENT_REQUESTS = 64
 
 type Members = Recovery['members']
 
-/** The members that may hold a permit of which no surviving host knows. */
+/** Lists the group's members that could hold a permit unknown to the surviving hosts. */
 export const mayBeOut = (all: ReturnType<MemberLookup['all']>, group: string): Members =>
   all
     .filter(member => member.group === group && member.layers.length > 0)
     .filter(member => isReachable(member) || member.status === 'failed')
     .map(({ id, zone }) => ({ node: id, zone }))
 
-/** Serves this node's list. The returned function gives the union of the lists of all live members. */
+/** Serves this node's `mayBeOut` list, and returns a function that merges the lists of all live members. */
 export function createMemberCensus({
   network,
   directory,
@@ -53,7 +53,7 @@ export function createMemberCensus({
       .all()
       .filter(({ id, status }) => status === 'alive' && id !== network.self)
       .toSorted((a, b) => Number(b.group === group) - Number(a.group === group))
-    // fleetd 0.1 does not answer.
+    // Treat a failed request as an empty list, since fleetd 0.1 does not support this RPC.
     const lists = await Promise.all(peers.map(({ id }) => limit(ask, id).catch((): Members => [])))
     const hasGone = (node: NodeId): boolean => {
       const member = directory.find(node)
@@ -64,7 +64,10 @@ export function createMemberCensus({
   }
 }
 
-/** One member must not block a recovery with made-up hosts, so a union that is too large needs two for each host. */
+/**
+ * Merges the member lists. If the result is too large, keeps only hosts listed by this node or by two peers, so that
+ * one member cannot block a recovery by inventing hosts.
+ */
 function unionOf(own: Members, lists: readonly Members[]): Members {
   const union = new Map([...lists.flat(), ...own].map(member => [member.node, member]))
   if (union.size <= LIMITS.recoveredMembers) return [...union.values()]
@@ -73,8 +76,9 @@ function unionOf(own: Members, lists: readonly Members[]): Members {
 }
 
 /**
- * If this daemon has reached no other member since it started, although the fleet has had others: the peers that it knew
- * before, of which a new host has none. Such a daemon cannot tell a lost quorum from a fault of its own network.
+ * Detects a daemon that has reached no other member since startup, and so cannot tell a lost quorum from a fault in its
+ * own network. Returns its previously known peers (none on a new host), or undefined if it has reached a member or is a
+ * founder that never had peers.
  */
 export async function unreachedPeers(
   node: Pick<NodeContext, 'network' | 'directory' | 'trust' | 'dataDir'>,

@@ -25,14 +25,14 @@ export interface Recoveries {
   assertNeeded(recovery: Recovery, signal: AbortSignal): Promise<void>
   /** Applies a verified recovery, which must be stored already, and audits it if it is new. */
   accept(recovery: Statement<Recovery>): void
-  /** The recoveries in force that no current operator has signed. Hosts that join refuse those. */
+  /** Lists the active recoveries that no current operator has signed. Newly joined hosts reject such recoveries. */
   orphaned(): Statement<Recovery>[]
 }
 
 interface InForce {
-  /** The same recovery, as each of its signers signed it. */
+  /** The signed copies of this recovery. Operators may sign the same recovery more than once. */
   readonly copies: Statement<Recovery>[]
-  /** The cached value when it arrived. */
+  /** The ledger value that was cached when the recovery arrived. */
   readonly before: LedgerValue | undefined
 }
 

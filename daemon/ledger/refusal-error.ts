@@ -1,7 +1,7 @@
 import { FleetError, type NodeId } from '../../protocol/index.ts'
 import type { AppState, Refusal } from '../../rollout/index.ts'
 
-/** Turns a ledger's refusal into an error. `conflict` means that a later retry may succeed. */
+/** Converts a ledger's refusal into an error. The code `conflict` means that a later retry may succeed. */
 export function refusalError(
   what: string,
   refusal: Refusal,
@@ -18,7 +18,7 @@ export function refusalError(
   }
 }
 
-/** A node that has not received the newest recovery must not draft another. */
+/** The error for a node that tries to draft a recovery before it has received the latest one. */
 export const alreadyRecoveredError = (group: string, by: NodeId): FleetError =>
   new FleetError(
     'refused',

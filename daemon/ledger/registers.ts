@@ -3,7 +3,7 @@ import type { LedgerValue } from '../../rollout/index.ts'
 import type { LedgerTable } from './group-ledgers.ts'
 import type { HandoverStore } from './handover-store.ts'
 
-/** What the upkeep of voters needs of each group's `GroupLedger` and `Quorum`. */
+/** The per-group ledger operations that are needed to maintain the set of voters. */
 export interface Registers {
   /** The groups whose last known voters include this node, among `groups` and those that it has used. */
   votedGroups(groups: Iterable<string>): readonly string[]

@@ -1,10 +1,10 @@
 import type { VoterRequest } from '../../rollout/index.ts'
 
-/** What this node has done for all ledgers since it started. */
+/** Counters of this node's ledger activity since it started, across all groups. */
 export interface LedgerStats {
   /** Requests to all voters of a group, by type. */
   readonly rounds: Map<VoterRequest['type'], number>
-  /** The notices that it gossiped, and the size of the largest. */
+  /** The number of ledger notices that this node has gossiped, and the size of the largest. */
   notices: number
   largestNoticeBytes: number
 }

@@ -17,23 +17,26 @@ import { type HandoverStore, handoversSchema } from './handover-store.ts'
 import { readsAppLedger } from './legacy/format.ts'
 import type { LedgerMembers } from './members.ts'
 
-/** Request: a position in the chain, and the handovers from there on. Response: how many the peer has. */
+/** The RPC that sends a peer the handovers from a given position on. The response is the length of the peer's chain. */
 const SYNC_SERVICE = 'handovers'
 const syncSchema = z.tuple([fields.counter, handoversSchema])
-/** The request is empty. Response: whether the peer takes the sender's seat. */
+/** The RPC that offers a peer the role of initial voter for new groups. The response says whether it accepts. */
 const OFFER_SERVICE = 'handover-offer'
-/** Request: a position in the chain. Response: a `Testimony`. */
+/** The RPC that asks a peer which handover it has at a position in the chain. The response is a `Testimony`. */
 const WITNESS_SERVICE = 'handover-witness'
 /** The id of the handover at a position. Null if there is none, and false if the member is too new to know. */
 const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
 type Testimony = z.infer<typeof testimonySchema>
 const MAX_WITNESSES = 16
-/** Shorter than the request that waits for the witnesses. */
+/** The timeout for asking peers to confirm a handover. It must be shorter than that of the enclosing sync request. */
 const WITNESS_TIMEOUT_MS = 2_000
 /** A member that has had neighbours for this long would have been sent any handover that exists. */
 const UP_TO_DATE_MS = 60_000
 const REQUEST_TIMEOUT_MS = 3_000
-/** For finding an heir, and again for telling it. A leaving heir waits this long for a seat that it has accepted. */
+/**
+ * The time limit for finding the next initial voter, and again for notifying it. A node that accepted the role and is
+ * itself leaving waits this long for the handover to arrive.
+ */
 const STEP_TIMEOUT_MS = 10_000
 const RETRY_MS = 200
 
@@ -42,11 +45,11 @@ type Node = Pick<NodeContext, 'network' | 'directory' | 'trust' | 'random' | 'no
 export interface SuccessionInit {
   readonly handovers: HandoverStore
   readonly members: Pick<LedgerMembers, 'addresses' | 'neighbours'>
-  /** Every group whose ledger this node may have begun. */
+  /** Lists every group whose ledger this node may have created. */
   readonly begun: () => Promise<readonly string[]>
 }
 
-/** Keeps the seat of new groups' first voter with a member that has not left, and tells all members who has it. */
+/** Hands the role of initial voter for new groups to another member when its holder leaves, and tells all members. */
 export class Succession {
   readonly #node: Node
   readonly #init: SuccessionInit
@@ -54,7 +57,7 @@ export class Succession {
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
   #isLeaving = false
-  /** Since when this node has had a neighbour that keeps the chain. */
+  /** The time since which this node has had a neighbour that supports handovers. */
   #linkedSince: Millis | undefined
 
   constructor(node: Node, init: SuccessionInit) {
@@ -100,7 +103,9 @@ export class Succession {
     )
   }
 
-  /** Hands on the seat if this node has it, and declines it until `stay`. A failure is only logged. */
+  /**
+   * Hands over the initial-voter role if this node has it, and declines it until `stay` is called. Only logs failures.
+   */
   async leave(successor: NodeId | undefined): Promise<void> {
     const { network, trust, log } = this.#node
     this.#isLeaving = true
@@ -109,7 +114,9 @@ export class Succession {
       if ((await this.#settledFirstVoter()) === network.self) await this.#handOver(successor)
     } catch (error) {
       const cause = toFleetError(error).message
-      log.warn(`failed to hand on the first vote of new groups: ${cause}; a new group may need this host or a recovery`)
+      log.warn(
+        `failed to hand over the role of initial voter for new groups: ${cause}; a new group may need this host or a recovery`,
+      )
     }
   }
 
@@ -117,7 +124,7 @@ export class Succession {
     this.#isLeaving = false
   }
 
-  /** Adds a peer's handovers, asking members about those of revoked signers. Returns the chain's length. */
+  /** Adds a peer's handovers and returns the chain's length. Other members must confirm any with a revoked signer. */
   async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
     const { handovers } = this.#init
     let length = await handovers.add(from, statements)
@@ -149,7 +156,7 @@ export class Succession {
       [network.self, ...asked].map(async id => {
         const answer =
           id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
-        // A member that does not answer may be the one that would contradict the sender.
+        // Count no answer as a denial, because the silent member might have contradicted the sender.
         const testimony = await answer.then(testimonySchema.parse).catch(() => null)
         if (testimony !== false) witnesses.set(id, testimony)
       }),
@@ -171,7 +178,7 @@ export class Succession {
     if (candidates.length === 0) return
     const heir = await this.#findHeir(candidates)
     await handovers.handTo(heir, begun)
-    this.#node.log.info({ heir }, 'handed on the first vote of new groups')
+    this.#node.log.info({ heir }, 'handed over the role of initial voter for new groups')
     await Promise.all([this.#tell(heir), this.spread()])
   }
 
@@ -197,7 +204,7 @@ export class Succession {
         .catch(() => false)
       if (answer === true) return peer
     }
-    throw new FleetError('refused', 'no other member accepts it')
+    throw new FleetError('refused', 'no other member accepted the role')
   }
 
   async #tell(heir: NodeId): Promise<void> {

@@ -9,7 +9,7 @@ export interface VoterSurvey {
   readonly newest: LedgerValue
   /** The voters and designated successors of that value that did not answer, each with its error. */
   readonly silent: ReadonlyMap<NodeId, string>
-  /** The silent voters that are alive, and can vote again after a recovery. */
+  /** The voters in `silent` that are alive but refuse to vote. They can vote again after a recovery. */
   readonly abstaining: ReadonlySet<NodeId>
   /** This node or one of the voters is known to have lost its ledger state. */
   readonly hasLostState: boolean
@@ -64,7 +64,9 @@ export const lostVoters = ({ silent, abstaining }: VoterSurvey): NodeId[] =>
 const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolean =>
   voters.filter(node => !silent.has(node)).length >= majorityOf(voters.length)
 
-/** The voters, or the successors of a closed epoch if the ledger is stuck because too few of those answer. */
+/**
+ * Returns the voters whose majority is needed: the current voters, or their successors if too few successors answer.
+ */
 export function decidingVoters(survey: VoterSurvey): readonly NodeId[] {
   const { voters, successors } = survey.newest
   return successors === null || hasMajority(successors, survey) ? voters : successors

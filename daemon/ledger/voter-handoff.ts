@@ -11,7 +11,7 @@ import type { VoterWithdrawals } from './voter-withdrawals.ts'
 
 const READ_TIMEOUT_MS = 3_000
 const RETRY_MS = 200
-/** How often members that look alive and do not answer are asked, before the vote goes to fewer members or to none. */
+/** How many times unresponsive but live members are invited to vote, before a smaller voter set is tried. */
 const MAX_OFFERS = 3
 
 export interface HandOffInit {
@@ -27,8 +27,8 @@ export interface HandOffInit {
 }
 
 /**
- * Returns once this node is no voter of the group, cannot become one, and the voters have the ledger. Throws
- * `no-quorum`, or `refused` if no other member can vote.
+ * Hands over this node's vote. Resolves once this node is not a voter and cannot become one, and the remaining voters
+ * have the ledger. Throws `no-quorum`, or `refused` if no other member can vote.
  */
 export async function handOffVote(
   init: HandOffInit,
@@ -43,13 +43,13 @@ export async function handOffVote(
     const value = await groups.read(group, timeLimit(READ_TIMEOUT_MS, signal))
     if (value === null && !registers.isMajorityAlive(group)) break
     if (value === null) continue
-    // No true offer is from a later epoch than the first read, and a false one must not hold this node for ever.
+    // Cap the offer's epoch at the ledger's epoch, so that a bogus offer from a future epoch cannot block the leave.
     offeredIn = Math.min(offeredIn, value.epoch)
     if (!withdrawals.isSupported(value) && hasOfferExpired(offer, init.now())) offeredIn = 0
     const isVoter = nextLeaveStep(value, self, offeredIn) === 'hand-off'
     const newest = isVoter ? await proposeWithoutSelf(init, value, signal) : value
     const step = nextLeaveStep(newest, self, offeredIn)
-    // An epoch opens with a majority of its voters. The rest need the state too, or the next failure could lose it.
+    // Send the state to all new voters. Only a majority is sure to have it, so one more failure could lose it.
     if (step === 'leave') return registers.install(newest, signal)
     if (step === 'withdraw') await withdrawals.request(newest, attempts++, signal)
   }
@@ -57,7 +57,7 @@ export async function handOffVote(
   throw new FleetError('no-quorum', `too few voters of group ${group} answer${risk}`)
 }
 
-/** Returns the newest known value, which still names this node if the proposal failed. */
+/** Proposes a voter set without this node. Returns the newest known value, which on failure still lists this node. */
 async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<LedgerValue> {
   const { group, epoch } = value
   const voters = await heirsOf(init, value, signal)
@@ -70,7 +70,7 @@ async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal:
 async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
   for (let attempt = 1; ; attempt++) {
     const declined = new Map<NodeId, Declined>()
-    // In the end a smaller set is better than one that counts on a host that has left.
+    // On the last attempt, exclude unresponsive members: a smaller voter set is better than one with a departed host.
     const choose = (electorate: Electorate) =>
       votersAfterLeave(attempt === MAX_OFFERS ? withGone(electorate, [...declined.keys()]) : electorate, init.self)
     const voters = await init.offers.agree({ ...init.electorate(value), epoch: value.epoch }, choose, declined, signal)

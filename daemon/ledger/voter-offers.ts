@@ -19,7 +19,7 @@ import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 import { abstentionOf } from './voter-rpc.ts'
 
-/** Request: a group and the epoch that is about to be closed. Response: whether the node will vote in the next one. */
+/** The RPC that invites a node to vote in a group's next epoch. The response says whether it accepts. */
 const SERVICE = 'voter-offer'
 const requestSchema = z.tuple([fields.label, fields.counter])
 export const REQUEST_TIMEOUT_MS = 2_000
@@ -28,19 +28,19 @@ export const CHANGE_TIMEOUT_MS = 5_000
 
 /** A member that cannot be a voter of the next epoch. */
 export interface Declined {
-  /** False if it gave no answer, so that asking again may help. */
+  /** False if the member did not answer, in which case asking again may help. */
   readonly answered: boolean
   readonly reason: string
 }
 
 /**
- * Asks members before they are made voters. The member list is not enough: an epoch whose voters are leaving, have just
- * died or cannot write would never open, and the one before it is closed by then.
+ * Asks members for consent before making them voters. The member list is not enough: if the new voters are leaving,
+ * have just died or cannot write, the new epoch never starts, and the old epoch has already ended.
  */
 export interface VoterOffers {
   /**
-   * Calls `choose` until all the reachable voters that it picks accept. Those that do not are added to `declined`.
-   * Undefined if the set would shrink for lack of their answers.
+   * Calls `choose` until all reachable voters that it picks accept, adding the others to `declined`. Returns undefined
+   * if the voter set would shrink only because members did not answer.
    */
   agree(
     electorate: Electorate & { readonly epoch: number },
@@ -58,12 +58,12 @@ export interface VoterOffersInit {
   readonly registers: Pick<Registers, 'probe'>
   readonly members: Pick<LedgerMembers, 'addresses' | 'isGroup'>
   readonly accepted: Pick<AcceptedOffers, 'add'>
-  /** False for fleetd 0.1, which can only be asked whether its voter works. */
+  /** Whether a node supports the offer RPC. fleetd 0.1 does not, so it is only probed for a working voter. */
   readonly takesOffers: (node: NodeId) => boolean
   readonly now: () => Millis
 }
 
-/** Throws `corrupt`, or `refused` for an unknown group. */
+/** Decodes an offer to become a voter. Throws `corrupt`, or `refused` for an unknown group. */
 export function decodeOffer(body: Uint8Array, members: Pick<LedgerMembers, 'isGroup'>): [group: string, epoch: number] {
   const offer = check(requestSchema, decode(body, LIMITS.name * 2))
   if (!offer.success) throw new FleetError('corrupt', 'invalid offer to vote')
@@ -115,7 +115,7 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
           }),
         )
         if (!voters.some(node => declined.has(node))) return voters
-        // Requests can fail without waiting for anything, and there may be thousands of members to try.
+        // Yield to the event loop, because requests can fail instantly and there may be thousands of members to try.
         await nextTurn()
       }
     },

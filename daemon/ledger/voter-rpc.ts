@@ -24,7 +24,7 @@ export async function askRemoteVoter(
   return decodeReply(await network.request(to, VOTER_SERVICE, encodeRequest(request), options))
 }
 
-/** Throws `unavailable` if the reply points to an era that this node may not use yet. */
+/** Throws `unavailable` if the reply depends on a ledger recovery that this node has not received yet. */
 export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply {
   if (reply.type === 'moved' && !view.isKnownEra(reply.first))
     throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')

@@ -31,9 +31,9 @@ import type { Plans } from './plans.ts'
 import { createProposalServer, withVoterTime } from './proposal-server.ts'
 import { VOTER_SERVICE } from './voter-rpc.ts'
 
-/** How long a node looks for an epoch that a peer has told it of. The peer asks again. */
+/** The time limit for verifying a new epoch that a peer reports. On a timeout, the peer retries. */
 const VERIFY_TIMEOUT_MS = 5_000
-/** A whole batch is answered at once, and encrypting many answers of this size would block the event loop. */
+/** The size above which an answer yields to the event loop first. Encrypting a whole batch of them would block it. */
 const LARGE_ANSWER_BYTES = 16 * 1024
 
 export interface VoterServerInit {
@@ -47,7 +47,7 @@ export interface VoterServerInit {
   readonly log: Logger
 }
 
-/** Serves what peers ask of this node as a voter, as far as they may ask it (rollout/ledger/authorize.ts). */
+/** Serves peers' requests to this node as a voter, subject to the authorization in rollout/ledger/authorize.ts. */
 export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   const { network, trust, members, plans, validator, checkAsker, now, log } = init
   const verifying = new Map<string, Promise<unknown>>()
@@ -78,7 +78,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     const { group } = request
     if (request.type === 'read') return 'vote'
     const { voter, view } = groups.of(group)
-    // This applies a recovery that the voter has received, and throws if it must not vote.
+    // Read from the local voter first, which applies any received recovery and throws if this node must not vote.
     const own =
       request.type === 'install' ? undefined : await voter.answer({ type: 'read', group, epoch: request.epoch })
     if (own?.type === 'moved') return own
@@ -90,7 +90,9 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     })
   }
 
-  /** Finds the group's voters and reads from them, which installs this node if it is one. */
+  /**
+   * Verifies a peer's claimed epoch with a quorum read, which also initializes this node's state if it is a new voter.
+   */
   async function verify(from: NodeId, request: VoterRequest): Promise<VoterReply> {
     const { group } = request
     if (!verifying.has(group))
@@ -100,7 +102,10 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
       )
     await verifying.get(group)
     if ((await admission(from, request)) === 'vote') return vote(request)
-    return { type: 'illegal', reason: 'this node cannot confirm that epoch with the voters that it knows' }
+    return {
+      type: 'illegal',
+      reason: 'this node cannot confirm the requested ledger epoch with the voters that it knows',
+    }
   }
 
   async function vote(request: VoterRequest): Promise<VoterReply> {
@@ -118,7 +123,9 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
 
   const isKnown = (group: string): boolean => groups.has(group) || members.isGroup(group)
 
-  /** What a node keeps for a group is never freed, in memory or on disk, so a peer must not make groups up. */
+  /**
+   * Rejects a request for an unknown group. Per-group state is never freed, so peers must not be able to invent groups.
+   */
   function refuseGroup(from: NodeId, group: string): never {
     log.warn({ from, group }, `refused node ${from}'s request to vote for an unknown group`)
     throw new FleetError('refused', `unknown group ${group}: it has no members, and no policy names it`)
@@ -138,7 +145,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
   })
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
-    // Each request for a permit lists the hosts that are down, and a whole group asks at once.
+    // Queue the decoding, which is costly: each permit request lists the hosts that are down, and a group asks at once.
     const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
     const outcome = await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal)

@@ -6,13 +6,19 @@ import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { nextTurn } from '../base/turns.ts'
 
-/** The newest epoch in which this node has had state, by group. It shows that a missing voter file is a lost one. */
+/**
+ * The file that records the newest epoch in which this node had voter state, per group. It reveals lost voter files.
+ */
 const FILE = 'voted'
 const epochsSchema = z.array(z.tuple([fields.label, fields.counter]))
 
-/** The voter's files. One that is damaged, missing or older than it should be reads as absent, and is reported as lost. */
+/**
+ * A voter store that detects lost state. A damaged, missing or outdated file reads as absent and is reported as lost.
+ */
 export interface CheckedVoterStore extends VoterStore {
-  /** The newest epoch of the group whose state is lost: 0 if none, infinite if unknown. A save resets it. */
+  /**
+   * Returns the newest epoch whose state is lost: 0 if none, Infinity if unknown. Saving the group's state resets it.
+   */
   lostUpTo(group: string): Promise<number>
 }
 
@@ -46,13 +52,13 @@ export function createVoterStore(
     try {
       const bytes = await dataDir.ledger.load(group)
       const epoch = bytes === undefined ? 0 : (await decodeState(bytes, openPlan, nextTurn)).first.epoch
-      // The voter decodes it again, and in a large rollout each takes tens of milliseconds.
+      // Yield before the voter decodes the state again. In a large rollout, each decoding takes tens of milliseconds.
       await nextTurn()
       if (epoch >= (voted ?? 0)) {
         await record(group, epoch).catch(error => log.debug({ group, err: error }, 'failed to record a voter epoch'))
         return { bytes, lostUpTo: 0 }
       }
-      problem = bytes === undefined ? 'missing' : 'older than it was'
+      problem = bytes === undefined ? 'missing' : 'older than the last saved state'
     } catch (error) {
       if (toFleetError(error).code !== 'corrupt') throw error
       problem = 'damaged'
@@ -68,7 +74,7 @@ export function createVoterStore(
     if (!loaded.has(group)) {
       const result = check(group)
       loaded.set(group, result)
-      // An error such as a lack of descriptors may pass.
+      // Do not cache a failure, since errors such as running out of descriptors can be temporary.
       result.catch(() => loaded.delete(group))
     }
     return loaded.get(group)!

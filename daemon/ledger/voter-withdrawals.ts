@@ -7,16 +7,19 @@ import type { LedgerMembers } from './members.ts'
 import type { Registers } from './registers.ts'
 import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
 
-/** Request: the group and epoch of an offer. The response is empty: only a quorum read shows that the epoch has closed. */
+/** The RPC that withdraws an accepted offer to vote. Its response is empty: only a quorum read confirms the result. */
 const SERVICE = 'voter-withdraw'
 
-/** Lets a leaving member withdraw from an offer that it accepted: a voter closes the epoch and keeps the same voters. */
+/**
+ * Lets a leaving member withdraw its consent to become a voter. A current voter starts a new epoch with the same
+ * voters, which invalidates any pending voter change.
+ */
 export interface VoterWithdrawals {
-  /** False if all the voters are known to be too old to be asked. */
+  /** Whether any voter may support withdrawals. False if all are known to run too old a version. */
   isSupported(value: LedgerValue): boolean
   /** Asks one live voter, a different one for each attempt. Never throws. */
   request(value: LedgerValue, attempt: number, signal: AbortSignal): Promise<void>
-  /** Notes the current epoch of a group that this node votes for, so that its age is known when a member asks. */
+  /** Records the current epoch of a group that this node votes for, so that a withdrawal can check the epoch's age. */
   observe(group: string): void
 }
 
@@ -43,7 +46,7 @@ export function createVoterWithdrawals(
   async function close(group: string, epoch: number): Promise<void> {
     const signal = timeLimit(CHANGE_TIMEOUT_MS)
     const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
-    // Success shows as a refusal too, because the proposer tries the action again in the epoch that it has opened.
+    // Treat a refusal as success too: the proposer retries the action in the new epoch, where it is refused.
     if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
   }
 

@@ -16,9 +16,11 @@ import { CHANGE_TIMEOUT_MS, createVoterOffers, type Declined } from './voter-off
 import { createVoterWithdrawals } from './voter-withdrawals.ts'
 
 const RECONCILE_SECONDS = 2
-/** Each voter gives the one before it this long to make a change. That one may run fleetd 0.1, or have a bad disk. */
+/**
+ * How long each voter waits for the previous voter to propose a change, in case it runs fleetd 0.1 or has a bad disk.
+ */
 const TURN_MS = 4_000
-/** How long to wait after a change that was due could not be made. */
+/** The delay before retrying a failed voter change. */
 const RETRY_MS = 6_000
 /** How long a leave, or the search for new voters, may take. */
 const HAND_OFF_TIMEOUT_MS = 30_000
@@ -29,13 +31,13 @@ export interface VoterUpkeep {
   start(): void
   stop(): void
   /**
-   * Gives this node's votes to others before `successor`, the host that took over from it, lets it leave. Throws
-   * `no-quorum`, or `refused` if no other member can vote; the node may then stay.
+   * Hands this node's votes to other members before it leaves. `successor` is the host that has replaced it. Throws
+   * `no-quorum`, or `refused` if no other member can vote; the node may then stay in the fleet.
    */
   handOff(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
   /**
-   * Gives away the votes of a node that leaves in any case. Logs and returns those that it keeps. Repeated calls share
-   * one attempt.
+   * Hands over this node's votes for a leave that proceeds regardless. Logs and returns the votes that could not be
+   * handed over. Repeated calls share one attempt.
    */
   leave(): Promise<readonly KeptVote[]>
 }
@@ -50,7 +52,7 @@ export interface VoterUpkeepInit {
 
 interface Upkeep extends HandOffInit {
   readonly groups: GroupLedgers
-  /** When this node will propose the change that a group needs. Infinite while it does. */
+  /** When this node will propose each group's pending voter change. Infinity while the proposal is in progress. */
   readonly dueAt: Map<string, number>
   /** Since when this node has been unable to vote for a group, as after a failed disk write. */
   readonly unableSince: Map<string, number>
@@ -89,11 +91,14 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
 
   async function handOffAll(successor: NodeId | undefined, signal: AbortSignal) {
     offers.setLeaving(true)
-    // First, so that no ledger begins here after the votes have been listed.
+    // Hand over the initial-voter role first, so that no new ledger is created here after the votes are listed.
     await succession.leave(successor)
     const handOff = { ...upkeep, electorate: (value: LedgerValue) => electorate(value, successor) }
     const offered = await accepted.all().catch(error => {
-      log.warn({ err: error }, 'failed to read the accepted offers to vote; assuming one in every group')
+      log.warn(
+        { err: error },
+        "failed to read this node's accepted offers to vote; assuming that it may become a voter in any group",
+      )
       return new Map<string, AcceptedOffer>(
         [...groupsOf(node)].map(group => [group, { epoch: Number.POSITIVE_INFINITY }]),
       )
@@ -141,13 +146,13 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   }
 }
 
-/** Spares a later leave from needing the quorum of a group in which this node has no part any more. */
+/** Drops offers to vote that can no longer take effect, so that a later leave does not need those groups' quorums. */
 function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOffers): void {
   const isSettled = (group: string, epoch: number): boolean => {
     const value = groups.known(group)
     return value !== undefined && nextLeaveStep(value, self, epoch) === 'leave'
   }
-  accepted.forget(isSettled).catch(error => log.debug({ err: error }, 'failed to forget settled offers to vote'))
+  accepted.forget(isSettled).catch(error => log.debug({ err: error }, 'failed to delete obsolete offers to vote'))
 }
 
 /** Proposes the change that the group needs, once it is this voter's turn. */
@@ -177,20 +182,24 @@ function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, va
     () => unableSince.delete(group),
     () => {
       unableSince.set(group, unableSince.get(group) ?? now())
-      // This restores lost state if enough voters answer now. An idle ledger's next poll may be a minute away.
+      // Try to restore lost state from the other voters now, since an idle ledger's next poll may be a minute away.
       registers.useVotersOf(value)
     },
   )
 }
 
-/** The other voters see this node alive, so it is for this one to give up a seat that it cannot fill. */
+/**
+ * Counts this node as gone once it has been unable to vote for a while. Other voters see it alive, so they would not.
+ */
 function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
   const { group, replaceAfterMs } = electorate
   if (now() - (unableSince.get(group) ?? now()) < replaceAfterMs / 4) return electorate
   return withGone(electorate, [self])
 }
 
-/** Overloaded hosts list each other as failed, so a set shrinks only if its absent voters do not answer either. */
+/**
+ * Probes the voters listed as absent before the voter set shrinks, since overloaded hosts wrongly mark peers failed.
+ */
 async function hasAbsentVoterAnswered({ registers }: Upkeep, electorate: Electorate): Promise<boolean> {
   const { group, voters, candidates, isGone } = electorate
   // A voter that is gone must be dropped in any case.
@@ -209,13 +218,13 @@ async function change(
   const { group, epoch } = value
   const { groups, registers, offers, nameOf, log } = upkeep
   const signal = timeLimit(HAND_OFF_TIMEOUT_MS)
-  // Once the network has stopped, every member would decline at once, and the search would go through them all.
+  // Cancel the search on shutdown. Otherwise every request would fail at once, and it would try all members.
   const searching = timeLimit(HAND_OFF_TIMEOUT_MS, upkeep.stopped)
   await yieldIfBusy()
   const voters = await offers.agree({ ...electorate, epoch }, nextVoters, new Map<NodeId, Declined>(), searching)
   if (voters === undefined) return
   if (voters.length < value.voters.length && (await hasAbsentVoterAnswered(upkeep, electorate))) return
-  // The offers take seconds, in which an absent voter may have returned.
+  // Recheck that the change is needed: the offers took seconds, during which an absent voter may have returned.
   const stillDue = nextVoters(withoutSelfIfUnable(upkeep, upkeep.electorate(value)))
   if (stillDue === undefined || Math.min(stillDue.length, value.voters.length) > wanted.length) return
   const instead = electorate.voters.filter(node => !voters.includes(node))

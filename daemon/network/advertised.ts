@@ -5,7 +5,7 @@ import { addressOf, type Endpoint, endpointOf, isLocalHost, isWildcard, parseAdd
 import { type InterfaceAddress, interfaceAddresses, isOnLink } from './interfaces.ts'
 import { type DefaultRoute, defaultRoutes, readKernelFile, rowsOf } from './routes.ts'
 
-/** Interfaces of container and VM managers. Their addresses repeat from host to host, or lead nowhere from outside. */
+/** Matches container and VM interfaces, whose addresses are the same on many hosts or unreachable from outside. */
 const CONTAINER_INTERFACE =
   /^(docker|br-[0-9a-f]{12}$|podman|cni|virbr|lx[cd]br|incusbr|mpqemubr|vboxnet|vmnet|veth|cali|cilium_|flannel|kube-|nodelocaldns|fleetd-dns|tunl0|vxlan\.calico|weave)/
 const VPN_INTERFACE = /^(tun|tap|utun|wg|tailscale|zt|nebula|ppp|ipsec)/
@@ -18,7 +18,7 @@ type Kind = (typeof KINDS)[number]
 
 type HostAddress = Pick<InterfaceAddress, 'iface' | 'address' | 'family' | 'internal' | 'cidr'>
 
-/** What the kernel says about this host's network. */
+/** This host's addresses and routes, as reported by the kernel. */
 export interface HostNetwork {
   readonly addresses: readonly HostAddress[]
   readonly routes: readonly DefaultRoute[]
@@ -36,7 +36,7 @@ export interface AdvertiseSettings {
 
 export interface Advertised {
   readonly addresses: readonly Address[]
-  /** How far the host's interfaces reach: 0 is this host, 1 its containers, and 2 other hosts. */
+  /** Who can reach the host's best interface: 0 for only this host, 1 for its containers, and 2 for other hosts. */
   readonly reach: number
 }
 
@@ -82,7 +82,7 @@ export function usableAddresses(
   return [...named.filter(host => !isWildcard(host)), ...own.map(({ address }) => address)]
 }
 
-/** An IPv6 link-local address needs a zone, which means nothing on another host. */
+/** Whether this is an IPv6 link-local address, which needs a zone id that is meaningless on other hosts. */
 const needsZone = ({ address }: HostAddress): boolean => /^fe[89ab]/i.test(address)
 
 function expand(bound: readonly Endpoint[], ranked: readonly HostAddress[]): readonly Endpoint[] {
@@ -97,8 +97,8 @@ function expand(bound: readonly Endpoint[], ranked: readonly HostAddress[]): rea
 type Candidate = HostAddress & { readonly kind: Kind }
 
 /**
- * Orders the host's addresses. Every interface and family gets its best address in before any gets a second, so that
- * the limit on addresses cuts off only spare ones.
+ * Sorts the host's addresses, best first. The best address of each interface and family precedes all secondary
+ * addresses, so that truncating the list drops secondary addresses first.
  */
 function rankAddresses(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
   const { interfaces = [] } = settings
@@ -124,7 +124,7 @@ function rankAddresses(host: HostNetwork, settings: Omit<AdvertiseSettings, 'adv
   return sortedBy(best, own => [Number(isSpare(own))])
 }
 
-/** Container interfaces count only if the host has nothing better, and loopback only if it has nothing else. */
+/** Lists the addresses that may be advertised. Container interfaces are a fallback, and loopback is the last resort. */
 function candidatesOf(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
   const { interfaces = [], lanOnly } = settings
   const all = host.addresses.filter(own => !needsZone(own)).map(own => ({ ...own, kind: kindOf(own, host) }))
@@ -146,13 +146,13 @@ function kindOf({ iface, address, internal }: HostAddress, host: HostNetwork): K
   return VPN_INTERFACE.test(device) ? 'vpn' : (host.deviceType(device) ?? 'plain')
 }
 
-/** Node.js lists an address that has a label under the label, such as `eth0:1`. */
+/** Strips an address label from an interface name, since Node.js reports names such as `eth0:1`. */
 const deviceOf = (iface: string): string => iface.replace(/:.*$/, '')
 
 const positionIn = (interfaces: readonly string[], { iface }: HostAddress): number =>
   interfaces.findIndex(name => name === iface || name === deviceOf(iface))
 
-/** A stable sort by a list of numbers, the first of which counts most. */
+/** Sorts stably by a list of numeric keys, most significant first. */
 function sortedBy<T>(items: readonly T[], keyOf: (item: T) => readonly number[]): T[] {
   return items
     .map(item => ({ item, key: keyOf(item) }))
@@ -182,7 +182,7 @@ function readHostNetwork(): HostNetwork {
  */
 export function assertInterfacesExist(interfaces: readonly string[]): void {
   if (interfaces.length === 0) return
-  // Node.js omits interfaces that are down or have no address.
+  // Read /proc/net/dev too, because Node.js omits interfaces that are down or have no address.
   const devices = [...readKernelFile('/proc/net/dev').matchAll(/^\s*([^\s:]+):/gm)].map(([, name]) => name!)
   const known = new Set([...devices, ...Object.keys(networkInterfaces())])
   const unknown = interfaces.find(name => !known.has(name))

@@ -117,7 +117,7 @@ function channelOver(peer: NodeId, over: Frames): Channel {
       if (frame.byteLength > LIMITS.channelFrame)
         throw new FleetError(
           'too-large',
-          `a channel frame has at most ${LIMITS.channelFrame} bytes, not ${frame.byteLength}`,
+          `a channel frame may have at most ${LIMITS.channelFrame} bytes, but this one has ${frame.byteLength}`,
         )
       try {
         await over.send(frame, headroom)

@@ -14,7 +14,9 @@ import { isDeadAfterTimeout } from './silence.ts'
 
 /** A connection with no link or stream is closed after one to two of these intervals. */
 const IDLE_SWEEP_MS = 30_000
-/** Existing connections to try for a link before the dial fails. A simultaneous open can leave two. */
+/**
+ * How many stale connections are skipped when opening a link before the dial fails. A simultaneous open can leave two.
+ */
 const MAX_STALE = 2
 
 interface CallOptions {
@@ -26,7 +28,7 @@ interface CallOptions {
 export interface Connections extends Pick<Network, 'connect' | 'release'> {
   /** An admitted connection to `node`. Rejects with `timeout` or `unavailable`. */
   sessionForCall(node: NodeId, options: CallOptions): Promise<Session>
-  /** Runs a request, or opens a channel, over such a connection. */
+  /** Runs a request or opens a channel over an admitted connection to `node`, dialling if necessary. */
   call<T>(node: NodeId, options: CallOptions, run: (session: Session) => Promise<T>): Promise<T>
   disconnect(node: NodeId): Promise<void>
   stop(): void
@@ -53,7 +55,7 @@ export function createConnections(init: ConnectionsInit): Connections {
   const sweep = setInterval(() => closeIdle(sessions, links, bulk), IDLE_SWEEP_MS)
   sweep.unref()
 
-  /** An admitted connection to `node`, made at `at` when there is none. */
+  /** Returns an admitted connection to `node`, dialling the addresses in `at` if there is none. */
   async function sessionWith(node: NodeId | undefined, at: readonly Address[], signal: AbortSignal): Promise<Session> {
     const have = () => (node === undefined ? undefined : (linked.get(node) ?? sessions.of(node)[0]))
     while (node !== undefined && have() === undefined) {
@@ -114,7 +116,7 @@ export function createConnections(init: ConnectionsInit): Connections {
         session.abort(new Error('could not open a link on this connection'))
         // An existing connection may be closing or silently dead, so try another.
         if (before.has(session) && stale < MAX_STALE) continue
-        throw new DialError('timeout', `${session.peer} was reached but opened no link`, { cause })
+        throw new DialError('timeout', `connected to ${session.peer}, but could not open a membership link`, { cause })
       }
     }
   }

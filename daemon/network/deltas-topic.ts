@@ -1,13 +1,13 @@
 import type { GossipVerdict } from './network.ts'
 
-/** What travels on the `deltas` topic. A message's first byte is the position of its kind here. */
+/** The message kinds on the `deltas` topic. A message's first byte is an index into this list. */
 const KINDS = ['report', 'notice'] as const
 export type DeltaKind = (typeof KINDS)[number]
 
 export const encodeDeltaMessage = (kind: DeltaKind, body: Uint8Array): Uint8Array =>
   Buffer.concat([Uint8Array.of(KINDS.indexOf(kind)), body])
 
-/** Ignores a kind that only a later release knows. */
+/** Dispatches a `deltas` message by kind. Unknown kinds from newer versions are ignored. */
 export function dispatchDelta(
   message: Uint8Array,
   handle: (kind: DeltaKind, body: Uint8Array) => GossipVerdict,

@@ -15,7 +15,7 @@ import { tcpProbe } from './tcp-probe.ts'
 const TCP_PROBE_TIMEOUT_MS = 1_500
 /** Delay before trying the next address (Happy Eyeballs, RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
-/** How long relays wait for a handshake at an open port. */
+/** How long relayed attempts are delayed while a direct handshake to an open port is in progress. */
 const HANDSHAKE_GRACE_MS = 3_000
 
 interface Dialer {
@@ -92,7 +92,7 @@ async function awaitHandshakes(
   race: AbortSignal,
 ): Promise<void> {
   if (endpoints.length === 0) return
-  // A success ends the race, and with it the pause.
+  // Resolves when all direct attempts have failed. After a success, `race` aborts and cuts the pause short.
   const allFailed = Promise.any(attempts).then(
     () => pause(HANDSHAKE_GRACE_MS, race),
     () => undefined,
@@ -101,7 +101,9 @@ async function awaitHandshakes(
   if (port === 'open') await Promise.race([allFailed, pause(HANDSHAKE_GRACE_MS, race)])
 }
 
-/** Turns a failure at an address that may not be the peer's into one that says nothing about the peer. */
+/**
+ * Rethrows a failure as `unreachable`, which does not imply that the peer is down: the address may not be the peer's.
+ */
 function inconclusive(error: Error): never {
   throw new DialError('unreachable', error.message, { cause: error })
 }

@@ -139,7 +139,7 @@ function createWire(socket: Socket): Wire {
     },
     write(bytes) {
       if (socket.destroyed || !socket.writable) throw broken ?? new Error('the connection is closed')
-      // The frames that one event causes share a system call and a packet, and wake the peer once.
+      // Cork until the next tick, so that frames written together share one system call and one packet.
       if (socket.writableCorked === 0) {
         socket.cork()
         process.nextTick(uncork)
@@ -180,7 +180,7 @@ function createWire(socket: Socket): Wire {
   return wire
 }
 
-/** Not from Node.js's pool, of which a stored message would retain a whole slab. */
+/** Copies bytes outside Node.js's buffer pool, where a retained message would keep a whole slab alive. */
 function copyOf(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.byteLength)
   copy.set(bytes)
@@ -198,7 +198,7 @@ function encrypted(wire: Wire, keys: Keys): { duplex: Duplex; shortcut: BeatShor
 
 function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pick<BeatShortcut, 'listen'> {
   let onBeat: (() => void) | undefined
-  /** The next message, if it only had the size of a heartbeat. Its nonce is used, so it cannot be decrypted again. */
+  /** A heartbeat-sized message that was decrypted and proved to be data. Kept, since it cannot be decrypted twice. */
   let opened: Piece | undefined
 
   const consumeBeat = (bytes: Uint8Array): boolean => {
@@ -207,7 +207,7 @@ function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pic
     try {
       opened = decrypt(bytes.subarray(2), new Uint8Array(BEAT.byteLength))
     } catch {
-      // The source fails on it too, and ends the connection.
+      // Leave the error to the normal read path, which fails on the same message and closes the connection.
       return false
     }
     if (!isBeat(opened)) return false
@@ -245,7 +245,7 @@ function decrypting(wire: Wire, { decrypt }: Keys): Pick<Duplex, 'source'> & Pic
 }
 
 function encrypting(wire: Wire, { encrypt }: Keys): Pick<Duplex, 'sink'> & Pick<BeatShortcut, 'send'> {
-  /** A heartbeat must not land inside a frame of the muxer. */
+  /** True while a muxer frame is partly written, when no heartbeat may be inserted. */
   let isInsidePiece = false
 
   const seal = (plain: Uint8Array): Buffer => {

@@ -1,11 +1,11 @@
 import type { FrameMemory } from './network.ts'
 
-/** Smaller frames come from Node.js's own buffer pool. */
+/** The minimum size of a pooled frame. Smaller frames come from Node.js's own buffer pool. */
 const MIN_POOLED_BYTES = 4 * 1024
 /** Pooled buffers are powers of two from this size, plus room for a chunk's header. */
 const SMALLEST_BUFFER_BYTES = 32 * 1024
 const HEADER_BYTES = 128
-/** The largest run of chunks. Larger frames are not pooled. */
+/** The maximum size of a pooled frame, equal to the largest chunk message payload. */
 const MAX_POOLED_BYTES = 512 * 1024
 /** Cap on idle pooled memory: about what a fast transfer has in flight. */
 const MAX_IDLE_BYTES = 16 * 1024 * 1024

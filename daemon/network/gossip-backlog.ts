@@ -1,12 +1,14 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { inTurn } from '../base/turns.ts'
 
-/** Bytes from one neighbour that may wait to be verified. Anti-entropy repairs the loss of more. */
+/**
+ * The maximum bytes of gossip from one neighbour that may await verification. Anti-entropy recovers what is dropped.
+ */
 const MAX_WAITING_BYTES = 4 * 1024 * 1024
-/** A smaller message counts as this much, which also limits how many wait. */
+/** The minimum size charged for a message, which also limits the number of queued messages. */
 const MIN_BYTES = 1_024
 
-/** Verifies a message in its turn. Returns undefined, and drops it, if too much from that neighbour is waiting. */
+/** Queues a message for verification. Drops it and returns undefined if that neighbour's backlog is full. */
 export type GossipBacklog = <T>(from: NodeId, bytes: number, verify: () => T) => T | Promise<T> | undefined
 
 export function createGossipBacklog(): GossipBacklog {

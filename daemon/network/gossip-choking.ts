@@ -13,15 +13,15 @@ interface GossipSubInternals extends ForwardingInternals {
   msgIdToStrFn(id: Uint8Array): string
 }
 
-/** The neighbours in the mesh that stay unchoked. With two, the loss of one delays nothing. */
+/** How many mesh neighbours stay unchoked and send full messages. With two, losing one causes no delay. */
 const EAGER_PEERS = 2
 
-/** A topic without messages. A node chokes a neighbour by telling only that one that it subscribes. */
+/** A topic used only as a signal: a node chokes a neighbour by announcing a subscription to that neighbour alone. */
 export const CHOKE_TOPIC = 'choke'
 
 /**
- * Limits the copies of a topic's messages that this node receives. It chokes neighbours that send duplicates, which
- * then send only the ids, one to two heartbeats later. A choked neighbour that is first with a message is unchoked.
+ * Reduces the duplicate messages that this node receives on a topic. A neighbour that sends duplicates is choked: it
+ * then sends only message ids, one to two heartbeats later. It is unchoked if it is the first to deliver a message.
  */
 export function chokeRedundantPeers(pubsub: GossipSub, topic: string): void {
   pubsub.topicValidators.set(CHOKE_TOPIC, () => TopicValidatorResult.Reject)
@@ -69,7 +69,7 @@ function obeyChokes(pubsub: GossipSub, topic: string): void {
   const forward = internals.forwardMessage.bind(pubsub)
   const handleIHave = internals.handleIHave.bind(pubsub)
   const observeDuplicate = mcache.observeDuplicate.bind(mcache)
-  /** By neighbour, the ids of the messages that it was not sent since the last heartbeat, and in the interval before. */
+  /** The ids of messages withheld from each neighbour, in this heartbeat interval (`recent`) and the last (`due`). */
   let recent = new Map<string, Set<string>>()
   let due = new Map<string, Set<string>>()
 

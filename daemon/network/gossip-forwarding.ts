@@ -20,7 +20,7 @@ interface Held {
   readonly senders: Set<string>
 }
 
-/** Far longer than a message takes to cross a link within a site. */
+/** The range of the random forwarding delay. It is far longer than the latency of a link within a site. */
 const HOLD_MS = { least: 5, most: 30 }
 
 /**
@@ -41,7 +41,7 @@ export function skipCrossingCopies(pubsub: GossipSub, topic: string): void {
   internals.forwardMessage = (id, message, source, except) => {
     if (message.topic !== topic) return forward(id, message, source, except)
     const holdMs = HOLD_MS.least + Math.random() * (HOLD_MS.most - HOLD_MS.least)
-    // Timers run before sockets are read, and after a stall the copies are waiting there.
+    // Use setImmediate, so that duplicates waiting in the sockets are read first. After a stall, timers run before I/O.
     if (held.size === 0) setTimeout(() => setImmediate(forwardHeld), holdMs).unref()
     held.set(id, { message, source, senders: new Set(except) })
   }

@@ -10,9 +10,9 @@ interface GossipSubInternals {
   readonly backoff: ReadonlyMap<string, unknown>
 }
 
-/** The methods through which everything passes that gives a heartbeat work. */
+/** The gossipsub methods whose calls can create work for the heartbeat. */
 const ACTIVITY = ['handleReceivedRpc', 'sendRpc', 'publish', 'addPeer', 'removePeer'] as const
-/** While nothing happens, a heartbeat only frees expired entries. */
+/** The heartbeat interval while gossip is idle, when a heartbeat only frees expired entries. */
 const RESTING_INTERVAL_MS = 60_000
 
 /**
@@ -42,13 +42,13 @@ export function restWhileQuiet(pubsub: GossipSub): void {
     if (resting === undefined) return
     clearTimeout(resting)
     resting = undefined
-    // An expired entry would make a repeated message count as a duplicate.
+    // Prune the seen cache now, or an expired entry would make a repeated message count as a duplicate.
     internals.seenCache.prune()
     const sinceStartMs = Math.abs(Date.now() - (internals.status.hearbeatStartMs ?? 0))
     setTimeout(beat, heartbeatInterval - (sinceStartMs % heartbeatInterval)).unref()
   }
 
-  // Scores decay in the heartbeat, which has the same interval as their own timer.
+  // Disable the score timer. The heartbeat has the same interval, so it decays the scores instead.
   pubsub.score.start = () => {}
   internals.runHeartbeat = () => {
     if (hasWork()) beat()

@@ -1,6 +1,6 @@
 import { RPC } from '@chainsafe/libp2p-gossipsub/message'
 
-/** What one gossipsub frame may hold in total. A frame that exceeds a limit is dropped. */
+/** Limits on the total contents of one gossipsub frame. A frame that exceeds a limit is dropped. */
 export const DECODE_LIMITS = {
   maxSubscriptions: 16,
   maxMessages: 1024,
@@ -15,14 +15,15 @@ export const DECODE_LIMITS = {
 } as const
 
 /*
- * gossipsub 14.1.2 passes the last five limits to its decoder under a key that the decoder does not read (js-libp2p pull
- * request 3520), and would apply them per list, not per frame. So the decoders of the control messages count here.
+ * gossipsub 14.1.2 passes the last five limits to its decoder under a key that the decoder does not read (js-libp2p
+ * pull request 3520), and would apply them per list, not per frame. So the code below wraps the control message
+ * decoders to enforce them.
  */
 
 type Limit = keyof typeof DECODE_LIMITS
 type Decode = (reader: unknown, length?: number, options?: object) => Record<string, unknown[]>
 
-/** What the frame being decoded may still hold. Decoding is synchronous, so one record serves all peers. */
+/** The remaining limits for the frame being decoded. Decoding is synchronous, so one record serves all peers. */
 let remaining: Record<Limit, number> = { ...DECODE_LIMITS }
 
 function charge(limit: Limit, count: number): void {

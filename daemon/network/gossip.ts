@@ -33,7 +33,7 @@ export function topicName(fleet: string, topic: Topic): string {
   return createHash('sha256').update(`fleetd/topic/1\0${fleet}\0${topic}`).digest('base64url')
 }
 
-/** A gossipsub frame holds several messages when a peer asks for those it missed. */
+/** The maximum size of a gossipsub frame, which holds several messages when a peer requests missed ones. */
 const MAX_RPC_BYTES = 4 * 1024 * 1024
 /** How long a gossip stream waits for its peer's link to come up. */
 const JOIN_TIMEOUT_MS = 5_000
@@ -104,7 +104,7 @@ export async function createGossip(
     decodeRpcLimits: DECODE_LIMITS,
     scoreParams: {
       topics: Object.fromEntries([...names.keys()].map(name => [name, TOPIC_SCORE])),
-      // A whole fleet may sit behind one address.
+      // Do not penalize peers for sharing an IP address: a whole fleet may be behind one NAT.
       IPColocationFactorWeight: 0,
       retainScore: 10 * 60_000,
     },
@@ -119,7 +119,7 @@ export async function createGossip(
 
   announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
-  // In this order, so that a message is held first, and its id is not announced to those who send a copy meanwhile.
+  // The order matters: a message is delayed first, so that its id is not announced to peers that send it meanwhile.
   chokeRedundantPeers(pubsub, topicName(fleet, 'deltas'))
   skipCrossingCopies(pubsub, topicName(fleet, 'deltas'))
   restWhileQuiet(pubsub)
@@ -141,7 +141,7 @@ export async function createGossip(
       if (message.byteLength === 0 || message.byteLength > LIMITS.gossip)
         throw new FleetError(
           'too-large',
-          `a gossiped message has 1 to ${LIMITS.gossip} bytes, not ${message.byteLength}`,
+          `a gossiped message must have 1 to ${LIMITS.gossip} bytes, but this one has ${message.byteLength}`,
         )
       pubsub
         .publish(topicName(fleet, topic), message)

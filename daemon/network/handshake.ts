@@ -53,7 +53,10 @@ export interface ExplainedAdmission extends Admission {
   judge(
     ...peer: Parameters<Admission['judge']>
   ): { admitted: true } | { admitted: false; reason: string; refusal?: Refusal; clock?: number }
-  /** `clock`: the member's time, if it found the invite expired. Returns what to tell the operator. */
+  /**
+   * Called when a peer refuses this node; returns the explanation for the operator. `clock` is the peer's time, if it
+   * found the invite expired.
+   */
   refusedBy?(peer: NodeId, refusal: Refusal, clock?: number): Rejection
 }
 
@@ -70,10 +73,10 @@ export class RefusedError extends FleetError {
   }
 }
 
-/** Throws if the peer must not be admitted. Of the error, only `detail.refusal` and `detail.clock` are sent to it. */
+/** Throws if the peer must not be admitted. The peer is sent only the error's `detail.refusal` and `detail.clock`. */
 type Judge = (certificate: Uint8Array) => void
 
-/** The dialer's part. Resolves when both sides have admitted each other. */
+/** Runs the dialer's side of the admission handshake. Resolves when both sides have admitted each other. */
 export async function introduceAsDialer(
   over: Frames,
   us: LocalCredentials,
@@ -92,7 +95,7 @@ export async function introduceAsDialer(
   return shown
 }
 
-/** The listener's part. Resolves when both sides have admitted each other. */
+/** Runs the listener's side of the admission handshake. Resolves when both sides have admitted each other. */
 export async function introduceAsListener(
   over: Frames,
   us: LocalCredentials,
@@ -123,7 +126,7 @@ async function explain(over: Frames, { refusal, clock }: FleetError['detail'], s
   await Promise.allSettled([over.send(encode(['refused', refusal, clock ?? null])), hungUp])
 }
 
-/** Reads the listener's answer to this node's certificate. Throws RefusedError unless that is its own certificate. */
+/** Reads the listener's reply, which on success holds the listener's certificate. Otherwise throws RefusedError. */
 async function readVerdict(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
   const frame = await nextFrame(over, signal).catch(() => undefined)
   if (frame === undefined) throw new RefusedError({ reason: 'unexplained' })

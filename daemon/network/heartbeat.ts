@@ -11,15 +11,18 @@ export function isBeat(piece: Uint8Array | Uint8ArrayList): boolean {
   return true
 }
 
-/** Sends and receives heartbeats at the socket of a quiet connection, with no queue or promise on the way. */
+/** A fast path that sends and receives heartbeats directly on an idle socket, bypassing the muxer's queues. */
 export interface BeatShortcut {
-  /** False if the connection is busy writing, so that the heartbeat has to go through the muxer. */
+  /** Sends a heartbeat. Returns false if the socket is busy, in which case the caller must use the muxer. */
   send(): boolean
   /** From now on, a heartbeat that arrives alone goes to `listener` and not to the muxer. */
   listen(listener: () => void): void
 }
 
-/** libp2p copies and wraps a connection as it upgrades it. Only the timeline is shared by all. */
+/**
+ * The key that stores the heartbeat fast path on a connection's `timeline`, the only object that libp2p preserves as it
+ * wraps the connection.
+ */
 const SHORTCUT = Symbol('shortcut')
 interface WithTimeline {
   readonly timeline: object
@@ -29,7 +32,7 @@ export function setShortcut({ timeline }: WithTimeline, shortcut: BeatShortcut):
   Object.assign(timeline, { [SHORTCUT]: shortcut })
 }
 
-/** A relayed connection has none. */
+/** Returns a connection's heartbeat fast path, or undefined for a relayed connection. */
 export function shortcutOf({ timeline }: WithTimeline): BeatShortcut | undefined {
   return (timeline as { [SHORTCUT]?: BeatShortcut })[SHORTCUT]
 }

@@ -6,7 +6,9 @@ import { isLoopback, isWildcard } from './address.ts'
 
 /** Interfaces are polled because Node.js has no change notification. */
 const POLL_SECONDS = 3
-/** Reading the routes at every poll would be a tenth of an idle daemon's work. */
+/**
+ * The routes are read only once in this many polls. Reading them each time would be a tenth of an idle daemon's work.
+ */
 const POLLS_PER_SLOW_CHECK = 3
 const DISCARD_PORT = 9
 

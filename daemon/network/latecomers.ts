@@ -12,14 +12,15 @@ interface GossipSubInternals {
   sendRpc(peer: string, rpc: object): boolean
 }
 
-/** The most message ids in one announcement. */
+/** The maximum number of message ids in one IHAVE announcement. */
 const MAX_ANNOUNCED = 512
-/** Heartbeats that repeat the announcement to a new subscriber, which may stay outside the mesh. */
+/** The number of heartbeats for which the IHAVE is repeated to a new subscriber, which may stay outside the mesh. */
 const REPEATS = 2
 
 /**
- * Announces a topic's recent messages to each peer that joins its mesh. gossipsub forwards only to the mesh, adds a new
- * neighbour at the next heartbeat, and sends no IHAVE to the mesh. So what arrives in between would never reach it.
+ * Announces a topic's recent messages to each peer that joins its mesh. gossipsub forwards only to mesh peers, adds a
+ * new neighbour only at the next heartbeat, and sends no IHAVE to mesh peers. The neighbour would otherwise miss the
+ * messages that arrive before that heartbeat.
  */
 export function announceToNewMeshPeers(pubsub: GossipSub): void {
   pubsub.addEventListener('gossipsub:graft', ({ detail: { peerId, topic } }) => {

@@ -49,7 +49,7 @@ export interface Libp2pNetworkOptions extends AdvertiseSettings {
 /** Minimum interval between `heard` events for one peer; shorter than any probe interval. */
 const HEARD_INTERVAL_MS = 200
 
-/** Limit on the records that are used of one DNS name. */
+/** The maximum number of DNS records used per name. */
 const MAX_RECORDS = 256
 
 /** Everything that exists between `start` and `stop`. */
@@ -269,7 +269,7 @@ function watchHostNetwork(sockets: ReturnType<typeof followSockets>, onChange: (
 
 async function resolveName(name: Address, lanOnly: boolean, endpointsOf: FindEndpoints): Promise<Address[]> {
   const records = await resolveEndpoint(endpointOf(name), lanOnly)
-  // One by one, because each record may be another host.
+  // Classify each record separately, because each may belong to a different host.
   const found = await Promise.all(records.slice(0, MAX_RECORDS).map(record => endpointsOf([addressOf(record)])))
   return found.flatMap(inDialOrder).map(addressOf)
 }

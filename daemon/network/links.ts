@@ -13,7 +13,7 @@ export const LINK_PROTOCOL = '/fleetd/link/1'
 const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
 /** Opening a link takes one round trip; this timeout catches a connection that has died silently. */
 const OPEN_TIMEOUT_MS = 3_000
-/** Dead link ids listed in an open request: more than can fail before TCP gives up on a dead connection. */
+/** The maximum number of dead link ids in an open request: more than can fail before TCP drops a dead connection. */
 const MAX_KNOWN = 64
 /**
  * How long to wait for the peer to answer a goodbye. Closing at once would lose the frame, because libp2p destroys the
@@ -88,7 +88,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     const running = openings.get(peer)
     if (running !== undefined) {
       if (running.session === session) return running.outcome
-      // The other attempt may be stuck on a dead connection.
+      // Wait for the attempt on the other connection, which may be dead, then try this connection if still needed.
       await running.outcome.catch(() => {})
       return open(session)
     }
@@ -134,7 +134,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     return before
   }
 
-  /** Waits for the link that the peer is opening, which won the tie. */
+  /** Waits for the peer's link to come up, after the peer won the tie-break of a simultaneous open. */
   function untilUp(peer: NodeId): Promise<void> {
     return new Promise((resolve, reject) => {
       const waiting = waiters.get(peer) ?? new Set()
@@ -146,7 +146,9 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
         outcome()
       }
       const done = settle(resolve)
-      const fail = settle(() => reject(new FleetError('unavailable', `peer ${peer} refused the link and opened none`)))
+      const fail = settle(() =>
+        reject(new FleetError('unavailable', `peer ${peer} refused the link and did not open one of its own`)),
+      )
       const timer = setTimeout(fail, OPEN_TIMEOUT_MS)
       waiting.add(done)
     })
@@ -245,7 +247,7 @@ export function parseOpen(frame: Uint8Array | undefined): { id: string; after: r
   const [id, after] = Array.isArray(value) ? (value as unknown[]) : []
   const isId = (value: unknown): value is string => typeof value === 'string' && value.length === 16
   if (!isId(id) || !Array.isArray(after) || after.length > MAX_KNOWN || !after.every(isId))
-    throw new FleetError('corrupt', 'malformed opening of a link')
+    throw new FleetError('corrupt', 'malformed request to open a link')
   return { id, after }
 }
 
@@ -253,7 +255,7 @@ export function parseOpen(frame: Uint8Array | undefined): { id: string; after: r
 export function parseAnswer(frame: Uint8Array | undefined): boolean {
   const value = frame === undefined ? undefined : decode(frame, 256)
   const [accepted] = Array.isArray(value) ? (value as unknown[]) : []
-  if (typeof accepted !== 'boolean') throw new FleetError('corrupt', 'malformed answer to the opening of a link')
+  if (typeof accepted !== 'boolean') throw new FleetError('corrupt', 'malformed response to a request to open a link')
   return accepted
 }
 

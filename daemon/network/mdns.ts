@@ -16,7 +16,9 @@ import { silentLogger } from './silent-logger.ts'
 
 /** A new daemon queries at once, so this interval only matters after packet loss. */
 const QUERY_INTERVAL_MS = 10_000
-/** Once linked, each node queries once per this interval times the hosts seen: one query a second per LAN. */
+/**
+ * A connected node's query interval is this value times the number of hosts seen, giving one query a second per LAN.
+ */
 const QUERY_PER_HOST_MS = 1_000
 /** About this many nodes answer each query. If all did, traffic would grow with the square of the LAN's size. */
 const ANSWERS = 10
@@ -39,7 +41,7 @@ export function createDiscovery(
   const self = components.peerId.toString()
   const discovery = mdns({ serviceTag: serviceTag(fleet), interval: QUERY_INTERVAL_MS })({
     logger: silentLogger,
-    // libp2p's own list also holds loopback addresses of wildcard listeners, and those that we do not advertise.
+    // Announce only our advertised LAN addresses. libp2p's own list includes loopback and unadvertised addresses.
     addressManager: Object.assign(Object.create(components.addressManager), {
       getAddresses: () =>
         addresses()
@@ -109,7 +111,7 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
   Object.defineProperty(discovery, 'mdns', {
     get: () => socket,
     set(made: MulticastDNS | undefined) {
-      // The library's own socket decodes every packet as it arrives, so a paced one replaces it.
+      // Replace the library's socket, which decodes every packet at once, with a rate-limited socket.
       made?.destroy()
       socket = made && multicastDns({ socket: pacedSocket('udp4') })
       if (socket !== undefined) closeSockets = multicastOnAllInterfaces(socket, limiter, lanOnly, log)
@@ -121,7 +123,10 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     try {
       await start(discovery)
     } catch (error) {
-      log.info({ reason: String(error) }, 'mDNS cannot be used on this host; nodes are found by address alone')
+      log.info(
+        { reason: String(error) },
+        'mDNS cannot be used on this host; peers on the LAN will not be discovered automatically',
+      )
     }
   }
   const stopDiscovery = async (): Promise<void> => {

@@ -5,13 +5,13 @@ import { isLocalHost } from './address.ts'
 import { type InterfaceAddress, interfaceAddresses } from './interfaces.ts'
 import { unadmittedTurn } from './unadmitted.ts'
 
-/** RFC 6762, section 3. */
+/** The mDNS port and multicast groups (RFC 6762, section 3). */
 const PORT = 5353
 const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
 /** Packets that may wait on one socket to be decoded. More are dropped; the next query repairs the loss. */
 const MAX_WAITING_PACKETS = 64
 
-/** A UDP socket that delivers its packets within the time slice of unadmitted peers, since anyone can send them. */
+/** Creates a UDP socket whose packets share the CPU budget for unauthenticated peers, since anyone can send them. */
 export function pacedSocket(type: SocketType, maxWaiting = MAX_WAITING_PACKETS): Socket {
   const socket = createSocket({ type, reuseAddr: true })
   const emit = socket.emit.bind(socket) as (event: string | symbol, ...values: unknown[]) => boolean
@@ -60,7 +60,7 @@ function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, 
     family === 'IPv4'
       ? { type: 'udp4' as const, interface: address, bind: GROUP.IPv4 }
       : { type: 'udp6' as const, interface: `::%${iface}`, bind: `${GROUP.IPv6}%${iface}` }
-  // The main socket already receives all IPv4 packets.
+  // Discard incoming IPv4 packets on this socket, because the main socket already receives them.
   const udp = family === 'IPv4' ? pacedSocket('udp4', 0) : pacedSocket('udp6')
   // Bind to the group address, so that unicast packets still reach any other mDNS responder on this host.
   const socket = multicastDns({ ...given, socket: udp, port: PORT, ip: GROUP[family] })

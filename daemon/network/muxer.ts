@@ -18,10 +18,10 @@ export interface MuxerGuard {
  */
 const UNADMITTED_STREAMS = 6
 
-/** Streams of an admitted peer: link, gossip, and the most of requests and channels that are allowed at once. */
+/** The stream limit for an admitted peer. It covers the link, gossip, and all concurrent requests and channels. */
 const MEMBER_STREAMS = 512
 
-/** The most that fits one noise message (65 535 bytes) beside its tag: a byte more would cost a second message. */
+/** The largest payload that fits in one Noise message (65,535 bytes) together with its authentication tag. */
 const NOISE_MESSAGE = 65_535 - 16
 
 const guards = new WeakMap<Stream, MuxerGuard>()
@@ -101,7 +101,7 @@ function guarded(
   const pacer = createReadPacer()
   const outgoing = filter(muxer.source)
   const stopWriting = outgoing.return.bind(outgoing)
-  // A failed write ends the source, and yamux then destroys every stream.
+  // Deliver delayed incoming frames first: a failed write ends this source, and yamux then destroys every stream.
   outgoing.return = value => pacer.flushBefore(() => stopWriting(value))
   return {
     protocol: muxer.protocol,
@@ -130,7 +130,7 @@ function guarded(
   }
 }
 
-/** Half of yamux's initial 256 KiB window, so a sender always has at least this much left. */
+/** The smallest window update that is sent. It is half of yamux's initial window, so a sender keeps the other half. */
 const SMALLEST_GRANT = 128 * 1024
 
 /**
@@ -164,7 +164,7 @@ export function coalescedGrants() {
 const HEADER = 12
 const WINDOW_UPDATE = 1
 
-/** A window update that neither opens nor ends a stream. */
+/** Parses a yamux window update. Returns undefined for other frames, and for updates that open or close a stream. */
 function plainGrant(frame: Uint8Array): { stream: number; bytes: number } | undefined {
   if (frame.byteLength !== HEADER || frame[1] !== WINDOW_UPDATE) return undefined
   const view = new DataView(frame.buffer, frame.byteOffset, HEADER)

@@ -55,7 +55,7 @@ export async function resolveOnLan(name: string, files: NameFiles): Promise<read
   throw new FleetError('unavailable', `cannot resolve ${name}: ${servers.join(', ')} gave no address for it`)
 }
 
-/** The name servers that may be asked. Rejects with the reasons if there is none. */
+/** Returns the name servers that --lan-only allows. If there are none, rejects with the reason for each server. */
 async function lanServers(name: string, settings: readonly string[][]): Promise<readonly string[]> {
   const servers = settings.flatMap(([key, host = '']) => (key === 'nameserver' && isIP(host) !== 0 ? [host] : []))
   const refusals = await Promise.all(servers.map(reasonToRefuse))
@@ -72,11 +72,12 @@ async function reasonToRefuse(server: string): Promise<string | undefined> {
   // A private address is not enough: it may be behind a router.
   if (!isLocalHost(host) || !(isOnLink(host) || (await leadsToThisHost(host))))
     return `the resolver ${host} is not on the LAN`
-  if (await leadsToThisHost(host)) return `the resolver ${host} runs on this host and may forward the name`
+  if (await leadsToThisHost(host))
+    return `the resolver ${host} runs on this host and may forward the name outside the LAN`
   return undefined
 }
 
-/** The names to ask for, in the order of resolv.conf(5) with its default `ndots`. */
+/** Expands a name with the DNS search domains, in the query order of resolv.conf(5) with the default `ndots`. */
 function withSearchDomains(name: string, settings: readonly string[][]): readonly string[] {
   if (name.endsWith('.')) return [name]
   const domains = settings.filter(([key]) => key === 'search' || key === 'domain').at(-1) ?? []

@@ -54,7 +54,7 @@ export interface Channel {
   readonly frames: AsyncIterable<Uint8Array>
   /** Bytes received, including an incomplete frame. On a slow link this is the only sign of progress. */
   readonly receivedBytes: number
-  /** Sends what is queued first, unless `discard` is set. A peer that has stopped reading notices only a discard. */
+  /** Closes the channel after sending queued frames. `discard` resets it instead, which even a stalled peer notices. */
   close(how?: { readonly discard: boolean }): void
 }
 
@@ -130,14 +130,14 @@ export interface RpcTransport {
   acceptChannels(service: string, handler: (channel: Channel) => void): void
 }
 
-/** Totals since the start. */
+/** Traffic totals since the network was started. */
 export interface NetworkTraffic {
-  /** Without bulk channels that have a connection of their own. */
+  /** Bytes sent and received, excluding bulk channels that use a separate TLS connection. */
   readonly sentBytes: number
   readonly receivedBytes: number
   /** Connections in either direction, whether or not their peer was admitted. */
   readonly connections: number
-  /** Gossiped messages, without their duplicates. */
+  /** The number of gossip messages received per topic, excluding duplicates. */
   readonly heard: ReadonlyMap<Topic, number>
   /** Requests that this node sent, by service. */
   readonly requests: ReadonlyMap<string, number>
@@ -152,8 +152,8 @@ export interface Network extends LinkTransport, RpcTransport {
   /** The advertised addresses, or else the listen addresses with wildcards expanded, best first. */
   addresses(): readonly Address[]
   /**
-   * The addresses that a DNS name stands for now, without this daemon's own and those that it may not dial. Rejects
-   * with `unavailable` if the lookup fails.
+   * Resolves a DNS name, omitting this daemon's own addresses and addresses that it may not dial. Rejects with
+   * `unavailable` if the lookup fails.
    */
   resolve(name: Address): Promise<readonly Address[]>
   /** Starts listening and delivering events. Rejects with `unavailable` if a port is in use. */

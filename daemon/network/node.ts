@@ -62,7 +62,7 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
     },
     connectionManager: {
       maxConnections: 1024,
-      // A whole fleet on one host or behind one NAT comes from one address, and all at once after an outage.
+      // Allow many connections per address: a whole fleet behind one NAT may reconnect at once after an outage.
       inboundConnectionThreshold: 256,
       maxIncomingPendingConnections: LIMITS.arriving,
       inboundUpgradeTimeout: LIMITS.admission,
@@ -72,7 +72,7 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
     },
   })
   if (components === undefined) throw new FleetError('internal', 'libp2p did not initialize its transport')
-  // libp2p records the protocol of every new stream in its peer store, under a lock. Nothing reads it.
+  // Disable peer store updates. libp2p records each new stream's protocol there under a lock, and nothing reads it.
   Object.assign(libp2p.peerStore, { merge: async () => {} })
   return { libp2p, components }
 }

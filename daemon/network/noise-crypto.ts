@@ -10,10 +10,12 @@ const privateKeys = new WeakMap<object, KeyObject>()
 const X25519 = { kty: 'OKP', crv: 'X25519' } as const
 const base64url = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
 
-/** Noise's primitives. The library derives keys in JavaScript, which a daemon runs too rarely to compile. */
+/**
+ * Noise primitives backed by Node's crypto. The library's JavaScript key derivation runs too rarely to be JIT-compiled.
+ */
 export const noiseCrypto: ICryptoInterface = {
   ...defaultCrypto,
-  // OpenSSL 3 takes several times as long to parse the library's DER as to compute the secret.
+  // Import keys as JWK: OpenSSL 3 takes several times as long to parse the library's DER as to compute the secret.
   generateX25519KeyPair() {
     const pair = defaultCrypto.generateX25519KeyPair()
     const key = { ...X25519, d: base64url(pair.privateKey), x: base64url(pair.publicKey) }
@@ -26,7 +28,7 @@ export const noiseCrypto: ICryptoInterface = {
     const publicKey = createPublicKey({ key: { ...X25519, x: base64url(other.subarray()) }, format: 'jwk' })
     return diffieHellman({ privateKey, publicKey })
   },
-  /** The Noise specification, section 4.3. */
+  /** HKDF as defined in the Noise specification, section 4.3. */
   getHKDF(chainingKey, inputKeyMaterial) {
     const key = hmac(chainingKey, inputKeyMaterial)
     const first = hmac(key, Uint8Array.of(1))

@@ -8,17 +8,19 @@ export interface OwnAddresses {
   bound(): readonly Endpoint[]
   /** The direct addresses that were last advertised. */
   direct(): readonly Address[]
-  /** The direct addresses and these relayed ones, within the limit of a record. */
+  /** Combines the direct and relayed addresses, truncated to the address limit of a member record. */
   withRelayed(relayed: readonly Address[]): readonly Address[]
   listening(bound: readonly Endpoint[]): void
-  /** True if the addresses must be advertised again. A host that has lost its network keeps them until it is back. */
+  /**
+   * Rereads the addresses and returns whether to advertise them again. While offline, the host keeps its old addresses.
+   */
   refresh(): boolean
 }
 
 export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): OwnAddresses {
   let bound: readonly Endpoint[] = []
   let direct: readonly Address[] = []
-  /** How far the host's interfaces reached when `direct` was chosen. */
+  /** The value of `Advertised.reach` when the `direct` addresses were chosen. */
   let reach = 0
   /** The host has lost the interfaces that lead to its peers. */
   let cutOff = false
@@ -27,7 +29,7 @@ export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): Ow
     bound: () => bound,
     direct: () => direct,
     withRelayed(relayed) {
-      // Relayed addresses exist only while the direct ones do not work, so those must not crowd them out.
+      // Reserve room for the relayed addresses, which exist only when the direct addresses are unreachable.
       const room = Math.max(LIMITS.addresses / 2, LIMITS.addresses - relayed.length)
       return [...direct.slice(0, room), ...relayed].slice(0, LIMITS.addresses)
     },
@@ -42,7 +44,7 @@ export function createOwnAddresses(settings: AdvertiseSettings, log: Logger): Ow
     refresh() {
       if (bound.length === 0) return false
       const now = advertisedAddresses(bound, settings)
-      // A container bridge stays up when the cable is pulled.
+      // Treat any drop in reach as a lost network, because a container bridge stays up when the cable is pulled.
       const lost = now.reach === 0 || now.reach < reach
       const back = cutOff && !lost
       cutOff = lost

@@ -1,4 +1,4 @@
-// Works out where a peer's addresses lead from this host.
+// Resolves a peer's addresses, and classifies them by whether they lead to the peer when dialled from this host.
 import { isIPv4 } from 'node:net'
 import { type Address, LIMITS } from '../../protocol/index.ts'
 import { addressOf, type Endpoint, endpointOf, isLocalHost, isWildcard, primaryEndpoint } from './address.ts'
@@ -10,13 +10,15 @@ const USUAL_BRIDGE = /^(172\.(1[7-9]|2\d|3[01])\.0\.1|10\.88\.0\.1|10\.89\.\d+\.
 /** How long `bridgesLast` reuses the list of this host's addresses. */
 const OWN_ADDRESSES_MS = 3_000
 
-/** A peer's endpoints, by what an answer from them proves. None is a listener of this daemon. */
+/** A peer's endpoints, grouped by how likely they are to reach the peer. This daemon's own listeners are excluded. */
 export interface PeerEndpoints {
-  /** The peer's, as far as this host can tell. */
+  /** Endpoints that belong to the peer, as far as this host can tell. */
   readonly certain: readonly Endpoint[]
-  /** Probably a bridge inside the peer's host, so a failure there says nothing about the peer. */
+  /** Endpoints that are probably container bridges on the peer's host. A failure there says nothing about the peer. */
   readonly bridges: readonly Endpoint[]
-  /** On this host, though the peer seems to be elsewhere. Only a handshake can show that the peer answers there. */
+  /**
+   * Endpoints that lead to this host although the peer seems remote. Only a handshake can show that the peer is there.
+   */
   readonly local: readonly Endpoint[]
   /** Whether one of the addresses was left out because it is this daemon's. */
   readonly includedSelf: boolean
@@ -88,7 +90,7 @@ function cachedOwnAddresses(): ReadonlySet<string> {
   return ownAddresses.hosts
 }
 
-/** Moves to the end those of a peer's addresses that are probably bridges: the usual ones, and this host's own. */
+/** Sorts a peer's likely bridge addresses last: well-known bridge defaults, and addresses that this host also has. */
 export function bridgesLast(
   addresses: readonly Address[],
   own: ReadonlySet<string> = cachedOwnAddresses(),

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 
-/** As much as Node.js reads at a time. */
+/** The size of the shared read buffer, equal to Node.js's own read size. */
 const BUFFER_BYTES = 64 * 1024
 
 interface SocketInternals {

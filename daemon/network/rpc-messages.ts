@@ -25,8 +25,8 @@ export function decodeRequest(frame: Uint8Array): RpcRequest {
 
 /**
  * Returns the body of a response, or throws the peer's error with a known code and a bounded message. Throws `corrupt`
- * or `too-large` on a malformed response. `onReusable` is called first if the server reads another request from the
- * stream, which a third field says. fleetd 0.1 and 0.2 neither send nor read that.
+ * or `too-large` on a malformed response. `onReusable` is called first if the response's third field marks the stream
+ * as reusable. fleetd 0.1 and 0.2 neither send nor read that field.
  */
 export function decodeResponse(frame: Uint8Array, onReusable?: () => void): Uint8Array {
   const value = decode(frame, RPC_FRAME)

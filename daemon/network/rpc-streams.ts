@@ -9,7 +9,7 @@ export const RPC_PROTOCOL = '/fleetd/rpc/1'
 
 /** How long a client keeps a stream that it does not use. */
 export const KEEP_ALIVE_MS = 15_000
-/** Unused streams that are kept on one connection. */
+/** The maximum number of idle streams kept per connection. */
 const MAX_IDLE = 4
 
 /** A client's stream. It always has a read pending, so that it notices when the server ends it. */
@@ -27,7 +27,7 @@ function readAhead(over: Frames): RpcStream {
   return { over, next }
 }
 
-/** The stream that was used last, so that spare ones expire, or else a new one. */
+/** Takes the most recently used idle stream, so that surplus streams expire. Opens a new stream if none is idle. */
 export async function takeStream(session: Session, signal: AbortSignal): Promise<RpcStream> {
   const idle = idleStreams.get(session)
   const kept = [...(idle?.keys() ?? [])].at(-1)
@@ -40,7 +40,7 @@ export async function takeStream(session: Session, signal: AbortSignal): Promise
   return kept
 }
 
-/** Keeps a stream whose request has been answered, if the server reads another from it. Otherwise ends it. */
+/** Returns a stream to the idle pool after a response, or closes it if it is not reusable or the pool is full. */
 export function returnStream(session: Session, { over }: RpcStream, isReusable: boolean): void {
   const idle = idleStreams.get(session) ?? new Map<RpcStream, NodeJS.Timeout>()
   idleStreams.set(session, idle)

@@ -17,7 +17,9 @@ const MAX_INBOUND = 128
 const MAX_OUTBOUND = 64
 /** Time allowed for a peer to send its request. */
 const REQUEST_TIMEOUT_MS = 10_000
-/** Time allowed for its next one. The client ends an idle stream long before, so that no request is lost. */
+/**
+ * How long the server waits for another request on a stream. Clients close idle streams much sooner, to avoid a race.
+ */
 const IDLE_TIMEOUT_MS = 4 * KEEP_ALIVE_MS
 /** Time allowed for a peer to read its response, which can hold a mebibyte of memory. */
 const RESPONSE_TIMEOUT_MS = 30_000
@@ -64,7 +66,7 @@ export function serveRequests(
   })
 }
 
-/** Made once, because the default reason of an abort captures a stack trace. */
+/** A shared abort reason. The default reason would capture a stack trace for every request. */
 const ANSWERED = new Error('the request has been answered')
 
 /** Resets the stream unless `work` settles in time. */
@@ -85,7 +87,10 @@ async function answer(
     if (handler === undefined) throw new FleetError('not-found', `this daemon has no service ${service.slice(0, 64)}`)
     const response = await handler(session.peer, body, gone, session)
     if (response.byteLength > LIMITS.rpcMessage)
-      throw new FleetError('too-large', `the response of ${service} has ${response.byteLength} bytes`)
+      throw new FleetError(
+        'too-large',
+        `the response of ${service} has ${response.byteLength} bytes, but the limit is ${LIMITS.rpcMessage}`,
+      )
     return encodeResponse(response)
   } catch (error) {
     return encodeFailure(toFleetError(error))
@@ -100,7 +105,10 @@ export async function ask(
   signal: AbortSignal,
 ): Promise<Uint8Array> {
   if (body.byteLength > LIMITS.rpcMessage)
-    throw new FleetError('too-large', `a request has at most ${LIMITS.rpcMessage} bytes, not ${body.byteLength}`)
+    throw new FleetError(
+      'too-large',
+      `a request may have at most ${LIMITS.rpcMessage} bytes, but this one has ${body.byteLength}`,
+    )
   const release = await acquire(session, signal)
   let stream: RpcStream | undefined
   const reset = (): void => stream?.over.abort(new Error('request failed'))

@@ -28,7 +28,7 @@ export interface Session extends PeerCredentials {
   readonly endedByUs: boolean
   /** The time from the TCP connection to the peer's admission. */
   readonly handshakeMs: number
-  /** When the last byte came over it, as `performance.now()`. */
+  /** Returns when the last byte was received on this connection, by `performance.now()`. */
   heardAt(): number
   /** Sends a heartbeat at the muxer level. */
   beat(): void
@@ -81,7 +81,9 @@ interface Options {
   readonly heard: (peer: NodeId) => void
 }
 
-/** A restarted peer may have left several connections that are not yet known to be dead. */
+/**
+ * The connection limit per peer. It allows for a restarted peer's old connections that are not yet known to be dead.
+ */
 const MAX_CONNECTIONS_PER_PEER = 8
 
 export async function createSessions(options: Options): Promise<Sessions> {
@@ -177,7 +179,7 @@ function createSessionTable(log: Logger): SessionTable {
         get endedByUs() {
           return endedByUs
         },
-        // The timeline is on the wall clock, which may have been set meanwhile.
+        // Cap the duration, because libp2p's timeline uses the wall clock, which may have been changed meanwhile.
         handshakeMs: Math.min(LIMITS.admission, Date.now() - connection.timeline.open),
         heardAt,
         beat() {

@@ -39,7 +39,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     isRemote: init.isRemote,
     inOrder: init.isFollowed,
     isFast: () => init.pacer.free,
-    // This runs for every candidate of every pick, and usually there is nothing to look up.
+    // Skip the lookup unless a duplicate request is possible, because this runs for every candidate chunk.
     isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
   })
   const lacking = lackingChunks(index, have)
@@ -128,8 +128,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     }
 
     /**
-     * Marks a stored chunk as done, and announces it, at each position where it occurs. The swarm already knows about
-     * position `but`.
+     * Marks a stored chunk as done and announces it, at every position where it occurs in the image. `but` is a
+     * position that was already reported to the swarm.
      */
     const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {
@@ -145,7 +145,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       partCame: () => concurrent.partCame(running),
       signal: either,
       asked: swarm.asked,
-      // A partial or followed download is about to be read, so it should go through the page cache.
+      // Bypass the page cache, unless the chunks are about to be read locally or served to a peer.
       isCold: () => init.wanted === undefined && init.isFollowed !== true && downloaders().length === 0,
       input,
       delivered(peer, first, count) {
@@ -186,7 +186,7 @@ function lackingChunks(index: readonly ChunkRef[], have: (at: number) => boolean
   return lacking
 }
 
-/** Nearly every step postpones the wake-up, so this timer is left to fire early and is re-armed then. */
+/** Creates a timer that is cheap to postpone, as nearly every step does: it fires early and then re-arms itself. */
 function createLazyTimer(now: () => Millis, wake: () => void): WakeTimer {
   let timer: NodeJS.Timeout | undefined
   let firesAt: number | undefined

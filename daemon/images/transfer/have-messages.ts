@@ -7,14 +7,14 @@ import { encodeMessage, MAX_INDEXES } from './wire.ts'
  */
 const HAVE_INTERVAL_MS = 100
 /**
- * Interval for chunks that the peer already has. They only show that this node is still downloading, which the peer
- * doubts after 3 s of silence.
+ * The HAVE interval for chunks that the peer already has. These messages serve as a keepalive, since after 3 s without
+ * any the peer suspects that this node has stopped downloading.
  */
 const KEEPALIVE_INTERVAL_MS = 1_000
 
 /** Batches HAVE messages (`has` on the wire) for one peer that downloads from this node. */
 export interface HaveSender {
-  /** Announces a new chunk. `isHeld`: the peer has it too. Closes the channel if sending fails. */
+  /** Announces a new chunk. Set `isHeld` if the peer already has it. Closes the channel if sending fails. */
   announce(index: number, isHeld: boolean): void
   close(): void
 }

@@ -29,7 +29,7 @@ const spendingSchema = z.tuple([z.number().int(), z.number().int().min(0)])
 
 export async function createThrottles(init: {
   readonly db: Pick<Database, 'get' | 'put'>
-  /** Called on each use, so that a reload takes effect at once. */
+  /** Returns the current limits. Called on each use, so that a config reload takes effect at once. */
   readonly limits: () => TrafficLimits
   readonly zone: () => string
   readonly zoneOf: (peer: NodeId) => string
@@ -58,7 +58,7 @@ export async function createThrottles(init: {
   }
 }
 
-/** A damaged record counts as nothing spent. */
+/** Decodes the saved budget usage. A damaged record counts as nothing spent. */
 function spendingOf(value: Uint8Array): Spending | undefined {
   try {
     const [window, bytes] = spendingSchema.parse(decode(value, 256))

@@ -48,7 +48,7 @@ const RETRY_MS = 500
 /** The number of images whose increased timeout is remembered. */
 const MAX_REMEMBERED_TIMEOUTS = 64
 
-/** The images that are named to a provider as bases for the index. */
+/** The maximum number of local images offered to a provider as bases for a delta-encoded index. */
 const MAX_OFFERED_BASES = 128
 
 type Ask = (question: Partial<ManifestRequest>) => Promise<ManifestResponse>
@@ -67,7 +67,7 @@ export interface ManifestFetcherInit {
   readonly log: Logger
   readonly providers: (image: Digest) => readonly NodeId[]
   readonly vouched: (image: Digest) => boolean
-  /** Throws `unauthorized`. */
+  /** Throws `unauthorized` unless the fleet trusts the image. */
   assertTrusted(image: Digest, endorsement: Uint8Array, title: string): void
   admit(image: Digest, parts: ImageMetadata): Promise<StoredImage>
 }
@@ -101,7 +101,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
       onPart()
       return decodeManifestResponse(answer)
     }
-    // Short chunk names help only if this node already knows some chunks.
+    // Ask for abbreviated chunk digests only if this node has images whose chunks they could match.
     const held = store.images().slice(-MAX_OFFERED_BASES)
     const first = await ask(held.length === 0 ? {} : { short: true, bases: shortNames(held) })
     const manifest: Manifest = openManifest(first.manifest, digest)
@@ -117,8 +117,8 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
   }
 
   /**
-   * Rebuilds the index from short chunk names and known chunks. Undefined if more than half of the chunks are unknown,
-   * or the result does not match the manifest.
+   * Rebuilds the index by matching abbreviated digests against local chunks and fetching the other entries. Returns
+   * undefined if more than half of the chunks are unknown, or the result does not match the manifest.
    */
   const fetchShortIndex = async (
     ask: Ask,
@@ -154,7 +154,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
   return async (digest, signal, onPart = () => undefined) => {
     let lastError = ''
     let timedOut = 0
-    /** When each provider last timed out, as a count of all timeouts. */
+    /** The sequence number of each provider's most recent timeout. */
     const lastTimeouts = new Map<NodeId, number>()
     for (;;) {
       const known = store.image(digest)
@@ -163,7 +163,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
         init,
         init.providers(digest).filter(provider => provider !== network.self),
       )
-      // A link can outlast a partition, so those that did not answer come last even if they are linked.
+      // Try providers that timed out last, even if still connected: a connection can look open during a partition.
       providers.sort((a, b) => (lastTimeouts.get(a) ?? 0) - (lastTimeouts.get(b) ?? 0))
       for (const peer of providers) {
         const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
@@ -183,7 +183,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
             timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
             lastTimeouts.set(peer, ++timedOut)
             await pause(overloadPauseMs(timedOut), signal)
-            // The providers have changed meanwhile, and a neighbour may be among them.
+            // After a pause, start over with a fresh provider list, which may now include a neighbour.
             if (overloadPauseMs(timedOut) > 0) break
           }
         }
@@ -199,7 +199,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
   }
 }
 
-/** Index entries per response. */
+/** The maximum number of index entries per response. */
 const MAX_ENTRIES = Math.floor(INDEX_PART_BYTES / INDEX_ENTRY_BYTES)
 
 /** Splits a range of index entries into ranges that each fit one response. */

@@ -40,7 +40,7 @@ export async function describeImage(
   })
 }
 
-/** The smallest delta from another version that the asker holds. Undefined if there is none that fits a response. */
+/** Encodes the index as the smallest delta from a version that the caller has. Undefined if none fits in a response. */
 function indexAsDelta(
   store: ImageCatalog,
   image: StoredImage,

@@ -5,9 +5,11 @@ import type { Network } from '../../network/index.ts'
 /** Target rate of new connections to each provider. A handshake costs each end up to 40 ms of CPU. */
 const DIALS_PER_SECOND = 2
 const POLL_INTERVAL_MS = 500
-/** A node waits a random time up to this limit, because its neighbours may never fetch the image. */
+/** The upper bound of a node's random wait for a neighbour to get the image, which may never happen. */
 const MAX_WAIT_MS = 30_000
-/** Cap on the chance of dialling per poll. Even with many providers, a link may be about to come up. */
+/**
+ * The maximum probability of dialling a provider per poll. Even with many providers, a link may be about to come up.
+ */
 const MAX_DIAL_CHANCE = 0.25
 
 interface LinkContext {

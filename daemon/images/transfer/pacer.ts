@@ -9,7 +9,7 @@ export interface Pacer {
   /** Whether the link is fast enough that senders need no credit. */
   readonly free: boolean
   lane(): PacerLane
-  /** Reports any bytes received by a download. `busy`: it is waiting for more. */
+  /** Reports the bytes that a download has received. `busy` means that it is waiting for more. */
   heard(download: object, bytes: number, busy: boolean): void
 }
 
@@ -41,7 +41,7 @@ export function createPacer(now: () => Millis): Pacer {
     wait?.give(bytes)
   }
   const share = (): void => {
-    // A requested chunk may since have arrived compressed, or from another peer.
+    // Release senders that need no more credit, as when a requested chunk arrived compressed or from another peer.
     for (const [lane, { wanted }] of [...waiting]) if (pace.free(now()) || wanted() <= 0) serve(lane, 0)
     const wants = [...waiting].map(
       ([id, { since, wanted }]): CreditRequest<PacerLane> => ({ id, since, bytes: wanted() }),

@@ -9,7 +9,7 @@ import { decodeMessage, encodeMessage, type SwarmMessage } from './wire.ts'
  * Each part waits for the sender's own limits and for credit from the receiver, as in HTTP/2 (RFC 9113, 5.2).
  */
 
-/** The largest part. */
+/** The maximum size of one part. */
 const MAX_PART_BYTES = 64 * 1024
 /** Upper bound on a message's size beyond its chunk. */
 const FRAMING_BYTES = 64
@@ -76,7 +76,7 @@ export interface PartReader {
 }
 
 export function createPartReader(): PartReader {
-  /** One buffer for all parts. A list would let a peer force an object per byte. */
+  /** One buffer for all parts. With a list, a peer could exhaust memory by sending one-byte parts. */
   let held = Buffer.alloc(0)
   let bytes = 0
   return {
@@ -164,7 +164,7 @@ export function createCreditGranter(init: {
     again = true
     if (!giving) void giveAll()
   }
-  /** Repeats until no request has arrived during the last round. */
+  /** Grants credit repeatedly, until no new request has arrived during the last pass. */
   const giveAll = async (): Promise<void> => {
     giving = true
     try {
@@ -187,7 +187,7 @@ export function createCreditGranter(init: {
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
-      // Credit is granted for plain chunks, so compression leaves some unused. With nothing asked, none is in flight.
+      // Refund unused credit, which compression leaves over, but only if no requested chunk can still be in flight.
       if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
         throttle.refund(channel.peer, unused)
       closing.abort()

@@ -11,20 +11,20 @@ const MAX_STALL_BACKOFF_MS = 600_000
 /** Backoff for a peer that does not have the image or refuses the connection. */
 const UNAVAILABLE_BACKOFF_MS = 2_000
 
-/** After this many timeouts in a row, whatever the peers, the cause is more likely overload than a dead host. */
+/** After this many consecutive timeouts across all peers, the cause is assumed to be overload, not a dead host. */
 const OVERLOAD_TIMEOUTS = 3
 const MAX_OVERLOAD_PAUSE_MS = 60_000
 
 /**
- * How long to dial nobody after so many timeouts in a row. A handshake that is given up has cost both ends as much as
- * one that works, so going straight on to the next provider would keep a busy fleet busy.
+ * Returns how long to pause all dialling after `timeouts` consecutive timeouts. An abandoned handshake costs both ends
+ * as much as a successful one, so dialling the next provider at once would prolong the overload.
  */
 export const overloadPauseMs = (timeouts: number): number =>
   timeouts < OVERLOAD_TIMEOUTS
     ? 0
     : Math.min(MAX_OVERLOAD_PAUSE_MS, CONNECT_TIMEOUT_MS * 2 ** (timeouts - OVERLOAD_TIMEOUTS))
 
-/** Whether an attempt that failed after this long counts as timed out. Each step of a dial has a limit of its own. */
+/** Whether a failed attempt took long enough to count as a timeout. A dial's steps have their own time limits. */
 export const isSlowFailure = (tookMs: number): boolean => tookMs > 0.9 * CONNECT_TIMEOUT_MS
 
 /** Backoff and connect timeouts for the providers of one image. */
@@ -38,8 +38,8 @@ export interface PeerBackoff {
   late(peer: NodeId, now: Millis): void
   rotatedOut(peer: NodeId, now: Millis): void
   /**
-   * The peer stalled, or closed with requests pending. Its byte budget may be spent, and frequent handshakes and
-   * bitmaps would load the very link that the budget protects.
+   * Backs off from a peer that stalled or closed with requests pending. Its byte budget may be spent, and frequent
+   * reconnects would load the link that the budget protects.
    */
   stalled(peer: NodeId, now: Millis): void
   /** The peer lacks the image or is unreachable. Either may change soon, so the backoff is short. */
@@ -51,7 +51,7 @@ export interface PeerBackoff {
 export function createPeerBackoff(): PeerBackoff {
   const late = new Map<NodeId, { readonly timeoutMs: number; readonly until: Millis }>()
   const stalls = new Map<NodeId, { readonly wait: number; readonly until: Millis }>()
-  /** Timeouts since any peer was reached. */
+  /** The number of timeouts since the last successful connection to any peer. */
   let timeouts = 0
   let pausedUntil = 0
   const connectTimeout = (peer: NodeId): number =>

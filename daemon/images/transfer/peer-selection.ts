@@ -3,30 +3,39 @@ import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
 import type { PeerBackoff } from './peer-backoff.ts'
 
-/** The most peers that one download uses at a time. */
+/** The maximum number of peers that one download uses at a time. */
 export const MAX_PEERS = 20
-/** Missing bytes that justify one more peer. A handshake costs more than a small image. */
+/** A download uses one peer per this many missing bytes, because a handshake costs more than a small image. */
 const BYTES_PER_PEER = 1024 * 1024
-/** Concurrent handshakes on a possibly slow link. Each takes a few kilobytes and delays probes. */
+/**
+ * The maximum number of concurrent handshakes on a possibly slow link. Each takes a few kilobytes and delays probes.
+ */
 const SLOW_LINK_DIALS = 2
-/** Enough peers to fill a node's link both ways. With four or five, some nodes lack downloaders or sources. */
+/**
+ * The number of peers needed to saturate a link both ways. With four or five, some nodes lack downloaders or sources.
+ */
 const TARGET_PEERS = 8
-/** Peers that a node picks itself, however many have picked it: its downloaders may have nothing to offer. */
+/** The minimum number of peers that a node chooses itself. Peers that connected to it may have no chunks to offer. */
 const MIN_OWN_PICKS = 3
-/** Delay between the first picks. Picking all at once, every node would choose the same few early starters. */
+/**
+ * The delay between a download's first peer choices. Without it, all nodes would choose the same few early starters.
+ */
 export const PICK_INTERVAL_MS = 150
 /** One more peer is picked on this interval: a long transfer can afford it, and the current peers may be slow. */
 const EXTRA_PICK_INTERVAL_MS = 20_000
 
-/** Idle polls after which more peers are picked. Shorter pauses are normal when many busy hosts start at once. */
+/** The number of polls without progress after which more peers are added. Shorter stalls are normal on busy hosts. */
 const STUCK_AFTER_POLLS = 6
 
 /**
- * A small download that waits for seeds dials another peer after 2, 8, 18 and 32 s. Seeds that send nothing are usually
- * busy, or this node is, and the handshakes of a whole group would make that worse.
+ * Returns how many peers a stalled small download may dial: one more after 2, 8, 18 and 32 s. A stall usually means
+ * that the seeds or this node are busy, and handshakes from a whole group would make that worse.
  */
 const peersWorthDialling = (idlePolls: number): number => 1 + Math.floor(Math.sqrt(Math.max(0, idlePolls) / 4))
-/** If a neighbour is among those seeds, the image is spreading along the links, and each link is another chance. */
+/**
+ * Extra polls to wait per open link before dialling, if a neighbour is a seed. The image is then spreading over
+ * existing links, so any neighbour may soon have it.
+ */
 const IDLE_POLLS_PER_LINK = 3
 
 /** The state of a download, as input to peer selection. */
@@ -80,13 +89,14 @@ export function createPeerSelector(init: {
     const fresh = candidates.filter(peer => !backoff.wasLate(peer))
     const calledBack = fresh.filter(peer => downloaders.includes(peer))
     const unpicked = open.size + connecting.size + calledBack.length - picked.size
-    // Across zones, connect widely: electing gateways needs a shared view, and bytes cost more than connections.
+    // If any provider is in another zone, use as many peers as possible: nodes need a shared view to elect the zone's
+    // gateway, and cross-zone bytes cost more than connections.
     const picks = providers.every(init.isNear)
       ? Math.min(Math.max(MIN_OWN_PICKS, TARGET_PEERS - unpicked), 1 + Math.floor(age / PICK_INTERVAL_MS)) +
         Math.floor(age / EXTRA_PICK_INTERVAL_MS) +
         (idle > STUCK_AFTER_POLLS ? more : 0)
       : MAX_PEERS
-    // With few slots, a downloader may be the only peer that has the missing chunks.
+    // If peer slots are few or the download is stuck, consider downloaders too: only they may have the missing chunks.
     const others = linkedFirst(
       init,
       enough < TARGET_PEERS || idle > STUCK_AFTER_POLLS ? fresh : fresh.filter(peer => !downloaders.includes(peer)),
@@ -94,7 +104,7 @@ export function createPeerSelector(init: {
     // Retry timed-out peers one at a time: on a slow link, concurrent handshakes starve each other.
     const late = [...connecting].some(backoff.wasLate) ? [] : init.random.shuffle(candidates.filter(backoff.wasLate))
     const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
-    // Prefer a seed to a neighbour only for a large image, or when the neighbours have nothing, and never in a crowd.
+    // Prefer a seed to a neighbour only for a large or stalled download, and not if many peers compete for each seed.
     const isCrowd = providers.length > MAX_PEERS * Math.max(1, providers.filter(init.isSeed).length)
     const wantsSeed = (enough >= TARGET_PEERS || idle > 1) && !isCrowd && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []

@@ -9,11 +9,11 @@ import { SERVICE } from './wire.ts'
 
 /** Interval of the poll that finds new providers and retries lost ones. */
 const POLL_INTERVAL_MS = 500
-/** Extra polls at the start, when nodes that download at the same time are discovered one by one. */
+/** The number of extra polls at the start of a download, to discover nodes that start downloading at the same time. */
 const STARTUP_POLLS = 8
-/** Idle polls (one minute) after which the oldest channel is reopened. */
+/** The number of polls without progress (one minute) after which the oldest channel is reopened. */
 const REOPEN_AFTER_POLLS = 120
-/** Idle polls after which, with all peer slots taken and no request pending, one peer is swapped for another. */
+/** The number of polls without progress after which a peer is replaced, if all peer slots are taken and idle. */
 const ROTATE_AFTER_POLLS = 12
 /** Every this many idle polls, the store is checked for chunks that arrived by another route. */
 const RESCAN_EVERY_POLLS = 8
@@ -138,7 +138,7 @@ export function createSourcePool(init: SourcePoolInit, owner: PoolOwner): Source
         if (found.idle % RESCAN_EVERY_POLLS === 1) owner.rescan()
         const isStuck = [...sources.keys()].every(peer => swarm.asked(peer).chunks === 0)
         if (sources.size >= MAX_PEERS && found.idle > ROTATE_AFTER_POLLS && isStuck) rotatePeer(init.now())
-        // A peer does not announce that it has regained a chunk it refused, but a new channel starts with its bitmap.
+        // Reopen a channel to get a fresh bitmap, because a peer does not announce that it regained a chunk it refused.
         else if (isStuck && found.idle % REOPEN_AFTER_POLLS === REOPEN_AFTER_POLLS - 1)
           for (const oldest of [...sources.keys()].slice(0, 1)) lose(oldest)
         poll()

@@ -21,7 +21,10 @@ import type { WriteWindow } from './write-window.ts'
 type ChunkMessage = Extract<SwarmMessage, { type: 'chunk' | 'packed' | 'patch' }>
 type RequestMessage = Extract<SwarmMessage, { type: 'request' | 'cancel' }>
 
-/** Bad patches after which a peer gets no more hints. It is not banned: the local base data may have been removed. */
+/**
+ * The number of bad patches after which a peer gets no more delta hints. The peer is not banned, because the cause may
+ * be that the local base data was removed.
+ */
 const MAX_BAD_PATCHES = 3
 
 /**

@@ -21,7 +21,7 @@ export interface ThrottleInit {
   /** This node's zone. Traffic with any other zone counts against the budget. */
   readonly zone: () => string
   readonly zoneOf: (peer: NodeId) => string
-  /** Called on each use, so that a reload takes effect at once. */
+  /** Returns the current limits. Called on each use, so that a config reload takes effect at once. */
   readonly limits: () => ThrottleLimits
   readonly tracker: BudgetTracker
   /** Unix time in milliseconds, from a clock that does not jump. */
@@ -37,7 +37,7 @@ export interface Throttle {
    * reason when aborted.
    */
   take(peer: NodeId, bytes: number, signal: AbortSignal): Promise<number>
-  /** Returns to the budget bytes that were taken and will never pass. */
+  /** Credits the budget for bytes that were granted but will never be transferred. */
   refund(peer: NodeId, bytes: number): void
 }
 
@@ -50,7 +50,7 @@ interface Waiting {
 
 export function createThrottle(init: ThrottleInit): Throttle {
   const limiter: RateLimiter = createRateLimiter()
-  /** In arrival order. A transfer that was served and wants more goes to the back. */
+  /** The transfers waiting for bandwidth, in arrival order. A served transfer that wants more goes to the back. */
   const waiting = new Set<Waiting>()
   let timer: NodeJS.Timeout | undefined
 
@@ -104,7 +104,7 @@ export function createThrottle(init: ThrottleInit): Throttle {
         }
         signal.addEventListener('abort', aborted, { once: true })
         waiting.add(mine)
-        // Serve at once if no other transfer waits. Otherwise small takes would be limited to one per tick.
+        // Serve at once if no other transfer waits. Otherwise small requests would be limited to one per tick.
         if (timer === undefined) share()
         if (waiting.size > 0) timer ??= setInterval(share, TICK_MS)
       })

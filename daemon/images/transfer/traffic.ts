@@ -16,7 +16,7 @@ export interface Traffic {
   total(): { readonly received: number; readonly sent: number }
 }
 
-/** Images with per-peer counters. Older images count only in the totals. */
+/** The maximum number of images with per-peer counters. Older images count only in the totals. */
 const MAX_IMAGES = 256
 
 export function createTraffic(): Traffic {

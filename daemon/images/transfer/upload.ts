@@ -22,7 +22,9 @@ export interface PeerUpload {
   close(): void
 }
 
-/** Serves one channel until it closes. Runs are sent one at a time, so back-pressure shares the uplink fairly. */
+/**
+ * Serves one channel until it closes. Sends one batch of chunks at a time, so back-pressure shares the uplink fairly.
+ */
 export async function serve(
   channel: Channel,
   init: {

@@ -17,12 +17,14 @@ export const SERVICE = { describe: 'image', chunks: 'chunks' } as const
 
 /** Messages on a chunk channel. The downloader starts with `open`, and the sender answers with `bitmap`. */
 export type SwarmMessage =
-  /** `accepts` lists optional encodings. Without a known one, chunks are sent singly, whole and uncompressed. */
+  /**
+   * Starts a download. `accepts` lists optional encodings; by default, chunks are sent singly, whole and uncompressed.
+   */
   | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly Accepted[] }
-  /** BitTorrent's bitfield; empty if the sender does not know the image. `patches`: it understands `like`. */
+  /** The chunks that the sender has, or empty for an unknown image. `patches` is true if it accepts `like` hints. */
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
-  /** `firstCopy`: send only chunks that no other peer was given. Older senders ignore the flag. */
+  /** Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer; older senders ignore it. */
   | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
   /** Reply to `firstCopy`: these chunks went to other peers and will not be sent for such a request. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
@@ -74,7 +76,7 @@ const isOf = (value: unknown, length: number): value is Uint8Array =>
 const isNames = (value: unknown): value is Uint8Array =>
   value instanceof Uint8Array && value.byteLength <= MAX_HINT_BYTES && value.byteLength % PIECE_NAME_BYTES === 0
 
-/** No patch is longer than a frame. */
+/** Validates a patch length, which may not exceed the frame size. */
 const isLength = (value: unknown): value is number =>
   Number.isInteger(value) && (value as number) >= 0 && (value as number) <= LIMITS.channelFrame
 
@@ -140,7 +142,7 @@ export function encodeRunInPlace(index: number, bytes: Uint8Array, checksums: re
   return frame
 }
 
-/** Fast path that decodes the output of `encodeRunInPlace`, four times faster than msgpack. Otherwise undefined. */
+/** Decodes the output of `encodeRunInPlace`, four times faster than msgpack. Returns undefined for any other frame. */
 function decodeRun(frame: Uint8Array): SwarmMessage | undefined {
   if (frame.byteLength < RUN_HEAD_BYTES + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
   for (let at = 0; at < RUN_BEGINS.byteLength; at++) if (frame[at] !== RUN_BEGINS[at]) return undefined
@@ -188,7 +190,7 @@ export function decodeMessage(frame: Uint8Array): SwarmMessage {
 /** An index is sent in parts of this size, which fit one RPC response. */
 export const INDEX_PART_BYTES = LIMITS.rpcMessage - 128 * 1024
 
-/** Short chunk names per index part. */
+/** The number of abbreviated chunk digests that fit in one index part. */
 export const SHORT_NAMES_PER_PART = Math.floor(INDEX_PART_BYTES / SHORT_NAME_BYTES)
 /** Limit on the index ranges in one request. */
 export const MAX_RUNS = 512
@@ -198,13 +200,15 @@ export interface ManifestRequest {
   readonly image: Digest
   /** Part i starts at byte i * INDEX_PART_BYTES of the index or, with `short`, at chunk i * SHORT_NAMES_PER_PART. */
   readonly part: number
-  /** Asks for short chunk names in place of full entries. Older peers ignore the flag. */
+  /** Asks for abbreviated chunk digests instead of full index entries. Older peers ignore the flag. */
   readonly short: boolean
   /**
    * Asks for these ranges of entries in place of a part, up to INDEX_PART_BYTES. Only for peers that support `short`.
    */
   readonly runs: readonly (readonly [first: number, count: number])[]
-  /** Short names of images that the asker holds. The index may come as a delta from one. Older peers ignore them. */
+  /**
+   * Abbreviated digests of the caller's images, offered as bases for a delta-encoded index. Older peers ignore them.
+   */
   readonly bases?: Uint8Array | undefined
 }
 
@@ -213,7 +217,7 @@ export interface ManifestResponse {
   readonly manifest: Uint8Array
   readonly endorsement: Uint8Array
   readonly part: Uint8Array
-  /** Whether `part` holds short chunk names. */
+  /** Whether `part` holds abbreviated chunk digests. */
   readonly short: boolean
   /** Set if `part` is the whole index as a delta from this image. */
   readonly base?: Digest | undefined

@@ -1,6 +1,6 @@
-/** Three write batches: one being synced, one being written and one being collected. */
+/** The limit on bytes waiting for the disk. It fits three batches: one syncing, one writing and one filling. */
 const WINDOW_BYTES = 12 * 1024 * 1024
-/** The least that a chunk is charged, to cover its bookkeeping. */
+/** The minimum size that a chunk counts for in the window, to cover its bookkeeping overhead. */
 const MIN_CHARGE_BYTES = 64 * 1024
 
 /** Bounds the bytes waiting for the disk, across all downloads. While it is full, peers are not read. */

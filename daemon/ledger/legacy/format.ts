@@ -2,7 +2,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import { AGENT_LAYER, FleetError, isReachable } from '../../../protocol/index.ts'
 import { isFenced, isPerApp, type LedgerValue } from '../../../rollout/index.ts'
 
-// When a group's ledger leaves the format of fleetd 0.1 and 0.2.
+// Decides when a group's ledger can be converted from the format of fleetd 0.1 and 0.2 to the per-app format.
 
 const MAX_NAMED = 10
 
@@ -25,7 +25,10 @@ export function hostsTooOld(value: LedgerValue, members: readonly Member[]): str
   ]
 }
 
-/** The old format does not record which apps go down with a new system, so such a permit cannot be converted. */
+/**
+ * Whether a permit may be for a whole-host update. Such a permit cannot be converted, because the old format does not
+ * record which apps it takes down.
+ */
 export const mayBeReplacingSystem = (
   { permits }: LedgerValue,
   members: readonly Pick<Member, 'id' | 'layers'>[],
@@ -34,7 +37,7 @@ export const mayBeReplacingSystem = (
     .filter(({ kind }) => kind === 'replace' || kind === 'revert')
     .some(({ node }) => members.find(({ id }) => id === node)?.layers.some(({ wholeHost }) => wholeHost) ?? true)
 
-/** An upgrade of fleetd itself never converts, so that it can go back. */
+/** Whether a plan may convert the ledger's format. An upgrade of fleetd never does, so that it can be rolled back. */
 export const mayConvert = (value: LedgerValue, layer: string, members: readonly Member[]): boolean =>
   layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0 && !mayBeReplacingSystem(value, members)
 

@@ -1,14 +1,14 @@
-// In fleetd 0.1 every member is a proposer, and its voters do not propose everything for others.
+// Compatibility with fleetd 0.1, where every member proposes for itself and voters accept only some forwarded actions.
 import { LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { agreesWith, type VoterReply, type VoterRequest } from '../../../rollout/index.ts'
 import type { LedgerMembers } from '../members.ts'
 import { type ProposeFor, withVoterTime } from '../proposal-server.ts'
 
-/** Whether one of these nodes runs fleetd 0.1, so that a member that is no voter has to propose for itself. */
+/** Whether any of these nodes runs fleetd 0.1, in which case a non-voter has to propose for itself. */
 export const needsMemberProposers = (members: Pick<LedgerMembers, 'isOldRelease'>, nodes: readonly NodeId[]): boolean =>
   nodes.some(members.isOldRelease)
 
-/** Proposes the action of a member's `accept` instead of storing it, since the member could have skipped `prepare`. */
+/** Handles a non-voter's Paxos `accept` by proposing its action afresh, since the sender may have skipped `prepare`. */
 export async function proxyAccept(
   { proposeFor, now }: { readonly proposeFor: ProposeFor; readonly now: () => Millis },
   from: NodeId,
@@ -17,7 +17,7 @@ export async function proxyAccept(
 ): Promise<VoterReply> {
   const { group, change, value, ballot } = request
   if (change?.action.type === 'batch') return { type: 'illegal', reason: 'only voters write batches' }
-  // The proposer expects the value that its own time gives, so that is kept if it is plausible.
+  // Keep the proposer's timestamp if it is plausible, because the proposer expects a value computed from it.
   const action = change === null ? null : withVoterTime(change.action, now(), LIMITS.clockSkew)
   const outcome = await proposeFor(from, { group, action }, signal)
   if (outcome.type === 'no-quorum') return { type: 'illegal', reason: outcome.reason }

@@ -2,8 +2,8 @@ import { CERTIFICATE, type NodeId, open } from '../../../protocol/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 
 /**
- * fleetd 0.1 passes an order on without its signature. A node says itself which release it runs. Its certificate is fixed
- * when it joins, and shows whether that can be so.
+ * Whether a node may forward an operator's order without the signature, as fleetd 0.1 does. A node's version is
+ * self-reported, so this also checks its certificate, which was fixed when the node joined.
  */
 export function mayOmitSignature(
   { trust, directory }: Pick<NodeContext, 'trust' | 'directory'>,

@@ -16,15 +16,15 @@ import type { Session } from '../sessions.ts'
 import { BULK_SERVICE, type BulkOffer, decodeOffer, encodeOffer, OFFER_LIFETIME, SIZES } from './offer.ts'
 import { bulkConnect, bulkServer, HANDSHAKE_TIMEOUT, socketFrames, type TlsEndpoint } from './tls.ts'
 
-/** Unused offers per peer, which also limits its pending connections. */
+/** The maximum number of unused connection offers per peer, which also limits its pending connections. */
 const MAX_OFFERS = 32
-/** Bulk connections that one peer may have open here. */
+/** The maximum number of bulk connections that one peer may have open to this node. */
 const MAX_OPEN = 64
 /** Time allowed for all addresses together, after which the channel falls back to libp2p. */
 const CONNECT_TIMEOUT_MS = 2_000
-/** On a slow link, allow this multiple of the offer's round trip instead: TCP and TLS need two, plus queueing. */
+/** On a slow link, the connect timeout is this many round-trip times: TCP and TLS need two, plus queueing. */
 const ROUND_TRIPS_ALLOWED = 4
-/** The most addresses to try. */
+/** The maximum number of addresses to try. */
 const MAX_TRIED = 3
 /** How long to use libp2p for a peer after a bulk connection to it has failed. */
 const RETRY_AFTER_MS = 60_000
@@ -66,7 +66,7 @@ export function createBulk(init: BulkInit): Bulk {
   const offers = new Map<string, IssuedOffer>()
   const open = new Map<Session, Set<TLSSocket>>()
   const unreached = new Map<NodeId, number>()
-  /** The offer that a connection has taken. */
+  /** Maps each TLS connection to the offer whose key it used. */
   const taken = new WeakMap<TLSSocket, IssuedOffer>()
   const memory = createFrameMemory()
   /** Connections that have not finished their handshake, by remote address and port. */

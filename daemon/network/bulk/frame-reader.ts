@@ -1,7 +1,7 @@
 import { FleetError } from '../../../protocol/index.ts'
 import type { FrameMemory } from '../network.ts'
 
-/** A length of up to 35 bits: five bytes of seven each. */
+/** The maximum width of a frame's varint length prefix: five bytes of seven bits each. */
 const LENGTH_BITS = 35
 
 /**

@@ -10,7 +10,7 @@ export interface Pieces {
   resume(): void
 }
 
-/** Node.js delivers at most one TLS record at a time. */
+/** The read buffer size. Node.js delivers at most one TLS record at a time. */
 const PIECE = 16 * 1024
 
 /** Reads an existing socket through its stream interface. */

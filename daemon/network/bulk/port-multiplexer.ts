@@ -2,7 +2,10 @@ import type { Server, Socket } from 'node:net'
 import type { Listener, Transport } from '@libp2p/interface'
 import { LIMITS } from '../../../protocol/index.ts'
 
-/** The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1). libp2p's first is 0x13, the length of `/multistream/1.0.0`. */
+/**
+ * The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1). A libp2p connection starts with 0x13,
+ * the length of its `/multistream/1.0.0` line.
+ */
 const TLS_HANDSHAKE = 0x16
 /** Time allowed for a new connection to send its first byte. */
 const FIRST_BYTE_TIMEOUT_MS = 5_000

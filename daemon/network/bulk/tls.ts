@@ -32,9 +32,9 @@ const SUITES = {
   ca: [] as string[],
 } as const
 
-/** Milliseconds. */
+/** The TLS handshake timeout, in milliseconds. */
 export const HANDSHAKE_TIMEOUT = 5_000
-/** Bytes to read ahead of the consumer. It exceeds a run of chunks, so that each run does not pause the socket. */
+/** How many bytes are read ahead of the consumer. This exceeds the largest chunk message, to avoid pausing for each. */
 const READ_AHEAD_BYTES = 768 * 1024
 /** Memory overhead of a queued frame. */
 const FRAME_OVERHEAD_BYTES = 128
@@ -58,7 +58,7 @@ export function bulkServer(
   const server = createServer({
     ...SUITES,
     handshakeTimeout: HANDSHAKE_TIMEOUT,
-    // The declared type has no way to refuse; Node.js documents null for it.
+    // The cast is needed because Node.js documents null as a refusal, but its types do not allow null.
     pskCallback: (socket, name) => (secretOf(socket, name) ?? null) as unknown as Uint8Array,
   })
   server.on('secureConnection', socket => on({ socket, pieces: piecesOf(socket) }))
@@ -87,7 +87,9 @@ export async function bulkConnect(
     pskCallback: () => ({ psk: offer.secret, identity: offer.name }),
     // A server that presents a certificate, even a trusted one, has not proved that it knows the key.
     checkServerIdentity: (_host, certificate) =>
-      certificate?.raw === undefined ? undefined : new Error('a certificate in place of the agreed secret'),
+      certificate?.raw === undefined
+        ? undefined
+        : new Error('the peer presented a TLS certificate instead of using the pre-shared key'),
   }
   const socket = connect(options)
   const abort = (): void => void socket.destroy(new Error('the bulk connection attempt was cancelled'))
@@ -95,7 +97,8 @@ export async function bulkConnect(
   try {
     if (signal.aborted) abort()
     await once(socket, 'secureConnect')
-    if (socket.getPeerCertificate()?.raw !== undefined) throw new Error('a certificate in place of the agreed secret')
+    if (socket.getPeerCertificate()?.raw !== undefined)
+      throw new Error('the peer presented a TLS certificate instead of using the pre-shared key')
     return { socket, pieces: of(socket) }
   } catch (error) {
     socket.destroy()

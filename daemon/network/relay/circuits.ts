@@ -5,7 +5,7 @@ import type { Session } from '../sessions.ts'
 import { parseRelayed, type RelayedAddress, relayedAddress } from './address.ts'
 import { componentsFor, type RelayContext } from './components.ts'
 
-/** Concurrent incoming connections through one relay. */
+/** The maximum number of concurrent incoming connections through one relay. */
 const MAX_CONNECTIONS_PER_RELAY = 64
 /** Addresses advertised per relay, usually one IPv4 and one IPv6. */
 const ADDRESSES_PER_RELAY = 2

@@ -7,7 +7,7 @@ import type { RelaySlots } from './slots.ts'
 /** The hop protocol of circuit relay v2, repeated here so that registering it does not load the library. */
 export const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
 
-/** Concurrent relayed connections, in total and per peer. Each can buffer 1 MiB in each direction. */
+/** The limits on concurrent relayed connections, in total and per peer. Each can buffer 1 MiB in each direction. */
 const MAX_RELAYED = 128
 const MAX_RELAYED_PER_PEER = 32
 /** How long a stream may stay open after the peer has closed its side. */

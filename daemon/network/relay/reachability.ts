@@ -22,7 +22,7 @@ const MAX_CONCURRENT = 8
 const MIN_INTERVAL_MS = 1_000
 
 export interface Reachability {
-  /** Schedules a check, after a new link to `peer`, or else after an address change. */
+  /** Schedules a reachability check. Pass `peer` after a new link, or nothing after an address change. */
   scheduleCheck(peer?: NodeId): void
   stop(): void
 }
@@ -48,7 +48,10 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   let routineAt = Number.POSITIVE_INFINITY
   /** The peers whose last answer was that they cannot dial this node. */
   const failed = new Set<NodeId>()
-  /** The checks to come. Each costs a handshake, so between routine checks only open questions are asked. */
+  /**
+   * The scheduled checks. Each costs a handshake, so between routine rounds only unknown or unconfirmed results are
+   * checked.
+   */
   const pending = new Map<NodeId, { readonly at: number; readonly unanswered: number }>()
 
   const askIn = (ms: number, peer: NodeId, unanswered = 0): void =>
@@ -61,7 +64,8 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   }
   const beginRoutine = (present: readonly NodeId[]): void => {
     routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
-    // A lost peer's answer stands until now, or a relay's restart would make every host behind NAT seem reachable.
+    // Forget a disconnected peer's failure only now, or a relay's restart would make all hosts behind NAT seem
+    // reachable.
     for (const peer of failed) if (!present.includes(peer)) failed.delete(peer)
     const sample = shuffled(present.filter(peer => !failed.has(peer)))
     for (const peer of [...failed, ...sample.slice(0, Math.max(0, PEERS_PER_ROUND - failed.size))])

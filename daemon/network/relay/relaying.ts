@@ -35,9 +35,9 @@ export interface RelayingInit extends RelayContext {
 export interface Relaying {
   /** This node's relayed addresses. Empty while it can be dialled directly. */
   addresses(): readonly Address[]
-  /** A connection through a relay that is connected already. */
+  /** Dials a node through a relay to which this node is already connected. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
-  /** Call after a link to `peer` has come up, or else after an address has changed. */
+  /** Schedules a reachability check. Pass `peer` after a new link, or nothing after an address change. */
   scheduleCheck(peer?: NodeId): void
   /** Call after a link has gone down. */
   linkDown(): void
@@ -56,7 +56,7 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const circuits = createCircuits(init, relay => reservations.uses(relay))
   const slots = createRelaySlots()
   const endCarrying = await startRelayServer(init, slots, () => dialled)
-  // A peer behind the same NAT grants reservations until it finds out that it cannot be dialled either.
+  // Skip peers that need a relay themselves. A peer behind the same NAT grants reservations until it detects the NAT.
   const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
   const reservations = createReservations({ self, circuits, candidates, changed, log })
   const reachability = createReachability({

@@ -10,7 +10,10 @@ const RELAYS = 3
 /** The delay before asking again after a failure or a refusal. It doubles up to the maximum. */
 const RETRY_MS = 2_000
 const MAX_RETRY_MS = 10 * 60_000
-/** Relays of 0.1 and 0.2 drop a reservation one lifetime after its first renewal. This renews just after that. */
+/**
+ * The renewal interval. Relays on fleetd 0.1 and 0.2 drop a reservation one TTL after its first renewal, so this is
+ * timed to renew just after that drop.
+ */
 const RENEW_MS = RESERVATION_TTL_MS / 2 + 1_000
 
 export interface Reservations {
@@ -36,7 +39,7 @@ export interface ReservationsInit {
 /** Keeps reservations at a few peers while they are needed. Each ends with the connection that made it. */
 export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
   const held = new Map<Session, readonly Address[]>()
-  /** When to renew or to ask again. A new connection starts without a delay. */
+  /** When to renew or retry the reservation on each connection. A new connection is tried at once. */
   const next = new WeakMap<Session, { readonly at: number; readonly failures: number }>()
   let needed = false
   let isReserving = false
@@ -56,7 +59,7 @@ export function createReservations({ self, circuits, candidates, changed, log }:
       const failures = next.get(session)?.failures ?? 0
       const at = performance.now() + Math.min(MAX_RETRY_MS, RETRY_MS * 2 ** failures)
       next.set(session, { at, failures: failures + 1 })
-      log.debug({ relay, reason: String(error) }, 'a peer does not relay for this node')
+      log.debug({ relay, reason: String(error) }, 'failed to get a relay reservation from a peer')
     }
   }
   const isDue = (session: Session): boolean =>

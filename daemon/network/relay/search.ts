@@ -15,8 +15,8 @@ export interface RelaySearchState {
 }
 
 /**
- * Picks a relay to link to among those that this node's neighbours use. In a fleet with few public hosts, the overlay
- * may give a node no neighbour outside its NAT, to tell it that it cannot be dialled or to relay for it.
+ * Picks a relay to connect to from those that this node's neighbours use. In a fleet with few public hosts, a node may
+ * otherwise have no neighbour outside its NAT that could test its reachability or relay for it.
  */
 export function createRelaySearch(self: NodeId): (now: number, state: RelaySearchState) => RelayedAddress | undefined {
   const tried = new Map<NodeId, { readonly at: number; readonly waitMs: number; wasLinked: boolean }>()

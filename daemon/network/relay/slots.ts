@@ -2,9 +2,9 @@ import { setMaxListeners } from 'node:events'
 import type { PeerId } from '@libp2p/interface'
 import type { NodeId } from '../../../protocol/index.ts'
 
-/** Concurrent reservations. Each costs a few hundred bytes on an existing connection. */
+/** The maximum number of concurrent reservations. Each costs a few hundred bytes on an existing connection. */
 const RESERVATIONS = 64
-/** A departed member's slot is freed only when its reservation expires. */
+/** How long a reservation lasts without renewal. A departed member's reservation is freed only when it expires. */
 export const RESERVATION_TTL_MS = 60 * 60_000
 /** Limits on one relayed connection, in bytes and milliseconds, after which its ends reconnect. */
 const LIMIT = { data: 64n * 1024n ** 3n, duration: 12 * 60 * 60_000 } as const
@@ -18,7 +18,7 @@ type Peer = PeerId | NodeId
 export interface RelaySlots {
   /** Grants or renews a reservation. `expire` is in Unix seconds. */
   reserve(peer: Peer): { readonly status: 'OK' | 'RESERVATION_REFUSED'; readonly expire?: number }
-  /** `signal` ends the connections that are relayed to the peer. */
+  /** Looks up a peer's reservation. `signal` aborts on expiry, which closes the connections relayed to the peer. */
   get(peer: Peer): { readonly limit: typeof LIMIT; readonly signal: AbortSignal } | undefined
   removeReservation(peer: Peer): void
   clear(): void
@@ -37,7 +37,7 @@ export function createRelaySlots(): RelaySlots {
       if (old === undefined && slots.size >= RESERVATIONS) return { status: 'RESERVATION_REFUSED' }
       clearTimeout(old?.timer)
       const expired = old?.expired ?? new AbortController()
-      // Each relayed connection listens, and their number has its own limit.
+      // Remove the listener limit: each relayed connection adds a listener, and connections are limited elsewhere.
       setMaxListeners(0, expired.signal)
       const timer = setTimeout(() => {
         remove(peer)
