@@ -40,7 +40,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
       labelNames,
       registers: [registry],
       async collect() {
-        // Several go through all members.
+        // Yield to the event loop first, because several gauges iterate over all members.
         await nextTurn()
         // Drop series whose labels no longer exist.
         if (labelNames.length > 0) this.reset()

@@ -9,7 +9,7 @@ interface Listener extends Endpoint {
   readonly setting: string
 }
 
-/** For `--check-config`: each function throws `bad-input` if the daemon could not listen on an address. */
+/** Returns the listen address checks of `--check-config`. Each throws `bad-input` if its address is unusable. */
 export function addressChecks({ listen, api, web, serfRpc, dns, oci, fleetlock }: Config): (() => unknown)[] {
   const listeners = Object.entries({ listen, api, web, serfRpc, dns, oci, fleetlock }).flatMap(([setting, given]) =>
     [given ?? []].flat().flatMap(text => {
@@ -17,7 +17,7 @@ export function addressChecks({ listen, api, web, serfRpc, dns, oci, fleetlock }
       return endpoint === undefined ? [] : [{ setting, ...endpoint }]
     }),
   )
-  // The daemon goes without an IPv6 peer address that the host lacks, if it has another.
+  // The daemon skips an IPv6 `listen` address that it cannot bind, as long as another `listen` address is set.
   const isOptional = ({ setting, host }: Listener): boolean =>
     setting === 'listen' && host.includes(':') && listen.length > 1
   const optional = listeners.filter(isOptional)
@@ -46,18 +46,21 @@ const overlap = (a: Listener, b: Listener): boolean =>
   (a.host === b.host || [a, b].some(({ host }) => host === (a.host.includes(':') ? '::' : '0.0.0.0'))) &&
   a.host.includes(':') === b.host.includes(':')
 
-/** Binds a free port, because a running daemon holds the configured one. Returns the IP address. */
+/**
+ * Checks that the listener's host can be bound, and returns its IP address. It uses an ephemeral port, because a
+ * running daemon may hold the configured one.
+ */
 async function ownAddress({ setting, host, port }: Listener): Promise<string> {
   const address = await bindBriefly(host, 0).catch(({ code }: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `${setting}: cannot listen on ${host} (${code}); give an address of this host`)
   })
-  // The kernel checks the privilege before it checks whether the port is in use.
+  // Test a privileged port directly. This works even if it is in use, as the kernel checks permissions first.
   if (port < FIRST_UNPRIVILEGED_PORT)
     await bindBriefly(host, port).catch(({ code }: NodeJS.ErrnoException) => {
       if (code === 'EACCES')
         throw new FleetError(
           'bad-input',
-          `${setting}: this user may not listen on port ${port}; choose one from ${FIRST_UNPRIVILEGED_PORT}, or grant CAP_NET_BIND_SERVICE`,
+          `${setting}: this user may not listen on port ${port}; choose port ${FIRST_UNPRIVILEGED_PORT} or higher, or grant CAP_NET_BIND_SERVICE`,
         )
     })
   return address

@@ -32,8 +32,8 @@ import { addressChecks } from './check-addresses.ts'
 type Check = () => unknown
 
 /**
- * The part of `--check-config` that looks beyond the settings, at the files, invites and addresses that they name. It
- * changes nothing, and can run beside the daemon. Throws `bad-input` with one line for each problem.
+ * Checks the files, invites and addresses that the settings refer to, for `--check-config`. It changes nothing, and is
+ * safe while the daemon runs. Throws `bad-input` with one line for each problem.
  */
 export async function assertStartable(config: Config): Promise<void> {
   const checks = [
@@ -54,7 +54,7 @@ export async function assertStartable(config: Config): Promise<void> {
   if (problems.size > 0) throw new FleetError('bad-input', [...problems].join('\n'))
 }
 
-/** The errno of stat(2), or the kind of file. */
+/** Returns 'directory' or 'file', or the error code if stat(2) fails. */
 function kindOf(path: string): string | undefined {
   try {
     return statSync(path).isDirectory() ? 'directory' : 'file'
@@ -71,7 +71,7 @@ function assertDirectory(path: string): void {
   try {
     accessSync(existing, constants.W_OK | constants.X_OK)
   } catch (error) {
-    // On a read-only or full disk the daemon starts, and waits for the disk.
+    // Only EACCES is an error. On a read-only or full disk, the daemon starts and waits until it can write.
     if ((error as NodeJS.ErrnoException).code === 'EACCES')
       throw new FleetError(
         'bad-input',
@@ -83,7 +83,7 @@ function assertDirectory(path: string): void {
 function credentialChecks(config: Config): Check[] {
   const { apiTokenFile, apiCertFile: certFile, apiKeyFile: keyFile, serfRpc, serfRpcAuthFile } = config
   const none = { ...config, init: false, api: [], serfRpc: undefined }
-  // Readability comes first, because those messages do not repeat a secret that was given in place of a path.
+  // Check that a file is readable before parsing it: that check's errors never echo a secret given in place of a path.
   const check = (part: Partial<Config>, read: Check) => () => assertCredentialFiles({ ...none, ...part }).then(read)
   const checks: Check[] = []
   if (apiTokenFile !== undefined && !config.api.every(isUnix)) {
@@ -99,7 +99,7 @@ function credentialChecks(config: Config): Check[] {
   return [...checks, check({ init: config.init }, () => undefined)]
 }
 
-/** A member no longer needs the operator key, and its invite may have expired. */
+/** Returns the checks for founding or joining a fleet. An existing member needs no operator key or unexpired invite. */
 function membershipChecks(config: Config): Check[] {
   const isNew = kindOf(join(config.dataDir, 'state/fleet')) === 'ENOENT'
   const invites = config.join.filter(isToken)
@@ -111,7 +111,10 @@ function membershipChecks(config: Config): Check[] {
   ]
 }
 
-/** Signs the host's record with a throwaway key. Without an invite, the smallest one stands in. */
+/**
+ * Checks the size of the host's member record by signing it with a throwaway key. If there is no invite, a minimal one
+ * is generated.
+ */
 function assertRecordFits(config: Config, invite: InviteToken | undefined): void {
   const [key, now] = [generateKeyPair(), wallClock()]
   const node = nodeIdOf(key.publicKey)
@@ -121,7 +124,7 @@ function assertRecordFits(config: Config, invite: InviteToken | undefined): void
     ...labelsUnder(token, configuredLabels(config)),
     ...{ node, name: config.name, epoch: now, seq: 1, presence: 'here', version: '0.0.0', features: [...FEATURES] },
     memory: Number.MAX_SAFE_INTEGER,
-    // The daemon leaves out those that do not fit.
+    // Addresses need no check, because the daemon omits any that do not fit into the record.
     addresses: [],
     certificate: certify(token, node, now).bytes,
     ...(services.length > 0 && { services }),

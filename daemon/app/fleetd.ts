@@ -38,7 +38,7 @@ export interface RunningDaemon {
   isRebooting(): boolean
   /** Drains the host and stops its programs. Only `stop` may follow. */
   readonly shutDown: NodeDeps['shutDown']
-  /** With `leave`, it leaves the fleet first and stops the programs. */
+  /** Stops the daemon. With `leave`, it first leaves the fleet, and also stops the host's programs. */
   stop(options: { leave: boolean }): Promise<void>
 }
 
@@ -60,7 +60,7 @@ export async function startFleetd(
   const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined
   const imageServices = await createImageServices(context, {
-    // Nothing may be collected until the registry has claimed the chunks of blobs that await their manifest.
+    // Block garbage collection until the registry has started, because it must first protect its staged blobs.
     inUse: () => servers && layers.imagesInUse(),
     beingRolledOut: () => imagesBeingRolledOut(ledger, wallClock()),
   })
@@ -114,7 +114,7 @@ export async function startFleetd(
       ledger.voters.stop()
       if (leave) await prepareToLeave()
       const handlersStopped = handlers.stop()
-      // Leaving takes half a second, which also lets the API's response get out.
+      // Leaving takes half a second, which also gives the API time to send its response to the leave request.
       if (leave) await (node.directory.members()?.leave() ?? sleep(RESPONSE_GRACE_MS))
       await servers.close()
       cluster.queries.stop()

@@ -13,11 +13,11 @@ export function askLauncherForTime(log: Logger): void {
   }
 }
 
-/** Ends the launcher together with fleetd. Otherwise it would take the exit of a fleetd on trial for a crash. */
+/** Terminates the launcher along with fleetd. Otherwise, during a self-upgrade, it would treat the exit as a crash. */
 export function stopLauncher(log: Logger): void {
   if (process.env.FLEET_LAUNCHER === undefined) return
   try {
-    // If the launcher has died, the parent is init.
+    // Check that the parent is still the launcher: if the launcher has died, the parent is init.
     const { ppid } = process
     if (readFileSync(`/proc/${ppid}/cmdline`, 'utf8').includes('fleetd-launcher')) process.kill(ppid, 'SIGTERM')
   } catch (error) {

@@ -5,7 +5,7 @@ import type { Logger } from 'pino'
 /** Time limit for one systemd-notify call. */
 const TIMEOUT_MS = 5_000
 const RETRY_MS = 1_000
-/** Together with TIMEOUT_MS, this outlasts systemd's DefaultTimeoutStartSec of 90 s. */
+/** The maximum attempts to report readiness. At TIMEOUT_MS each, they outlast systemd's default 90 s start timeout. */
 const MAX_ATTEMPTS = 20
 const EXTEND = { everyMs: 5_000, byMs: 20_000 }
 
@@ -28,7 +28,7 @@ export function notify(
         log.warn(
           { err: missing ? undefined : error },
           missing
-            ? `NOTIFY_SOCKET is set, but there is no systemd-notify to tell systemd ${state}; install it, or use Type=exec in the unit`
+            ? `NOTIFY_SOCKET is set, but there is no systemd-notify program to send ${state} with; install it, or use Type=exec in the unit`
             : `could not tell systemd ${state}`,
         )
       }
@@ -46,8 +46,8 @@ export async function notifyReady(log: Logger): Promise<void> {
 }
 
 /**
- * Keeps systemd from timing out the unit's stop until the process exits. A fixed, long TimeoutStopSec would also apply
- * to a daemon that hangs. The caller must have a time limit of its own.
+ * Keeps extending systemd's stop timeout until the process exits, so the caller must enforce its own time limit. A long
+ * TimeoutStopSec is not used, because it would also delay killing a hung daemon.
  */
 export function extendStopTimeout(log: Logger): void {
   const extend = (): void => void notify(`EXTEND_TIMEOUT_USEC=${EXTEND.byMs * 1_000}`, log)

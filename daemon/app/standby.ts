@@ -1,5 +1,5 @@
-// On a full or read-only disk the daemon cannot count its start, so it may not speak to its fleet. It still runs the
-// programs of its slots, and hands them to the real daemon once the disk takes writes.
+// Standby mode. On a full or read-only disk the daemon cannot persist a new epoch, so it must not contact the fleet. It
+// still runs the installed programs, and normal startup takes them over once the disk is writable.
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -34,7 +34,7 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
   const reminder = setInterval(remind, REMINDER_MS)
   const drivers = await startDrivers(config, view, log)
   const drained = new Set((await shouldUndrain(view, log)) ? drivers : [])
-  // The service does what it can, and systemd would otherwise restart it.
+  // Report readiness even in standby, or systemd would time out and restart the service.
   void notifyReady(log)
   try {
     for (;;) {

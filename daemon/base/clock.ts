@@ -1,6 +1,6 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 
-/** The host's clock, for every time that is signed, stored or shown. It may go back, so it must not drive a timer. */
+/** The wall clock, for timestamps that are signed, stored or shown. It may go back, so it must not drive a timer. */
 export const wallClock = (): Millis => millis(Date.now())
 
 /**

@@ -3,7 +3,7 @@ import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs'
 /** Whether an error says that this process or the host has no file descriptor left. */
 export function isOutOfDescriptors(error: unknown): boolean {
   const { code, message } = (error ?? {}) as Partial<NodeJS.ErrnoException>
-  // Some of Node's system errors, such as that of os.networkInterfaces, have the cause only in their message.
+  // Match the message too: some Node.js errors, such as those of os.networkInterfaces, name the cause only there.
   return /\bE[MN]FILE\b|too many open files|system error 2[34]\b/i.test(`${code} ${message}`)
 }
 
@@ -45,7 +45,7 @@ export function inheritableDescriptors(): number[] {
   return readdirSync('/proc/self/fd').map(Number).filter(isInheritable)
 }
 
-/** One server may use this share of the process's descriptors, so that all of them together leave enough. */
+/** The share of the file descriptor limit that one server's connections may use, so that servers cannot exhaust it. */
 const DESCRIPTOR_SHARE = 1 / 16
 const MIN_CONNECTIONS = 8
 

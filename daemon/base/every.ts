@@ -1,12 +1,11 @@
-/** A timer can fire a millisecond early. */
+/** Added to each delay, because a timer can fire a millisecond early. */
 const SLACK_MS = 1
 
 export const untilNextSecondMs = (): number => 1_000 - (Date.now() % 1_000) + SLACK_MS
 
 /**
- * Like an unreferenced `setInterval` for a whole number of seconds, but the calls come on whole seconds of the wall
- * clock. So do the failure detector's rounds, and an idle daemon wakes once for all of them. Returns a function that
- * stops the calls.
+ * Like an unref'd `setInterval`, but aligned to whole seconds of the wall clock. The failure detector is aligned the
+ * same way, so an idle daemon wakes only once for all timers. Returns a function that cancels the interval.
  */
 export function everySeconds(seconds: number, work: () => void): () => void {
   const schedule = (): NodeJS.Timeout => setTimeout(run, (seconds - 1) * 1_000 + untilNextSecondMs()).unref()

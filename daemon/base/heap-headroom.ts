@@ -1,8 +1,10 @@
 import { setFlagsFromString } from 'node:v8'
 
-/** How much the heap may grow between two full collections, relative to its size after the first. */
+/** How much the heap may grow after a full garbage collection before the next one starts. */
 const GROWTH_PERCENT = 100
-/** After this long a transfer has allocated its buffers, or is slow and needs few. */
+/**
+ * How long the extra heap growth is allowed. By then a transfer has allocated its buffers, or is slow and needs few.
+ */
 const DURATION_MS = 10_000
 
 let timer: NodeJS.Timeout | undefined

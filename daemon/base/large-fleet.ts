@@ -9,8 +9,8 @@ let isLarge = false
 export const isTunedForLargeFleet = (): boolean => isLarge
 
 /**
- * The daemon's V8 flags save memory with frequent full collections that stop everything. With thousands of members on
- * the heap each takes hundreds of milliseconds, so a large fleet gets V8's incremental collections and compilers back.
+ * Re-enables V8's incremental garbage collection and compilers in a large fleet. The daemon's default flags save memory
+ * with frequent stop-the-world collections, which take hundreds of milliseconds with thousands of members.
  */
 export function tuneForFleetOf(members: number): void {
   if (isLarge || members <= LARGE_FLEET) return

@@ -12,7 +12,10 @@ let jobs = 0
 const applyFlag = (): void => setFlagsFromString(`${FLAG.name}=${jobs === 0 ? FLAG.late : FLAG.usual}`)
 applyFlag()
 
-/** Restores V8's default while `work` runs. The flag applies to every thread, and would make a job half as fast. */
+/**
+ * Restores V8's default optimization threshold while `work` runs. The raised threshold applies to every thread, and
+ * would halve a job's speed.
+ */
 export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
   jobs += 1
   applyFlag()
@@ -24,7 +27,7 @@ export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Restores V8's default until the process ends. */
+/** Restores V8's default optimization threshold until the process ends. */
 export function keepCompilingPromptly(): void {
   jobs += 1
   applyFlag()

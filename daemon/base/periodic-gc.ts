@@ -27,7 +27,7 @@ export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
     collections += 1
     heapAfter = process.memoryUsage().heapUsed
   }
-  // In a large fleet gossip keeps V8 collecting, and a forced collection would stop the daemon for a second.
+  // Skip forced collections in a large fleet: each would pause the daemon for a second, and gossip triggers enough.
   const collectIfSmall = (): void => {
     if (!isTunedForLargeFleet()) collect()
   }

@@ -2,7 +2,7 @@ import { LIMITS } from '../../protocol/index.ts'
 
 export type Redact = (text: string) => string
 
-/** How much text on each side of a cut is needed to recognize a secret that the cut splits. */
+/** How much context is needed on each side of an excerpt to redact a secret that crosses the excerpt's boundary. */
 export const SECRET_CONTEXT_BYTES = 2 * LIMITS.secretValue
 
 export interface Excerpt {
@@ -11,7 +11,7 @@ export interface Excerpt {
   readonly after: string
 }
 
-/** Redacts `text` together with its surroundings, and returns its part of the result. No piece of a secret is left. */
+/** Redacts an excerpt. `before` and `after` are used only to catch secrets that cross the boundaries of `text`. */
 export function redactExcerpt({ before, text, after }: Excerpt, redact: Redact): string {
   const raw = before + text + after
   const whole = redact(raw)
@@ -21,7 +21,7 @@ export function redactExcerpt({ before, text, after }: Excerpt, redact: Redact):
   return whole.slice(from, to)
 }
 
-/** The last `length` characters of `text`, redacted with the help of those before them. */
+/** Returns the last `length` characters of `text`, with secrets redacted even if they begin before the cut. */
 export function redactEnd(text: string, length: number, redact: Redact): string {
   const cut = Math.max(0, text.length - length)
   return redactExcerpt({ before: text.slice(0, cut), text: text.slice(cut), after: '' }, redact).slice(-length)

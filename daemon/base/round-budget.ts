@@ -1,9 +1,10 @@
 import { setImmediate, setTimeout } from 'node:timers'
 import { isTunedForLargeFleet } from './large-fleet.ts'
 
-// In a large fleet many steps take 10 or 20 ms, and the event loop runs all that are ready before its next timer.
+// Limits the work per event loop iteration (a round). In a large fleet many steps take 10 to 20 ms, and the event loop
+// would otherwise run all ready steps before its next timer.
 
-/** No further step begins in a round that has lasted this long. */
+/** The time budget of one event loop iteration. Once it is spent, further steps wait for a later iteration. */
 const BUDGET_MS = 5
 
 let roundBegan: number | undefined
@@ -19,15 +20,15 @@ function hasTimeLeft(): boolean {
 
 function endRound(): void {
   roundBegan = undefined
-  // One immediate for each, so that a caller's work is done, and counted, before the next is resumed.
+  // Resume each waiter in its own setImmediate, so that its work counts against the budget before the next starts.
   for (const _ of waiting) setImmediate(() => waiting.length > 0 && hasTimeLeft() && waiting.shift()!())
 }
 
 const mayBegin = (): boolean => !isTunedForLargeFleet() || (waiting.length === 0 && hasTimeLeft())
 
 /**
- * Await this before a step whose time grows with the fleet, or that comes in bursts. It waits, in order of arrival, only
- * in a large fleet and if such steps have used up this round of the event loop.
+ * Waits, in FIFO order, if the fleet is large and this event loop iteration has spent its time budget. Await it before
+ * a step whose cost grows with the fleet, or that comes in bursts.
  */
 export function yieldIfBusy(): Promise<void> | undefined {
   return mayBegin() ? undefined : new Promise(resolve => waiting.push(resolve))

@@ -24,7 +24,7 @@ export interface Launch {
   readonly cwd: string
   /** Defaults to the daemon's user. */
   readonly account?: { readonly uid: number; readonly gid: number } | undefined
-  /** Whether setuid files give `account` nothing. A container could have left one in FLEET_DATA. */
+  /** Stops `account` from gaining privileges through setuid files, which a container could have left in FLEET_DATA. */
   readonly noNewPrivileges?: boolean | undefined
   /** Whether `account` may listen on ports below 1024, where the host allows that. */
   readonly lowPorts?: boolean | undefined
@@ -47,11 +47,11 @@ export async function prepareSpawn(launch: Launch): Promise<Spawn> {
   return stdio => spawnDirectly(launch, stdio)
 }
 
-/** Whether programs start through the chain, and not through `spawnDirectly`. */
+/** Whether this host has the tools (bash, setpriv, env) to close a child's inherited file descriptors. */
 export const canCloseDescriptors = (account: Launch['account']): Promise<boolean> =>
   chainWorks({ command: [], env: {}, cwd: '/', account })
 
-/** The chain would report a missing program only as exit code 127. */
+/** Throws if the program does not exist. The bash wrapper would report that only as exit code 127. */
 function assertInstalled({ command: [program = ''], env, cwd }: Launch): void {
   const isPath = program.includes('/')
   const directories = isPath ? [''] : (env.PATH ?? DEFAULT_PATH).split(':')
@@ -65,9 +65,9 @@ function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
   const variables = Object.entries(launch.env)
     .filter(([, value]) => value !== undefined)
     .map(([name, value], index) => [`FLEET_ENV_${index}`, `${name}=${value}`] as const)
-  // env expands the names itself, so no value is ever in an argument, where every user could read it.
+  // Let `env -S` expand the variables, so that their values never appear in arguments, which all users can read.
   const restore = ['/usr/bin/env', '-S', ['-i', '--', ...variables.map(([name]) => `\${${name}}`)].join(' ')]
-  // env would take a program with "=" in its name for a variable.
+  // Start a program with "=" in its name through `nice`, because `env` would parse the name as an assignment.
   const command = launch.command[0]?.includes('=') ? ['/usr/bin/nice', '-n0', '--', ...launch.command] : launch.command
   const joinGroup = launch.cgroup === undefined ? '' : 'echo $$ >"$FLEET_CGROUP/cgroup.procs" || exit 125; '
   return spawn(
@@ -93,10 +93,13 @@ function changeUser({ account, noNewPrivileges, lowPorts }: Launch): string[] {
   ]
 }
 
-/** The arguments of setpriv with which the chain has worked. A failure is not remembered, since it may pass. */
+/** Caches the setpriv arguments for which `chainWorks` succeeded. Failures may be transient, so are not cached. */
 const provenChains = new Set<string>()
 
-/** False if a program of the chain is missing, too old or BusyBox's, or if the daemon lacks a capability. */
+/**
+ * Tests starting a program through bash, setpriv and env. Returns false if one of them is missing, too old or from
+ * BusyBox, or if the daemon lacks a capability.
+ */
 async function chainWorks(launch: Launch): Promise<boolean> {
   const key = changeUser(launch).join(' ')
   if (provenChains.has(key)) return true
@@ -113,8 +116,8 @@ async function chainWorks(launch: Launch): Promise<boolean> {
 }
 
 /**
- * For hosts without the chain: puts /dev/null in the place of each descriptor that the child would inherit. This misses
- * a file that another thread opens between the listing and the fork.
+ * The fallback for hosts where `spawnChain` does not work. It replaces each descriptor that the child would inherit
+ * with /dev/null, but misses a file that another thread opens between the listing and the fork.
  */
 export function spawnDirectly(launch: Launch, stdio: Stdio): ChildProcess {
   const { command, env, cwd, account, noNewPrivileges, cgroup } = launch
@@ -142,7 +145,7 @@ export function spawnDirectly(launch: Launch, stdio: Stdio): ChildProcess {
   }
 }
 
-/** Misses what the child has forked by now. */
+/** Moves a running child into a cgroup. Any processes that it has already forked stay outside. */
 function moveToGroup(child: ChildProcess, cgroup: string): void {
   try {
     writeFileSync(`${cgroup}/cgroup.procs`, `${child.pid}`)

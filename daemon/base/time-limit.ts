@@ -1,4 +1,6 @@
-/** Made once, since it captures a stack trace, and most limits expire long after their work is done. */
+/**
+ * The shared abort reason. Creating one per timeout would capture a stack trace, usually for work that is long done.
+ */
 const TIMED_OUT = new DOMException('The operation was aborted due to timeout', 'TimeoutError')
 
 /**

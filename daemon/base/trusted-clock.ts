@@ -9,8 +9,9 @@ import { createListeners } from './listeners.ts'
  */
 const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
 /**
- * The trusted time stands still for a host clock that is at most this far behind, so that a lead ends by itself. That
- * covers a hardware clock in any time zone. Beyond it, as with a dead battery, the trusted time runs on.
+ * If the host clock is behind by at most this much, the trusted time pauses until the host clock catches up. This
+ * covers a hardware clock in any time zone. With a larger gap, as after a dead battery, the trusted time keeps
+ * advancing.
  */
 const MAX_WAIT_MS = 15 * 3_600_000
 /** How often the time is saved, and so how much of it a killed daemon can forget. */
@@ -26,11 +27,11 @@ const schema = z.tuple([fields.time, fields.time])
 export interface TrustedClock {
   (): Millis
   /**
-   * Records the time of a statement that has enough operator signatures. Time runs on from there at least until the
-   * statement `expires`, whatever the host's clock shows.
+   * Records the timestamp of a statement that has enough operator signatures. The trusted time then advances from `at`
+   * at least until `expires`, whatever the host's clock shows.
    */
   signed(at: Millis, expires?: Millis): void
-  /** Discards readings later than `to`, which other members have shown to be wrong. Signed times still hold. */
+  /** Moves the clock back to `to` when other members show that it is ahead, but never before a signed timestamp. */
   correct(to: Millis): void
   onCorrected(listener: () => void): void
   /** Saves the known times to disk. Never rejects. */
@@ -58,7 +59,7 @@ export async function createTrustedClock(
   let signed = signedBefore - monotonic()
   let own = wall() - monotonic()
   const plans = { offset: Number.NEGATIVE_INFINITY, until: 0 }
-  /** The previous run's time. It counts once a signed time makes it plausible. */
+  /** The time saved by the previous run. It is used once it is at most MAX_UNSIGNED_LEAD_MS past a signed timestamp. */
   let saved: { readonly at: number; readonly offset: number } | undefined = {
     at: ownBefore,
     offset: ownBefore - monotonic(),

@@ -1,18 +1,18 @@
-// Work that grows with the fleet is done in turns, between which the event loop serves the network and the timers.
+// Work that grows with the fleet is split into short time slices ("turns"), so that I/O and timers run in between.
 
 import { setImmediate } from 'node:timers'
 import { yieldIfBusy } from './round-budget.ts'
 
 const TURN_MS = 4
-/** Work that took this long is followed by a pause, so that what the caller does next is not added to it. */
+/** Work shorter than this does not yield. Longer work also yields when it ends, before the caller's next step. */
 const NEGLIGIBLE_MS = 2
 
-/** A round of the event loop that has lasted this long gets no further turn. */
+/** If an event loop iteration has already taken this long, queued work waits for the next iteration. */
 const BUSY_ROUND_MS = 12
 
 /**
- * Calls `work` in the next round of the event loop, or in the one after if that is busy. Call it from an immediate, which
- * is the end of a round.
+ * Calls `work` in the next event loop iteration, or one later if that iteration is busy. Call it from a setImmediate
+ * callback, which runs at the end of an iteration.
  */
 function inNextRound(work: () => void): void {
   const since = performance.now()
@@ -41,17 +41,20 @@ class RoundQueue {
 
 const tasks = new RoundQueue()
 
-/** Resolves in a later round of the event loop. Each round resumes one caller, so their turns do not add up. */
+/** Yields to the event loop. Only one waiting caller is resumed per iteration, which keeps each iteration short. */
 export async function nextTurn(): Promise<void> {
   await tasks.wait()
   await yieldIfBusy()
 }
 
-/** Peers can queue thousands of pieces. In a queue of their own they delay neither tasks nor the answers to probes. */
+/**
+ * The queue of `inTurn`. It is separate, so that thousands of work items from peers delay neither `nextTurn` callers
+ * nor probe responses.
+ */
 const backlog = new RoundQueue()
 let sharedTurnEnd: number | undefined
 
-/** Does a small piece of work at once, unless others have used up this round of the event loop. Keeps their order. */
+/** Runs a small piece of work now, or queues it in FIFO order if this event loop iteration's time slice is used up. */
 export function inTurn<T>(work: () => T): T | Promise<T> {
   if (sharedTurnEnd === undefined) {
     sharedTurnEnd = performance.now() + TURN_MS
@@ -62,7 +65,7 @@ export function inTurn<T>(work: () => T): T | Promise<T> {
   return backlog.isEmpty && performance.now() < sharedTurnEnd ? work() : backlog.wait().then(work)
 }
 
-/** `Array.map` in turns. A short list is mapped at once. */
+/** Like `Array.map`, but yields to the event loop every few milliseconds. A short list is mapped without yielding. */
 export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U): Promise<U[]> {
   const mapped: U[] = []
   let turnEnd = performance.now() + NEGLIGIBLE_MS
@@ -80,7 +83,9 @@ export async function mapInTurns<T, U>(items: Iterable<T>, map: (item: T) => U):
 
 const FIRST_RUN = 256
 
-/** `Array.toSorted` in turns. It sorts ever longer runs, which V8 only has to merge. */
+/**
+ * Like `Array.toSorted`, but yields to the event loop. It sorts runs of doubling length, which V8 only has to merge.
+ */
 export async function sortInTurns<T>(items: readonly T[], compare: (a: T, b: T) => number): Promise<T[]> {
   let sorted = items
   for (let length = FIRST_RUN; length < items.length; length *= 2) {

@@ -1,11 +1,12 @@
 /**
- * setTimeout fires at once for delays over 24 days, and the clock may jump. A machine woken early sets the timer again.
+ * The cap on a timer's delay: setTimeout fires at once for delays over 24 days, and the clock may jump. A state machine
+ * that is woken early sets the timer again.
  */
 const MAX_DELAY_MS = 60 * 60_000
 
 /** The timer behind a state machine's `wakeAt` effect. */
 export interface WakeTimer {
-  /** Replaces the earlier time. `at` is on the clock that the timer was given. */
+  /** Schedules a wake-up, replacing any pending one. `at` is a time on the timer's `now` clock. */
   set(at: number): void
   cancel(): void
 }

@@ -2,13 +2,13 @@ import type { Logger } from 'pino'
 import { type FleetError, type NodeId, toFleetError } from '../../protocol/index.ts'
 import { whenNotBusy } from '../base/round-budget.ts'
 
-/** A set that members copy from each other. It brings its own wire format and timing. */
+/** A set that members synchronize with each other. Each implementation defines its own wire format and timing. */
 export interface ReplicatedSet {
-  /** What it holds, for the log. */
+  /** The set's name in log messages. */
   readonly name: string
-  /** The peers of a round, in order. `isSampling`: random peers were requested too. The default is `due`. */
+  /** Picks the peers to sync with in a round; the default is `due`. `isSampling` asks for random peers as well. */
   choose?(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId>
-  /** Reconciles the set with one peer. `isReply`: only because that peer asked first. */
+  /** Reconciles the set with one peer. `isReply` is true if the only trigger was a sync request from that peer. */
   exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void>
   /** A round ends once this many peers have answered. */
   readonly maxAnswers?: number
@@ -19,11 +19,11 @@ export interface ReplicatedSet {
   retryMs?(earlierFailures: number, error: FleetError): number | undefined
 }
 
-/** Runs a replicated set's rounds, one at a time. Requests that arrive meanwhile share the next round. */
+/** Runs a replicated set's sync rounds, one at a time. Requests that arrive meanwhile share the next round. */
 export class AntiEntropy {
   private readonly stopping = new AbortController()
   private state: 'new' | 'idle' | 'busy' = 'new'
-  /** The peers of the next round, each with its `isReply`. */
+  /** The peers to sync with in the next round. The value is true if only the peer's own request triggered the sync. */
   private due = new Map<NodeId, boolean>()
   private isSampling = false
   private running: Promise<void> | undefined
@@ -37,13 +37,13 @@ export class AntiEntropy {
     return this.state === 'busy'
   }
 
-  /** Requests are held until this is called. */
+  /** Starts running sync rounds. Earlier requests are queued until then. */
   start(): this {
     this.next(0)
     return this
   }
 
-  /** Requests a round with this peer, or else with random ones. */
+  /** Schedules a sync with `peer`, or with random peers if none is given. */
   request(peer?: NodeId, { isReply = false } = {}): void {
     if (peer === undefined) this.isSampling = true
     else this.due.set(peer, isReply && (this.due.get(peer) ?? true))

@@ -7,10 +7,16 @@ import { rankedInstances } from './subset.ts'
 export const ZONE = 'fleet'
 /** Zero seconds: answers change with health, so resolvers must not cache them. */
 const TTL = 0
-/** Bounds the work for one query. This many addresses fit into the 4,800 bytes that musl reads over TCP. */
+/**
+ * The maximum records in a response, which bounds the work for one query. This many addresses fit into the 4,800 bytes
+ * that musl reads over TCP.
+ */
 const MAX_ANSWERS = 256
 
-/** Names with children and no records. NXDOMAIN would tell a resolver that nothing exists below them (RFC 8020). */
+/**
+ * Names that have subdomains but no records. They get an empty answer, because NXDOMAIN would tell a resolver that
+ * nothing exists below them (RFC 8020).
+ */
 const BRANCHES = new Set(['', 'node', 'service', '_tcp.service', '_udp.service'])
 
 /** Response codes of RFC 1035, 4.1.1. */
@@ -19,7 +25,7 @@ export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemente
 export interface DnsResult {
   readonly rcode: number
   readonly answers: readonly Answer[]
-  /** The same answers, with those first that stay if not all fit. */
+  /** `answers` in priority order. A response that is too large keeps only the first ones. */
   readonly ranked?: readonly Answer[]
   readonly additionals: readonly Answer[]
   /** Holds the SOA record in a negative answer (RFC 2308). */
@@ -48,11 +54,14 @@ interface Lookup {
   readonly members: readonly MemberSnapshot[]
   readonly random: Random
   readonly self: string
-  /** Undefined for the whole fleet. */
+  /** The group to search. If undefined, the whole fleet is searched. */
   readonly group?: string
 }
 
-/** Answers one question. Names are case-insensitive (RFC 4343). `self` chooses the subset of a large service. */
+/**
+ * Answers one DNS question. Names are case-insensitive (RFC 4343). `self`, this node's id, determines which instances
+ * are returned when a service has too many for one response.
+ */
 export function answer(question: Question, members: readonly MemberSnapshot[], random: Random, self = ''): DnsResult {
   const name = question.name.replace(/\.$/, '')
   if (name.toLowerCase() === ZONE)
@@ -60,7 +69,7 @@ export function answer(question: Question, members: readonly MemberSnapshot[], r
   const labels = below(ZONE, name)
   if (labels === undefined) return { ...none(RCODE.refused), authorities: [] }
   const lookup = { question, members, random, self }
-  // Names of groups and nodes may have dots, and a group may be called `node`, so a name can have several readings.
+  // Try every way to parse the name: group and node names may contain dots, and a group may be called `node`.
   const results = [
     ofLabels(labels, lookup),
     ...groupsIn(labels, members).map(group => ofLabels(below(group, labels)!, { ...lookup, group })),
@@ -69,13 +78,13 @@ export function answer(question: Question, members: readonly MemberSnapshot[], r
   return found ?? none(groupsOf(members).some(group => below(labels, group) !== undefined) ? RCODE.ok : RCODE.unknown)
 }
 
-/** What precedes `parent` in a name, which is empty for `parent` itself. Undefined for a name elsewhere. */
+/** Strips the domain `parent` from a name. Returns '' for `parent` itself, and undefined for a name outside it. */
 function below(parent: string, name: string): string | undefined {
   if (!`.${name}`.toLowerCase().endsWith(`.${parent}`.toLowerCase())) return undefined
   return name.slice(0, -parent.length - 1)
 }
 
-/** The groups that a name ends with. Of two that differ only in case, just the one that is spelled as asked. */
+/** Finds the groups whose names are a suffix of `labels`. If two differ only in case, an exact match wins. */
 function groupsIn(labels: string, members: readonly MemberSnapshot[]): readonly string[] {
   const groups = groupsOf(members).filter(group => below(group, labels) !== undefined)
   const exact = groups.filter(group => labels.endsWith(group))
@@ -91,7 +100,7 @@ function groupsOf(members: readonly MemberSnapshot[]): readonly string[] {
 }
 const knownGroups = new WeakMap<readonly MemberSnapshot[], readonly string[]>()
 
-/** Answers for what is left of a name without the zone and the group. */
+/** Answers a query for `asked`, a name whose zone and group suffixes have been removed. */
 function ofLabels(asked: string, lookup: Lookup): DnsResult {
   const labels = asked.toLowerCase()
   if (BRANCHES.has(labels)) return none(RCODE.ok)
@@ -105,7 +114,7 @@ function ofLabels(asked: string, lookup: Lookup): DnsResult {
 function ofNode(node: string, { question: { name: asked, type }, members, group }: Lookup): DnsResult {
   const present = members.filter(member => isReachable(member) && member.group === (group ?? member.group))
   const found = present.filter(({ name, id }) => name.toLowerCase() === node || id.toLowerCase() === node)
-  // A member named `web.eu` makes `eu.node.fleet` a name with children.
+  // Avoid NXDOMAIN for a name with subdomains, such as `eu.node.fleet` when a member is named `web.eu`.
   if (found.length === 0)
     return none(present.some(({ name }) => name.toLowerCase().endsWith(`.${node}`)) ? RCODE.ok : RCODE.unknown)
   const answers = found.flatMap((member): Answer[] =>
@@ -122,7 +131,7 @@ function ofService(service: string, protocol: string | undefined, lookup: Lookup
   const all = rankedInstances(members, service, self).filter(
     instance => instance.protocol === (protocol ?? instance.protocol) && instance.group === (group ?? instance.group),
   )
-  // A service without a healthy instance still exists, so it gets an empty answer and not NXDOMAIN.
+  // Only an unknown service gets NXDOMAIN. A service whose instances are all unhealthy gets an empty answer.
   if (all.length === 0) return none(RCODE.unknown)
   const ranked: Answer[] = []
   const additionals: Answer[] = []

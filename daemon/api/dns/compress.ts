@@ -2,7 +2,7 @@ import { type Answer, encode, type Question } from 'dns-packet'
 
 /** Bytes before the first question (RFC 1035, 4.1.1). */
 export const HEADER_BYTES = 12
-/** A pointer has these two bits and an offset of 14 bits (RFC 1035, 4.1.4). */
+/** The two high bits that mark a name compression pointer. The other 14 bits are the offset (RFC 1035, 4.1.4). */
 const POINTER = 0xc000
 const MAX_OFFSET = 0x3fff
 /** Type, class, TTL, length, priority, weight and port come before an SRV record's target. */
@@ -46,7 +46,7 @@ function nameOf(name: string, offsets: ReadonlyMap<string, number>): Buffer {
   return pointer
 }
 
-/** All of a record but its name. Cached, because finding what fits encodes a response several times. */
+/** Encodes a record without its name. Cached, because a response is encoded several times to find how much fits. */
 function bodyOf(record: Answer): Buffer {
   if (record.type === 'A') return addressBody(record.data, record.ttl ?? 0)
   const body = bodies.get(record) ?? encode({ answers: [{ ...record, name: '.' }] }).subarray(HEADER_BYTES + 1)
@@ -55,7 +55,10 @@ function bodyOf(record: Answer): Buffer {
 }
 const bodies = new WeakMap<Answer, Buffer>()
 
-/** Type A, class IN, TTL, length and address. Encoding a packet for each of hundreds would be most of a query's time. */
+/**
+ * Encodes an A record's type, class, TTL, length and address directly. Calling dns-packet for each of hundreds of
+ * records would take most of a query's time.
+ */
 function addressBody(address: string, ttl: number): Buffer {
   const body = Buffer.from([0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address.split('.').map(Number)])
   body.writeUInt32BE(ttl, 4)

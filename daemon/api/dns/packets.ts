@@ -10,9 +10,12 @@ import {
 import { type DnsResult, RCODE } from './answer.ts'
 import { encodeCompressed, HEADER_BYTES } from './compress.ts'
 
-/** The limit over UDP without EDNS (RFC 1035, 4.2.1). */
+/** The maximum size of a UDP response to a client without EDNS (RFC 1035, 4.2.1). */
 const MIN_UDP_BYTES = 512
-/** The largest responses. 1,232 bytes avoid fragmentation (DNS flag day 2020), which does no harm within one host. */
+/**
+ * The maximum response size per transport. 1,232 bytes avoid IP fragmentation (DNS flag day 2020). Loopback allows
+ * more, because fragmentation is harmless there.
+ */
 const MAX_BYTES = { udp: 1232, 'local-udp': 8192, tcp: 65_535 }
 export type Transport = keyof typeof MAX_BYTES
 /** The largest query packet that is parsed. A name has at most 255 bytes. */
@@ -25,7 +28,7 @@ export function respond(
   transport: Transport,
   find: (question: Question) => DnsResult,
 ): Uint8Array | undefined {
-  // QR is the first bit of the header's third byte.
+  // The QR flag, the high bit of the header's third byte, marks a packet as a response.
   if (packet.byteLength < HEADER_BYTES || packet.byteLength > MAX_QUERY_BYTES || (packet[2]! & 0x80) !== 0)
     return undefined
   const id = (packet[0]! << 8) | packet[1]!
@@ -71,13 +74,16 @@ export function respond(
 }
 
 /**
- * Whether to set the TC bit on a partial answer. HAProxy, which always uses EDNS, discards addresses that have it and
- * does not retry, but accepts such SRV records. nginx and glibc do not use EDNS and retry over TCP, as Go does, and
- * musl before 1.2.4 uses what it got.
+ * Decides whether a partial answer gets the TC (truncated) bit. A and AAAA answers over EDNS do not: HAProxy, which
+ * always uses EDNS, would discard them without a retry, although it accepts truncated SRV answers. nginx and glibc
+ * (both without EDNS) and Go retry over TCP when the bit is set, and musl before 1.2.4 uses the partial answer.
  */
 const wantsTruncation = ({ type }: Question, hasEdns: boolean): boolean => !hasEdns || (type !== 'A' && type !== 'AAAA')
 
-/** The best `count` answers. Each SRV target keeps one address, or HAProxy would have to ask for every target. */
+/**
+ * Trims a result to its `count` highest-ranked answers. Each SRV target keeps one additional address record, so that
+ * HAProxy need not resolve every target separately.
+ */
 function firstOf({ rcode, answers, ranked = answers, additionals, authorities }: DnsResult, count: number): DnsResult {
   const kept = new Set(ranked.slice(0, count))
   const targets = new Set([...kept].flatMap(record => (record.type === 'SRV' ? [record.data.target] : [])))

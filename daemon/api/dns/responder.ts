@@ -16,7 +16,7 @@ export interface ResponderInit {
   readonly random: Random
 }
 
-/** Returns the response to a packet, or undefined if it deserves none. */
+/** Returns the response to a packet, or undefined if the packet should be dropped. */
 export type Responder = (packet: Uint8Array, transport: Transport) => Promise<Uint8Array | undefined>
 
 export function createResponder({ self, members, now, random }: ResponderInit): Responder {

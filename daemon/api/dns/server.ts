@@ -12,7 +12,10 @@ import { createResponder, type ResponderInit } from './responder.ts'
 
 /** Queries over these limits are dropped; resolvers retry. */
 const RATES = { each: { perSecond: 100, burst: 200 }, all: { perSecond: 1_000, burst: 2_000 }, maxClients: 1_024 }
-/** Caddy asks over TCP for each request that it holds, and fails the request if it is then turned away. */
+/**
+ * Higher query limits for loopback TCP. Caddy sends one TCP query for each pending HTTP request, and fails the request
+ * if the query is dropped.
+ */
 const LOCAL_TCP_RATES = { ...RATES, all: { perSecond: 10_000, burst: 20_000 } }
 /** The maximum number of TCP connections, and their idle timeout in milliseconds. */
 const TCP = { connections: 64, idle: 10_000 }
@@ -24,7 +27,7 @@ export interface Dns {
 }
 
 export interface DnsInit extends ResponderInit {
-  /** `HOST:PORT`. */
+  /** The address to listen on, as `HOST:PORT`. */
   readonly address: string
   readonly log: Logger
 }
@@ -100,7 +103,7 @@ function listening(address: string, listener: Listener, start: (done: () => void
       fail(
         new FleetError(
           'unavailable',
-          `cannot listen for DNS on ${address}: ${error.message}; give --dns another address`,
+          `cannot listen for DNS on ${address}: ${error.message}; choose a different address with --dns`,
           { cause: error },
         ),
       )

@@ -3,8 +3,9 @@ import type { ServiceInstance } from '../../../protocol/index.ts'
 import { instancesOfService } from '../../host/services/index.ts'
 
 /**
- * A service's instances in the order in which they get a place in an answer (rendezvous hashing). One host always
- * gives the same subset, so a load balancer keeps its servers. Hosts give different ones, so every instance is used.
+ * Ranks a service's instances by rendezvous hashing, to choose which go into an answer that cannot hold them all. Each
+ * host's ranking is stable, so a load balancer keeps its servers. Rankings differ between hosts, so every instance is
+ * used.
  */
 export function rankedInstances(
   members: readonly MemberSnapshot[],
@@ -15,7 +16,7 @@ export function rankedInstances(
   rankings.set(members, known)
   const key = `${self} ${service}`
   const instances = instancesOfService(members, service)
-  // Any client can ask for services that do not exist, which must cost no memory.
+  // Do not cache unknown services, or any client could use up memory by querying made-up names.
   if (instances.length === 0) return instances
   const ranked = known.get(key) ?? rank(instances, hash(key, FNV_OFFSET))
   known.set(key, ranked)
@@ -23,12 +24,12 @@ export function rankedInstances(
 }
 const rankings = new WeakMap<readonly MemberSnapshot[], Map<string, readonly ServiceInstance[]>>()
 
-/** More than there can be instances. With a 32-bit score in front, a position still fits a double. */
+/** An upper bound on the number of instances. A sort key, 32-bit hash * POSITIONS + index, still fits a double. */
 const POSITIONS = 2 ** 20
-/** The end of a node id is as random as all of it. */
+/** How many trailing characters of a node id are hashed. Ids are random, so a suffix is enough. */
 const ID_CHARACTERS = 8
 
-/** Sorts plain numbers, which is several times faster than calling a comparator. */
+/** Sorts instances by the hash of their node id. Numeric keys sort several times faster than a comparator. */
 function rank(instances: readonly ServiceInstance[], seed: number): ServiceInstance[] {
   const keys = new Float64Array(
     instances.map(({ node }, at) => hash(node, seed, ID_CHARACTERS) * POSITIONS + at),
@@ -39,7 +40,10 @@ function rank(instances: readonly ServiceInstance[], seed: number): ServiceInsta
 const FNV_OFFSET = 0x811c9dc5
 const FNV_PRIME = 0x01000193
 
-/** FNV-1a, mixed once more so that the last characters count too. SHA-256 is too slow for thousands of instances. */
+/**
+ * Hashes with FNV-1a, plus a final mix so that the last characters affect all bits. SHA-256 is too slow for thousands
+ * of instances.
+ */
 function hash(text: string, seed: number, lastCharacters = text.length): number {
   let state = seed
   for (let at = Math.max(0, text.length - lastCharacters); at < text.length; at++)

@@ -48,7 +48,8 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
   const fastify = await loadFastify()
   const app = fastify({ logger: false, exposeHeadRoutes: false, bodyLimit: MAX_BODY_BYTES })
   app.server.maxConnections = connectionLimit(MAX_CONNECTIONS)
-  // Parse every body as JSON: Zincati sends no content type, and the protocol's `curl -d` examples send a form's.
+  // Parse every body as JSON: Zincati sends no content type, and `curl -d`, which the protocol's examples use, labels
+  // the body as form data.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', { parseAs: 'string' }, app.getDefaultJsonParser('error', 'error'))
   app.addHook('onRequest', async request => {
@@ -58,7 +59,7 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
   })
   app.setErrorHandler((error, _request, reply) => refuse(reply, error, log))
   app.setNotFoundHandler((request, reply) =>
-    refuse(reply, new FleetError('not-found', `there is no ${request.method} ${request.url.slice(0, 200)} here`), log),
+    refuse(reply, new FleetError('not-found', `unknown endpoint: ${request.method} ${request.url.slice(0, 200)}`), log),
   )
 
   /**
@@ -109,7 +110,7 @@ function refuse(reply: FastifyReply, thrown: unknown, log: Logger): FastifyReply
   return reply.code(HTTP_STATUS[error.code]).send({ kind: error.code.replaceAll('-', '_'), value: error.message })
 }
 
-/** Fastify's own errors (body too large, invalid JSON) are client errors. */
+/** Converts a thrown value to a FleetError. Fastify's own errors (body too large, invalid JSON) are client errors. */
 function fromFastify(thrown: unknown): FleetError {
   const status = (thrown as { statusCode?: unknown }).statusCode
   if (!(thrown instanceof FleetError) && typeof status === 'number' && status >= 400 && status < 500)

@@ -43,7 +43,7 @@ export async function openAccess({
     certFile !== undefined && keyFile !== undefined
       ? givenIdentity({ certFile, keyFile })
       : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now(), replaceInto)
-  // Only at startup: on a reload, the certificate in memory is better than a new one.
+  // Replace damaged files only at startup. On a reload, keeping the loaded certificate is better than a new one.
   let identity = await read(damage)
   return {
     token,

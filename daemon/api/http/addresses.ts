@@ -4,7 +4,7 @@ import type { NodeDeps } from '../deps.ts'
 import { type Access, openAccess } from './access.ts'
 import { isUnix } from './listen.ts'
 
-/** `--api`, or by default a Unix socket in the data directory. */
+/** The API's listen addresses: those from `--api`, or by default a Unix socket in the data directory. */
 export const apiAddresses = ({ config, dataDir }: Pick<NodeDeps, 'config' | 'dataDir'>): readonly string[] =>
   config.api ?? [`unix:${join(dataDir.path, 'fleetd.sock')}`]
 

@@ -22,7 +22,7 @@ const MAX_CONNECTIONS = 256
 const DESCRIPTORS_TO_LOAD = 16
 
 const TIMEOUTS = { requestTimeout: 30_000, headersTimeout: 10_000, keepAliveTimeout: 5_000 }
-/** A TLS handshake is only a few kilobytes each way. */
+/** The time limit for a TLS handshake, which transfers only a few kilobytes each way. */
 const HANDSHAKE_TIMEOUT_MS = 10_000
 
 export interface Api {
@@ -31,7 +31,7 @@ export interface Api {
    * if it uses TLS.
    */
   listen(address: string): Promise<string>
-  /** Handles a request that another server has received and already authorized, in full or within `filter`. */
+  /** Handles a request that another server has received and authorized. `filter` restricts what the caller sees. */
   answer(request: IncomingMessage, response: ServerResponse, filter?: ResponseFilter): void
   /** The bound addresses. */
   addresses(): readonly string[]
@@ -48,7 +48,7 @@ export interface ApiInit extends AppInit {
 }
 
 async function loadApp(init: ApiInit): Promise<App> {
-  // Building the routes' schemas takes a turn of its own.
+  // Building the route schemas is slow, so import them in a separate turn of the event loop.
   await import('../../../protocol/api/routes.ts')
   await nextTurn()
   const { createApp } = await import('./app.ts')
@@ -59,16 +59,16 @@ async function loadApp(init: ApiInit): Promise<App> {
 export function createApi(init: ApiInit): Api {
   const { log, access } = init
   let app: Promise<App> | undefined
-  /** Loads the routes on the first request: most daemons get none for hours. */
+  /** Handles a request. The routes are loaded on first use, because most daemons get no request for hours. */
   const answer = (request: IncomingMessage, response: ServerResponse, caller: Caller): void => {
-    // Node never retries a module that failed to load.
+    // Do not import the routes while file descriptors are short: Node.js never retries a failed import.
     if (app === undefined && !hasFreeDescriptors(DESCRIPTORS_TO_LOAD))
       return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
     app ??= loadApp(init)
     app.then(
       async loaded => {
         await yieldIfBusy()
-        // If the client went during the loading, its handler would miss that, and a watch would never end.
+        // Skip a client that has already disconnected: its handler would miss the close event and stream forever.
         if (!request.socket.destroyed) loaded.answer(request, response, caller)
       },
       error => {
@@ -79,9 +79,9 @@ export function createApi(init: ApiInit): Api {
   }
 
   const servers = new Map<Server | TlsServer, string>()
-  // Node.js closes only connections that have reached HTTP, and would wait for stalled TLS handshakes.
+  // Track sockets to destroy them on close. Node.js closes only HTTP connections, not stalled TLS handshakes.
   const connections = new Set<Socket>()
-  // All addresses share one token check, so guessing on several gives no extra attempts.
+  // All TCP addresses share one token check, so an attacker gets no extra guesses by using several addresses.
   const tcp = access === undefined ? PLAIN : guarded(access, init)
   return {
     async listen(address) {

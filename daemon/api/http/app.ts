@@ -37,15 +37,15 @@ const MAX_BODY_BYTES = 16 * 1024
 export interface AppInit {
   readonly handlers: ApiHandlers
   readonly log: Logger
-  /** Loads what is served at `/metrics`. */
+  /** Loads the Prometheus registry that is served at `/metrics`. */
   readonly metrics?: () => Promise<Registry>
   /** If set, a TLS client may authenticate with a deployer key instead of the token. */
   readonly deployers?: Deployers
 }
 
-/** What limits a request. */
+/** The access restrictions that apply to a request. */
 export interface Caller {
-  /** The key that the caller has proved, which limits it to `DEPLOYER_ROUTES`. */
+  /** The deployer key that the caller authenticated with. If set, only `DEPLOYER_ROUTES` are allowed. */
   readonly deployer?: PublicKey | undefined
   readonly filter?: ResponseFilter | undefined
 }
@@ -90,7 +90,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   )
 
   const callers = new WeakMap<IncomingMessage, Caller>()
-  // Runs before the body is read, and also covers routes that are not in ROUTES.
+  // Check a deployer key's access in a hook, which runs before the body is read and covers routes outside ROUTES.
   app.addHook('onRequest', async request => {
     if (callers.get(request.raw)!.deployer !== undefined) assertDeployerRoute(request)
   })
@@ -131,7 +131,7 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   }
 }
 
-/** Picks the handler by who is calling. */
+/** Returns the route's handler with the caller's access restrictions applied. */
 type HandlerFor<N extends RouteName> = (request: FastifyRequest) => Handler<N>
 
 function assertDeployerRoute({ method, routeOptions: { url } }: FastifyRequest): void {

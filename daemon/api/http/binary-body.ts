@@ -1,12 +1,12 @@
 import type { Readable } from 'node:stream'
 import { FleetError, UPLOAD_LIMITS } from '../../../protocol/index.ts'
 
-// Allocating each batch of an upload anew causes so many full garbage collections that they cost more than hashing and
-// storing it. So large bodies are read into memory that their handler gives back.
+// Bodies of at least this size are read into pooled buffers (see `recycleBody`). A new buffer for each upload batch
+// would cause full garbage collections that cost more than hashing and storing the batch.
 
 const MIN_POOLED_BYTES = UPLOAD_LIMITS.batchBytes / 4
 
-/** Weak, so that an idle daemon keeps none. */
+/** The pool of free buffers. References are weak, so that an idle daemon releases the memory. */
 const spare: WeakRef<ArrayBufferLike>[] = []
 const lent = new WeakSet<ArrayBufferLike>()
 

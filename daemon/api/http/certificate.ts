@@ -1,4 +1,5 @@
-// Bundled separately (see build.mjs): only daemons that serve the API over TLS need it, and only once.
+// Generates self-signed certificates. Bundled separately (see build.mjs), because only daemons that serve the API over
+// TLS need it, and only once.
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto'
 import { isIP } from 'node:net'
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema'
@@ -23,10 +24,10 @@ import {
 } from '@peculiar/asn1-x509'
 
 const COMMON_NAME = '2.5.4.3'
-/** RFC 5758, 3.2. */
+/** The OID of the signature algorithm (RFC 5758, 3.2). */
 const ECDSA_WITH_SHA256 = '1.2.840.10045.4.3.2'
 const DAY_MS = 86_400_000
-/** Effectively forever: clients pin the fingerprint, so a new certificate would lock them out. */
+/** The certificate effectively never expires: clients pin its fingerprint, so a renewal would lock them out. */
 const VALIDITY_MS = 20 * 365 * DAY_MS
 
 /** Generates a key and a self-signed certificate (RFC 5280), in PEM, for these DNS names and IP addresses. */

@@ -2,14 +2,15 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Server, Socket } from 'node:net'
 
 /**
- * Keeps an HTTP server at `limit` connections by closing an old one for each new one, so that a client that leaks
- * connections cannot lock out the others. The oldest idle one goes first, then the oldest that only reads, such as a
- * stream. With `sparesBusy` a connection with a request in progress is never closed: strangers can connect.
+ * Limits an HTTP server to `limit` connections by closing an old one for each new one, so that a client that leaks
+ * connections cannot lock out the others. It evicts the oldest idle connection, or else the oldest with only GET
+ * requests, such as a stream. `sparesBusy` protects connections with a request in progress; set it where
+ * unauthenticated clients can connect.
  */
 export function evictBeyond(server: Server, limit: number, { sparesBusy }: { readonly sparesBusy: boolean }): void {
-  /** Oldest first, with the requests in progress. */
+  /** Maps each open connection, oldest first, to its requests in progress. */
   const open = new Map<Socket, Set<IncomingMessage>>()
-  // A request over TLS names a wrapper of the accepted socket, with the same peer address.
+  // Match sockets by peer address, because over TLS `request.socket` is a wrapper of the accepted socket.
   const peerOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort}`
   const requestsOf = (socket: Socket): Set<IncomingMessage> | undefined =>
     open.get(socket) ?? [...open].find(([each]) => peerOf(each) === peerOf(socket))?.[1]

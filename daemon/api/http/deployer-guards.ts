@@ -14,7 +14,7 @@ import type { Deployers } from './deployer.ts'
 import type { DeployerScope } from './deployer-scope.ts'
 import type { Handler, Handlers } from './handlers.ts'
 
-/** What a deployer route is built from: the unrestricted handlers, and the caller's scope. */
+/** The inputs of a deployer route's handler: the unrestricted handlers, and the caller's scope. */
 export interface Delegation {
   readonly all: Handlers<RouteName>
   readonly scope: DeployerScope
@@ -23,11 +23,14 @@ export interface Delegation {
 
 export type DeployerRoutes = { readonly [N in RouteName]?: (delegation: Delegation) => Handler<N> }
 
-/** Routes that name no app and no group. */
+/** Opens routes to every deployer key without a check. Use it for routes that involve no app or group. */
 export const unscoped = (...names: readonly RouteName[]): DeployerRoutes =>
   Object.fromEntries(names.map(name => [name, ({ all }: Delegation) => all[name]]))
 
-/** A route that is answered as usual once `check` has not thrown. The signal is the last argument of every handler. */
+/**
+ * Wraps a route's handler to run `check` first, which throws to refuse the request. The abort signal is taken from the
+ * handler's last argument.
+ */
 export function guarded<N extends RouteName>(
   name: N,
   check: (delegation: Delegation, received: Received<N>, signal: AbortSignal) => void | Promise<void>,
@@ -41,7 +44,10 @@ export function guarded<N extends RouteName>(
   return { [name]: handlerOf }
 }
 
-/** The digest of an image of the caller's apps. Callers pass it on, because a name could move after the check. */
+/**
+ * Resolves `ref` to a digest, and throws unless the image belongs to one of the deployer's apps. Use the digest from
+ * then on, because the name could point to another image after the check.
+ */
 export async function ownImage(
   { all, scope, deployers }: Delegation,
   ref: string,
@@ -52,7 +58,10 @@ export async function ownImage(
   return digest
 }
 
-/** Even unsigned, an image with another app's name would take that app's version. */
+/**
+ * Throws unless the manifest is a release of one of the deployer's apps. Even an unsigned upload under another app's
+ * name would occupy a version of that app.
+ */
 export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void {
   const manifest = openManifest(bytes, sha256(bytes))
   if (manifest.release === undefined)
@@ -60,7 +69,10 @@ export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void 
   scope.demandImage(manifest)
 }
 
-/** A release can read the files that it reuses. A pushed image counts by the last part of its repository's name. */
+/**
+ * Throws unless the source image belongs to one of the deployer's apps, because a release can read the files that it
+ * reuses. For a registry image, the app is the last segment of the repository name.
+ */
 export const assertOwnSource = (scope: DeployerScope, manifest: Manifest): void =>
   scope.demandImage({ ...manifest, name: manifest.name.split('/').at(-1)! })
 
@@ -78,7 +90,7 @@ export async function assertSigner<T>(
 
 type Guard = <U>(update: (value: U) => Promise<void>) => (value: U) => Promise<void>
 
-/** Runs a stream, and ends it with the error of `demand` instead of sending an update that is no longer allowed. */
+/** Runs a stream and repeats the access check `demand` before each update. If it throws, its error ends the stream. */
 export async function whileAllowed<R>(
   demand: () => void,
   signal: AbortSignal,

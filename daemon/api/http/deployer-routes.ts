@@ -79,7 +79,7 @@ const DEPLOYING: DeployerRoutes = {
 }
 
 const UPLOADS: DeployerRoutes = {
-  // An upload has no name until it is committed, and only its owner knows its id.
+  // These routes need no check: an upload has no app name until it is committed, and only its owner knows its id.
   ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
   ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
   ...guarded('POST /v1/uploads/:id/commit', ({ scope }, { body }) => assertOwnRelease(scope, body.manifest)),
@@ -148,13 +148,17 @@ const ROLLOUTS: DeployerRoutes = {
     async (received, signal) => {
       scope.demand({ group: received.params.group })
       const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
-      // The node is looked up in the whole fleet.
+      // Check the node's actual group too, because the lookup covers the whole fleet.
       const { group } = explanation
       scope.demand({ group })
       const parts = (explanation.parts ?? []).filter(
         ({ layer }) => layer === undefined || scope.allows({ group, layer }),
       )
-      return { ...explanation, parts, reason: explanationText(parts) || 'it runs no app of this deployer key' }
+      return {
+        ...explanation,
+        parts,
+        reason: explanationText(parts) || 'the host runs no app that this deployer key may access',
+      }
     },
 }
 

@@ -12,16 +12,16 @@ import type { Deployers } from './deployer.ts'
 
 const HIDDEN = 'hidden from this deployer key'
 
-/** What one deployer key may see. Every call reads the policy again, so a stream ends when its grant does. */
+/** The access checks for one deployer key. Every call rereads the policy, so revoking a grant ends open streams. */
 export interface DeployerScope {
   readonly key: PublicKey
   allows(use: Use): boolean
-  /** Throws `unauthorized`. */
+  /** Throws `unauthorized` unless one of the key's grants covers `use`. */
   demand(use: Use): void
-  /** Throws `unauthorized` for another app's image, and does not name it. */
+  /** Throws `unauthorized` for another app's image, without revealing the image's name. */
   demandImage(manifest: Pick<Manifest, 'name' | 'release'>): void
   ownsGeneration(group: string, generation: number): boolean
-  /** A reason may quote a program or a check, so those of other apps are hidden. */
+  /** Redacts another app's status reason, which may quote the output of its program or health check. */
   reason(reason: string, isOwn: boolean): string
   status(status: RolloutStatusView): RolloutStatusView
   member(member: MemberView): MemberView
@@ -69,5 +69,5 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
 
 const describe = (grants: readonly Deployer[]): string =>
   grants.length === 0
-    ? 'it was removed from the policy'
+    ? 'the key was removed from the policy'
     : `it may deploy ${grants.map(({ apps, groups }) => `${apps.join(', ')} to ${groups.join(', ')}`).join('; ')}`

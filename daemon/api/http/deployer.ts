@@ -9,20 +9,20 @@ import {
   provenKey,
 } from '../../../protocol/index.ts'
 
-/** What the API needs to know to serve clients that prove a deployer key. */
+/** The lookups that the API needs for clients that authenticate with a deployer key. */
 export interface Deployers {
   /** The key's grants in the current policy. Empty if it is not a deployer's key. */
   grantsOf(key: PublicKey): readonly Deployer[]
-  /** The layer that a recent generation of a group is for. */
+  /** Returns the layer that a group's rollout updates. Only recent generations are known. */
   layerOf(group: string, generation: number): string | undefined
-  /** The digest that an image reference means on this host. Throws `not-found` or `conflict`. */
+  /** Resolves an image reference to a digest on this host. Throws `not-found` or `conflict`. */
   resolve(reference: string): Digest
 }
 
 export const offersKey = ({ headers }: IncomingMessage): boolean =>
   headers.authorization?.toLowerCase().startsWith(`${KEY_SCHEME.toLowerCase()} `) === true
 
-/** The deployer key that a request proves. Throws `unauthenticated`. */
+/** Verifies a request's key proof and returns the deployer key. Throws `unauthenticated`. */
 export function deployerOf(request: IncomingMessage, deployers: Deployers | undefined): PublicKey {
   const key = provenKey(request.headers.authorization ?? '', request.socket as TLSSocket)
   if (key === undefined)

@@ -1,13 +1,13 @@
 import type { Route, RouteName } from '../../../protocol/index.ts'
 
-/** Limits what a caller is sent. Throws to refuse a route, or returns what to apply to its result and its updates. */
+/** Restricts what a caller sees. Throws to refuse a route, or returns a function that redacts its responses. */
 export type ResponseFilter = (name: RouteName) => (value: unknown) => unknown
 
 type Update = (update: unknown) => Promise<void>
 type PlainHandler = (received: unknown, signal: AbortSignal) => unknown
 type StreamHandler = (received: unknown, update: Update, signal: AbortSignal) => Promise<unknown>
 
-/** A route's handler, with `show` applied to all that it sends. */
+/** Wraps a route's handler so that its result and every stream update pass through `show`. */
 export function filtered(
   route: Route,
   handler: unknown,

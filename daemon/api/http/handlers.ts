@@ -12,15 +12,15 @@ import type {
 export interface Download {
   /** The suggested file name. */
   readonly name: string
-  /** Undefined if it is not known in advance. */
+  /** The size in bytes, or undefined if it is not known in advance. */
   readonly size: number | undefined
   /** Passes the content to `write`, in order. */
   send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
 }
 
 /**
- * Answers one route. `received` has passed the route's schemas, and `signal` aborts when the caller is gone. Awaiting a
- * stream's `update` waits until the caller has read what came before, which only a lossless stream needs to do.
+ * Handles one route. `received` is the validated request, and `signal` aborts when the caller disconnects. A stream
+ * that must not drop updates awaits `update`, which resolves once the caller has read the earlier ones.
  */
 export type Handler<N extends RouteName> = N extends StreamName
   ? (received: Received<N>, update: (update: Update<N>) => Promise<void>, signal: AbortSignal) => Promise<Result<N>>

@@ -7,7 +7,7 @@ import { type DamageLog, writeDurably } from '../../base/state/index.ts'
 
 /** The API's TLS certificate and private key. */
 export interface TlsIdentity {
-  /** PEM. */
+  /** The private key in PEM format. */
   readonly key: string
   readonly cert: string
   /** SHA-256 of the certificate, as `openssl x509 -fingerprint -sha256` prints it. */

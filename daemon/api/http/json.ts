@@ -2,7 +2,7 @@ import { mapInTurns } from '../../base/turns.ts'
 
 /** How many items of a long list are serialized at once. */
 const SLICE = 128
-/** The lists of hosts are at most this deep in an answer, as in `{ apps: [{ hosts: [] }] }`. */
+/** How deep a response is searched for long lists. The deepest are host lists, as in `{ apps: [{ hosts: [] }] }`. */
 const MAX_DEPTH = 4
 
 const isPlain = (value: unknown): value is object =>
@@ -16,7 +16,7 @@ export function hasLongList(value: unknown, depth = MAX_DEPTH): boolean {
   return Object.values(value).some(each => hasLongList(each, depth - 1))
 }
 
-/** The bytes of `JSON.stringify(value)`. The value must not change meanwhile. */
+/** Serializes like `JSON.stringify`, over several turns of the event loop. The value must not change meanwhile. */
 export async function jsonInTurns(value: unknown): Promise<Buffer> {
   return Buffer.concat(await mapInTurns(piecesOf(value, MAX_DEPTH), piece => Buffer.from(piece)))
 }

@@ -30,7 +30,7 @@ async function listenTcp(server: Server, address: string, flag: string, guarded:
   if (endpoint === undefined || !(guarded || isLoopback(formatEndpoint(endpoint)))) {
     throw new FleetError(
       'bad-input',
-      `${address} is not an address for ${flag}; use ${flag === '--api' ? 'unix:PATH, or ' : ''}HOST:PORT${guarded ? '' : ' on loopback'}`,
+      `${address} is not a valid address for ${flag}; use ${flag === '--api' ? 'unix:PATH, or ' : ''}HOST:PORT${guarded ? '' : ' on loopback'}`,
     )
   }
   await started(server, address, flag, () => server.listen(endpoint))
@@ -71,7 +71,10 @@ async function removeStale(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined) return
   if (await answers(path)) {
-    throw new FleetError('conflict', `another daemon listens on ${path}; stop it, or give this one another --api`)
+    throw new FleetError(
+      'conflict',
+      `another daemon listens on ${path}; stop it, or choose a different socket with --api`,
+    )
   }
   await unlink(path)
 }
@@ -116,7 +119,7 @@ function started(server: Server, address: string, flag: string, listen: () => vo
 function reasonOf(error: NodeJS.ErrnoException, flag: string): string {
   switch (error.code) {
     case 'EADDRINUSE':
-      return `another program listens there; give this one another ${flag}`
+      return `another program listens there; choose a different address with ${flag}`
     case 'EACCES':
       return 'no permission'
     case 'ENOENT':

@@ -5,7 +5,7 @@ import { PROBLEM_TYPE, problemSchema, type Route } from '../../../protocol/index
 
 type Json = Record<string, unknown>
 
-/** The routes that are not in ROUTES. */
+/** OpenAPI descriptions of the endpoints that are not in ROUTES. */
 const OTHERS: Readonly<Record<string, Json>> = {
   '/healthz': plain('Check that the daemon is running', { 200: json('Running', z.object({ ok: z.literal(true) })) }),
   '/readyz': plain('Check that the daemon is in a fleet or ready to join one', {

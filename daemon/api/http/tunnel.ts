@@ -4,10 +4,10 @@ import type { Duplex } from 'node:stream'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 
 const PATH = /^\/v1\/run\/([A-Za-z0-9._-]{1,128})$/
-/** Without keep-alive, a command would go on for long after its client's network has vanished. */
+/** The TCP keep-alive delay. Without it, a remote command would keep running long after its client lost the network. */
 const KEEP_ALIVE_MS = 15_000
 
-/** Reaches the host that a client names, and returns what joins the client's stream to it. */
+/** Connects to the requested node, and returns a function that attaches the client's stream to that connection. */
 export type OpenTunnel = (node: string, deployer: PublicKey | undefined) => Promise<(client: Duplex) => void>
 
 /** Serves `CONNECT /v1/run/NODE`, the one request that needs a stream in both directions. Never rejects. */
@@ -21,7 +21,8 @@ export async function serveTunnel(
   try {
     const deployer = admit(request)
     const [, node] = PATH.exec(request.url ?? '') ?? []
-    if (node === undefined || open === undefined) throw new FleetError('not-found', 'there is no such tunnel here')
+    if (node === undefined || open === undefined)
+      throw new FleetError('not-found', 'unknown tunnel endpoint; expected CONNECT /v1/run/NODE')
     const join = await open(node, deployer)
     socket.setKeepAlive(true, KEEP_ALIVE_MS).setNoDelay(true).write('HTTP/1.1 200 OK\r\n\r\n')
     join(socket)

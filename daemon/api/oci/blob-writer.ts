@@ -4,21 +4,21 @@ import { type ChunkWriter, chunkOf, type Hold, type VerifiedChunk } from '../../
 import { copyInto, readCarry, writeCarry } from './chunk-window.ts'
 import { ChunkerThread } from './chunker-thread.ts'
 
-/** New data in one window. */
+/** Uploads are split into chunks one buffer ("window") at a time. This is the amount of new data in each window. */
 const WINDOW_BYTES = 1024 * 1024
-/** Windows of all uploads that are being cut or written. The store needs several per sync. */
+/** The maximum windows being chunked or written at once, over all uploads. The store batches several per fsync. */
 const MAX_BUSY_WINDOWS = 12
 
-/** A blob on its way into the store. */
+/** A blob that is being uploaded into the store. */
 export interface GrowingBlob {
-  /** Its chunks so far. */
+  /** The blob's complete chunks so far. */
   readonly refs: ChunkRef[]
-  /** The bytes after them, which are less than a chunk. Replaced, never changed. */
+  /** The trailing bytes that do not fill a chunk yet. The array is replaced, never modified in place. */
   tail: Uint8Array
   readonly hold: Hold
 }
 
-/** Writes blobs straight into the chunk store. They get the same chunks however their data is split. */
+/** Writes blobs straight into the chunk store. Chunk boundaries do not depend on how a client splits its upload. */
 export class BlobWriter {
   private readonly spare: Buffer[] = []
   private readonly busy = pLimit(MAX_BUSY_WINDOWS)
@@ -26,12 +26,15 @@ export class BlobWriter {
 
   constructor(private readonly store: Pick<ChunkWriter, 'put' | 'hold'>) {}
 
-  /** The caller releases the blob's hold. */
+  /** Starts an empty blob. The caller must release `hold`, which protects the chunks from garbage collection. */
   begin(): GrowingBlob {
     return { refs: [], tail: new Uint8Array(), hold: this.store.hold() }
   }
 
-  /** Resolves when all but the tail is durable. After a failure the blob has gaps, and must be dropped. */
+  /**
+   * Appends data to a blob, and resolves when everything except `blob.tail` is on disk. After a failure the blob has
+   * gaps and must be discarded.
+   */
   async append(blob: GrowingBlob, input: AsyncIterable<Uint8Array>): Promise<void> {
     const pending = new Set<Promise<unknown>>()
     const errors: unknown[] = []
@@ -80,7 +83,7 @@ export class BlobWriter {
     if (this.spare.length <= MAX_BUSY_WINDOWS) this.spare.push(memory)
   }
 
-  /** Waits until another window may be busy. Resolves to the function that ends its turn. */
+  /** Acquires one of the MAX_BUSY_WINDOWS concurrency slots. Resolves to the function that releases it. */
   private turn(): Promise<() => void> {
     return new Promise(granted => void this.busy(() => new Promise<void>(release => granted(release))))
   }

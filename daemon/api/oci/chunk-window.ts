@@ -2,16 +2,19 @@ import { CHUNK } from '../../../protocol/chunker.ts'
 
 /** Part of an upload, in memory that the daemon shares with its chunker thread. */
 export interface ChunkWindow {
-  /** The data starts at CHUNK.max. Before it lies room for the unfinished chunk of the previous window. */
+  /** The data starts at offset CHUNK.max, which leaves room to prepend the previous window's unfinished chunk. */
   readonly memory: Uint8Array
-  /** Passes that chunk from each window of an upload to the next, so that the thread need not wait for the daemon. */
+  /** Passes the unfinished chunk from one window to the next, so that the thread need not wait for the daemon. */
   readonly carry: Uint8Array
 }
 
 const LENGTH_BYTES = 4
 const bufferOf = ({ buffer, byteOffset, byteLength }: Uint8Array): Buffer => Buffer.from(buffer, byteOffset, byteLength)
 
-/** `fill` is a plain memcpy. `set` and `copy` move shared memory byte by byte unless both sides are aligned alike. */
+/**
+ * Copies bytes with `fill`, which is a plain memcpy. `set` and `copy` move shared memory byte by byte unless source and
+ * target have the same alignment.
+ */
 export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
   if (bytes.byteLength > 0) bufferOf(target).fill(bytes, at, at + bytes.byteLength)
 }
@@ -21,11 +24,11 @@ export function writeCarry(carry: Uint8Array, bytes: Uint8Array): void {
   copyInto(carry, LENGTH_BYTES, bytes)
 }
 
-/** A view, which the next `writeCarry` changes. */
+/** Returns the carried-over bytes without copying them, so the next `writeCarry` overwrites the result. */
 export const readCarry = (carry: Uint8Array): Uint8Array =>
   carry.subarray(LENGTH_BYTES, LENGTH_BYTES + bufferOf(carry).readUInt32BE())
 
-/** The carried bytes followed by the window's data. */
+/** Returns the window's data with the previous window's unfinished chunk prepended. */
 export function withCarry({ memory, carry }: ChunkWindow): Uint8Array {
   const carried = readCarry(carry)
   const start = CHUNK.max - carried.byteLength

@@ -2,9 +2,12 @@ import type { VerifiedChunk } from '../../../rollout/index.ts'
 import type { ChunkWindow } from './chunk-window.ts'
 import { run } from './push-chunker.job.ts'
 
-/** The thread outlives its work by this long, since a push is a series of requests. */
+/** How long the idle thread waits for more work before it exits. A push is a series of requests with gaps. */
 const LINGER_MS = 2_000
-/** Windows per exchange. The thread is idle during one, and the store is idle while a large batch is cut. */
+/**
+ * The maximum upload buffers sent to the thread at once. Small batches leave the thread waiting for messages, and large
+ * ones leave the store waiting for chunks.
+ */
 const BATCH_WINDOWS = 4
 
 interface Task {
@@ -13,9 +16,9 @@ interface Task {
   reject(error: unknown): void
 }
 
-/** One thread that cuts and hashes for all uploads. It exists only while they bring data. */
+/** A worker thread that chunks and hashes the data of all uploads. It starts on demand and exits when idle. */
 export class ChunkerThread {
-  /** In order. A task stays here while the thread works on it. */
+  /** The task queue, oldest first. A task stays queued while the thread works on it. */
   private readonly tasks: Task[] = []
   private running: Promise<void> | undefined
   private wake: (() => void) | undefined
@@ -23,7 +26,7 @@ export class ChunkerThread {
 
   constructor(private readonly onIdle: () => void) {}
 
-  /** The chunks that end in `window`, which must not be touched meanwhile. Calls resolve in order. */
+  /** Returns the chunks that end in `window`. Do not touch the window until then. Calls resolve in order. */
   chunksOf(window: ChunkWindow): Promise<VerifiedChunk[]> {
     return new Promise((resolve, reject) => {
       this.closing.signal.throwIfAborted()
@@ -41,7 +44,7 @@ export class ChunkerThread {
 
   private async work(): Promise<void> {
     try {
-      // A task may arrive while the thread is ending.
+      // Restart the thread if a task arrived while it was exiting.
       while (this.tasks.length > 0) await run(undefined, { exchange: this.exchange }, this.closing.signal)
     } catch (error) {
       for (const { reject } of this.tasks.splice(0)) reject(error)

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { type Digest, type Pushed, sha256 } from '../../../protocol/index.ts'
 import { OciError } from './errors.ts'
 
-/** The supported algorithms, and the hex digits of each. */
+/** The length of a digest in hex digits, for each supported algorithm. */
 const HEX_DIGITS = { sha256: 64, sha512: 128 } as const
 export type Algorithm = keyof typeof HEX_DIGITS
 
@@ -22,7 +22,7 @@ export function isOciDigest(text: string): text is OciDigest {
   return isAlgorithm(algorithm) && hex.length === HEX_DIGITS[algorithm]
 }
 
-/** Undefined for other algorithms, which are never stored. Throws `DIGEST_INVALID` if malformed. */
+/** Parses a digest. Returns undefined for an unsupported algorithm, and throws `DIGEST_INVALID` if it is malformed. */
 export function parseOciDigest(text: string): OciDigest | undefined {
   if (isOciDigest(text)) return text
   const [, algorithm] = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):[a-zA-Z0-9=_-]+$/.exec(text) ?? []
@@ -38,6 +38,9 @@ export function parseOciDigest(text: string): OciDigest | undefined {
 export const pushedAs = ({ manifest, sha512 }: Pushed): OciDigest =>
   sha512 === undefined ? `sha256:${manifest}` : `sha512:${sha512}`
 
-/** How a push records its subject. A subject need not exist, so its SHA-256 may be unknown. */
+/**
+ * The key under which a push record stores a manifest's `subject`. A sha512 digest is itself hashed, because the
+ * subject need not exist and its SHA-256 may be unknown.
+ */
 export const subjectKeyOf = (subject: OciDigest): Digest =>
   algorithmOf(subject) === 'sha256' ? (hexOf(subject) as Digest) : sha256(Buffer.from(subject))

@@ -1,6 +1,6 @@
 import { type FleetError, HTTP_STATUS, toFleetError } from '../../../protocol/index.ts'
 
-/** The error codes of the distribution-spec, plus UNAVAILABLE and UNKNOWN, for which it has none. */
+/** The error codes of the OCI distribution-spec, plus the non-standard UNAVAILABLE and UNKNOWN. */
 export type OciCode =
   | 'BLOB_UNKNOWN'
   | 'BLOB_UPLOAD_INVALID'

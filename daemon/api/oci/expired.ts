@@ -1,7 +1,7 @@
 import type { Digest, Millis, Pushed } from '../../../protocol/index.ts'
 import { pushedAs, subjectKeyOf } from './digests.ts'
 
-/** How long a manifest that was pushed by digest alone waits for its index or tag. */
+/** How long a manifest that was pushed without a tag is safe from expiry, so that its index or tag can follow. */
 export const INDEX_GRACE_MS = 24 * 3_600_000
 
 /** One manifest of a repository. */
@@ -13,30 +13,30 @@ export interface HeldManifest {
   readonly isNeeded: boolean
   /** Whether it was first pushed without a tag, as the manifests of an index are. */
   readonly cameByDigest: boolean
-  /** The SHA-256 of everything in its image. Undefined if no member that has the image is reachable. */
+  /** The SHA-256 of each blob in the manifest's image. Undefined if no member that has the image is reachable. */
   readonly content: readonly Digest[] | undefined
 }
 
 /**
- * Decides which manifests of a repository expire: all but those that are needed and the `keep` newest others. The
- * manifests of an index and the referrers of a manifest do not count: they stay and go with it.
+ * Selects the manifests of a repository to delete. It keeps those that are needed, plus the `keep` newest of the rest.
+ * An index's manifests and a manifest's referrers do not count towards `keep`: they expire with their parent.
  */
 export function expiredOf<T extends HeldManifest>(all: readonly T[], keep: number, now: number): T[] {
   const dependants = dependantsOf(all)
   const dependent = new Set([...dependants.values()].flat())
-  // An image that cannot be read may be an index.
+  // An unreadable image may be an index that lists other manifests, so keep all that were pushed by digest.
   const isUnsure = all.some(({ content }) => content === undefined)
   const mayBeListed = (each: T): boolean =>
     each.cameByDigest && (isUnsure || (!dependent.has(each) && now - each.at < INDEX_GRACE_MS))
   const kept = new Set(all.filter(each => each.isNeeded || mayBeListed(each)))
   const others = all.filter(each => !kept.has(each) && !dependent.has(each)).sort((a, b) => b.at - a.at)
   for (const each of others.slice(0, keep)) kept.add(each)
-  // Iterating a Set also visits what is added meanwhile.
+  // Keep dependants transitively: iterating a Set also visits the entries that the loop adds.
   for (const each of kept) for (const dependant of dependants.get(each) ?? []) kept.add(dependant)
   return all.filter(each => !kept.has(each))
 }
 
-/** For each manifest, those that it lists and those that have it as their subject. */
+/** Maps each manifest to the manifests that it lists (as an index) or that name it as their `subject`. */
 function dependantsOf<T extends HeldManifest>(all: readonly T[]): Map<T, T[]> {
   const byKey = new Map<Digest | null, T>()
   for (const each of all) byKey.set(each.pushed.manifest, each).set(subjectKeyOf(pushedAs(each.pushed)), each)
@@ -45,7 +45,7 @@ function dependantsOf<T extends HeldManifest>(all: readonly T[]): Map<T, T[]> {
   )
   for (const each of all) {
     const subject = byKey.get(each.pushed.subject)
-    // An index that lists its own subject holds it already, and the two must not depend on each other.
+    // Avoid a dependency cycle: if an index lists its own subject, the subject already depends on the index.
     if (subject !== undefined && !each.content?.includes(subject.pushed.manifest)) dependants.get(subject)!.push(each)
   }
   return dependants

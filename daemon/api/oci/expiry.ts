@@ -6,15 +6,18 @@ import type { Images } from '../../images/index.ts'
 import type { LivePush, Pushes } from '../../images/tags/index.ts'
 import { expiredOf, type HeldManifest } from './expired.ts'
 
-/** How many unknown images of a repository one pass asks peers about, and how long it waits. */
+/** The limits on fetching unknown image manifests from peers, per repository and expiry pass. */
 const MAX_LEARNED_IMAGES = 16
 const LEARN_TIMEOUT_MS = 5_000
 
-/** The setting `--oci-keep`, and what it needs to know. */
+/** The value of `--oci-keep`, and the callbacks needed to enforce it. */
 export interface ExpiryPolicy {
   /** Untagged manifests to keep in each repository. */
   readonly keep: number
-  /** Tells whether hosts run an image, or a rollout or rollback may install it. Undefined while that is not known. */
+  /**
+   * Returns a predicate for the images that hosts run or that a rollout or rollback may install. Returns undefined
+   * while that is not known.
+   */
   readonly inUse: (signal: AbortSignal) => Promise<((image: Digest) => boolean) | undefined>
   /** Publishes a deletion. */
   readonly publish: Pushes['publish']
@@ -24,7 +27,7 @@ export interface ExpiryInit extends ExpiryPolicy {
   readonly node: NodeId
   readonly pushes: Pick<Pushes, 'live' | 'of'>
   readonly images: Pick<Images, 'get' | 'learn'>
-  /** Keeps pushes out while a decision is made and published. */
+  /** Blocks pushes while expired manifests are selected and their deletions are published. */
   readonly inTurn: SerialQueue
   readonly signal: AbortSignal
   readonly log: Logger
@@ -40,7 +43,7 @@ export class Expiry {
 
   constructor(private readonly init: ExpiryInit) {}
 
-  /** Schedules a pass over one repository, or over all that were pushed to here. */
+  /** Schedules an expiry pass over one repository, or by default over every repository pushed to this node. */
   consider(repository?: string): void {
     const { pushes, node } = this.init
     if (repository !== undefined) this.due.add(repository)
@@ -76,7 +79,7 @@ export class Expiry {
     })
   }
 
-  /** An index that was pushed to another node may list manifests that were pushed here. */
+  /** Fetches the repository's unknown image manifests: an index pushed elsewhere may list manifests pushed here. */
   private async learnImages(repository: string): Promise<void> {
     const { pushes, images, signal } = this.init
     const all = new Set(pushes.of(repository).map(({ body }) => body.pushed.image))
@@ -89,7 +92,7 @@ export class Expiry {
     const isTag = ({ body }: LivePush): boolean => !body.reference.includes(':')
     const tags = live.filter(isTag)
     const tagged = new Set(tags.map(({ body }) => body.pushed.manifest))
-    // A manifest's own record wins, and a tag stands in if that has not arrived.
+    // Prefer the push record of a manifest's digest. Use its tag's record if the former has not arrived yet.
     const records = new Map(
       [...tags, ...live.filter(push => !isTag(push))].map(({ body }) => [body.pushed.manifest, body]),
     )

@@ -9,9 +9,9 @@ export interface InUseDeps {
 }
 
 /**
- * Tells whether a member runs an image, a ledger has it as a target, a plan may install it or roll back to it, an
- * operator has ordered copies of it, or this host keeps it for a reason of its own.
- * A release that was made from the image counts as the image. Undefined until this node is a member.
+ * Returns a predicate that tells whether an image is in use: a member runs it, a ledger targets it, a plan may install
+ * it or roll back to it, an operator has requested copies, or this host retains it for another reason. An image is also
+ * in use if a release made from it is. Returns undefined until this node is a member.
  */
 export async function imagesInUse(
   { cluster, images, rollouts }: InUseDeps,
@@ -39,7 +39,7 @@ export async function imagesInUse(
   }
   let whyKept: ReturnType<typeof images.retention.whyKept> | undefined
   const isKeptHere = (image: Digest): boolean => {
-    // The caller may wait for its turn first, so the reasons are read at its first question.
+    // Read the retention reasons on first use, so that they are current even if the caller waited in a queue.
     whyKept ??= images.retention.whyKept()
     return whyKept(image).some(reason => reason !== 'copy')
   }

@@ -19,10 +19,10 @@ import { segmentOf } from './segments.ts'
 
 /** The timeout for fetching an image's manifest from peers. */
 const MANIFEST_TIMEOUT_MS = 15_000
-/** A blob that is in no known image is searched for in this many of the repository's newest unknown images. */
+/** The maximum image manifests fetched from peers, newest first, to find a blob that is in no locally known image. */
 const MAX_SEARCHED_IMAGES = 16
 const SEARCH_TIMEOUT_MS = 5_000
-/** Chunks that are read from the disk ahead of the client. */
+/** How many chunks are read ahead from disk while a blob is streamed to a client. */
 const READ_AHEAD_CHUNKS = 4
 
 /** The location of a blob in a fleet image. Its chunks may be on other nodes. */
@@ -49,7 +49,7 @@ export interface Library {
   find(repository: string, blob: OciDigest): Promise<BlobLocation | undefined>
   /** Finds a blob in the images that are known here. */
   findHere(blob: OciDigest): BlobLocation | undefined
-  /** The push of a tag or digest. */
+  /** Returns the current push record for a tag or digest. */
   resolve(repository: string, reference: string): LivePush | undefined
   /** True if the blob is complete on this disk, or a reachable member has its image. */
   isAvailable(blobAt: BlobLocation): boolean
@@ -206,7 +206,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     if (span === undefined)
       throw new FleetError(
         'corrupt',
-        `image ${digest.slice(0, 12)} does not hold the manifest that ${body.node} pushed`,
+        `image ${digest.slice(0, 12)} does not contain the manifest that node ${body.node} published for it`,
       )
     return { image, span, name }
   }
@@ -238,7 +238,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       })
     },
     async find(repository, blob) {
-      // The SHA-512 of a manifest is recorded in its push, because its image may have existed before.
+      // Look up a sha512 digest in the push records first: a manifest's image may predate the push that used SHA-512.
       const push = algorithmOf(blob) === 'sha512' ? resolve(repository, blob) : undefined
       return push === undefined ? find(repository, blob) : locate(push, blob)
     },
@@ -253,7 +253,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
   }
 }
 
-/** The blobs of an image under each of their digests. */
+/** Indexes an image's blobs by SHA-256 digest, and also by SHA-512 digest where they have one. */
 function spansByName(image: StoredImage): Map<string, Span> {
   const spans = new Map<string, Span>()
   for (const span of spansOf(image)) {

@@ -13,7 +13,7 @@ export type OciResource =
   | { readonly type: 'tags'; readonly repository: string }
   | { readonly type: 'referrers'; readonly repository: string; readonly digest: string }
 
-/** Far longer than any valid path. */
+/** The maximum length of a request path, far above that of any valid one. */
 const MAX_PATH = 1024
 
 /**
@@ -43,7 +43,7 @@ export const isTag = (text: string): boolean => fields.tag.safeParse(text).succe
 /** True for a tag, or a digest of a supported algorithm. */
 export const isReference = (text: string): boolean => isTag(text) || isOciDigest(text)
 
-/** Throws `NAME_INVALID`. */
+/** Builds a repository name from path segments and the upstream registry `ns`. Throws `NAME_INVALID`. */
 export function repository(parts: readonly string[], ns?: string): string {
   // A registry's port is written with an underscore, so clients without `ns` support can use the same name.
   const name = [...(ns === undefined || ns === '' ? [] : [ns.toLowerCase().replace(':', '_')]), ...parts].join('/')

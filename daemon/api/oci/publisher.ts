@@ -38,7 +38,7 @@ export interface PublisherInit {
 export interface ManifestPush {
   readonly repository: string
   readonly reference: string
-  /** More tags to set. */
+  /** Tags to set in addition to `reference`. */
   readonly tags: readonly string[]
   readonly contentType: string | undefined
   readonly bytes: Uint8Array
@@ -52,7 +52,7 @@ export interface Publisher {
   remove(repository: string, reference: string): Promise<boolean>
 }
 
-/** A blob whose chunks are in the store, with its place in an image unless it is only staged. */
+/** A blob whose chunks are in the store. `blobAt` is undefined if the blob is not part of any image yet. */
 type Collected = OciBlob & { readonly blobAt: BlobLocation | undefined }
 
 export function createPublisher({ node, store, staging, library, pushes, inTurn, signal }: PublisherInit): Publisher {
@@ -132,7 +132,10 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
 
   const isWhole = (image: Digest): boolean => store.image(image)?.index.every(ref => store.has(ref.digest)) === true
 
-  /** A push lasts only while its node is a member, so one that another node published is published again. */
+  /**
+   * True if this node has already published the same push. Another node's record does not count, because it expires
+   * when that node leaves the fleet.
+   */
   const isPublished = (repository: string, reference: string, pushed: Pushed): boolean => {
     const known = pushes.resolve(repository, reference)?.body
     return known?.node === node && isDeepStrictEqual(known.pushed, pushed)
@@ -161,7 +164,7 @@ export function createPublisher({ node, store, staging, library, pushes, inTurn,
     // The manifest stays available by SHA-512 when it is pushed again by SHA-256.
     const byDigest = known?.sha512 === undefined ? pushed : { ...pushed, sha512: known.sha512 }
     const moved = allTags.filter(tag => !isPublished(repository, tag, pushed))
-    // A new tag renews the manifest's own record, whose time decides what retention keeps.
+    // Republish the digest's record when a tag changes, because expiry keeps the manifests with the newest records.
     if (moved.length > 0 || !isPublished(repository, own, byDigest))
       await pushes.publish({ repository, reference: own, pushed: byDigest })
     for (const staged of names) await staging.remove(staged)

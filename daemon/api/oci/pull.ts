@@ -22,7 +22,7 @@ export interface PullInit {
   readonly pushes: Pick<Pushes, 'of' | 'live'>
 }
 
-/** GET and HEAD of the distribution-spec. */
+/** Handlers for the GET and HEAD endpoints of the OCI distribution-spec. */
 export interface Pull {
   manifest(request: FastifyRequest, reply: FastifyReply, repository: string, reference: string): Promise<FastifyReply>
   blob(request: FastifyRequest, reply: FastifyReply, repository: string, digest: string): Promise<FastifyReply>
@@ -129,7 +129,7 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
       const { artifactType, ...paging } = request.query as Query & { artifactType?: string }
       const key = subject && subjectKeyOf(subject)
       const referring = pushes.of(repository).filter(({ body }) => body.pushed.subject === key)
-      // A manifest with several tags is listed once, under the digest of its own record.
+      // List a manifest once even if it has several tags, by looking up the push record of its digest.
       const all = new Set(
         referring.map(({ body: { pushed } }) =>
           pushedAs(library.resolve(repository, `sha256:${pushed.manifest}`)?.body.pushed ?? pushed),
@@ -169,6 +169,6 @@ interface Query {
   readonly last?: string
 }
 
-/** Whether the client has it already (RFC 9110, If-None-Match). */
+/** True if the client's cached copy has this digest (RFC 9110, If-None-Match). */
 const isFresh = (request: FastifyRequest, digest: OciDigest): boolean =>
   (request.headers['if-none-match'] ?? '').split(',').some(tag => tag.trim() === `"${digest}"`)

@@ -4,17 +4,17 @@ import { chunkOf, type VerifiedChunk } from '../../../rollout/index.ts'
 import { type ChunkWindow, withCarry, writeCarry } from './chunk-window.ts'
 
 export interface ChunkerCalls {
-  /** Hands over the chunks of each of the previous windows, and waits for the next windows. None ends the job. */
+  /** Delivers the chunks of the previous batch of windows and waits for the next batch. An empty one ends the job. */
   exchange(chunks: VerifiedChunk[][]): Promise<ChunkWindow[]>
 }
 
-/** Cuts and hashes windows in order. The chunks are views of their window, so no content is cloned. */
+/** Splits upload buffers (windows) into hashed chunks, in order. Chunks are views of shared memory, not copies. */
 export async function run(_input: undefined, daemon: ChunkerCalls, _signal: AbortSignal): Promise<void> {
   let windows = await daemon.exchange([])
   while (windows.length > 0) windows = await daemon.exchange(windows.map(completeChunks))
 }
 
-/** Carries the last chunk over if more data could extend it. */
+/** Splits a window into chunks. If more data could extend the last chunk, it is saved for the next window instead. */
 function completeChunks(window: ChunkWindow): VerifiedChunk[] {
   const data = withCarry(window)
   const chunks: VerifiedChunk[] = []

@@ -10,7 +10,7 @@ import { uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 import type { BlobUpload, BlobUploads, UploadBody } from './uploads.ts'
 
-/** Each tag is a record that every member stores. */
+/** The maximum number of tags that one push may set, because every member stores a record for each tag. */
 const MAX_TAG_PARAMETERS = 32
 
 export interface PushInit {
@@ -22,7 +22,7 @@ export interface PushInit {
   readonly assertMayPush: () => void
 }
 
-/** POST, PATCH, PUT and DELETE of the distribution-spec. */
+/** Handlers for the POST, PATCH, PUT and DELETE endpoints of the OCI distribution-spec. */
 export interface PushRoutes {
   begin(request: FastifyRequest, reply: FastifyReply, repository: string): Promise<FastifyReply>
   status(reply: FastifyReply, repository: string, id: string): FastifyReply
@@ -138,11 +138,15 @@ function expectedDigest(text: string): OciDigest {
 const unsupported = (text: string): OciError =>
   new OciError(400, 'DIGEST_INVALID', `${text.slice(0, 40)}: this registry supports only sha256 and sha512 digests`)
 
-/** The `tag` parameters of a push by digest, which are the only way to give a tag a sha512 digest. */
+/** Parses the `tag` query parameters of a manifest push. They are the only way to point a tag at a sha512 digest. */
 function tagParameters({ url }: FastifyRequest): string[] {
   const tags = [...new Set(new URLSearchParams(url.split('?', 2)[1]).getAll('tag'))]
   if (tags.length > MAX_TAG_PARAMETERS)
-    throw new OciError(414, 'MANIFEST_INVALID', `a push may set at most ${MAX_TAG_PARAMETERS} tags; send several`)
+    throw new OciError(
+      414,
+      'MANIFEST_INVALID',
+      `a push may set at most ${MAX_TAG_PARAMETERS} tags; split the tags over several pushes`,
+    )
   const bad = tags.find(tag => !isTag(tag))
   if (bad !== undefined)
     throw new OciError(400, 'MANIFEST_INVALID', `${JSON.stringify(bad.slice(0, 200))} is not a valid tag`)

@@ -21,7 +21,7 @@ import { createPush, locationOf } from './push.ts'
 import { openStaging } from './staging.ts'
 import { createUploads, UPLOAD_LIMITS, type UploadLimits } from './uploads.ts'
 
-/** Each client opens a handful of connections. */
+/** The limit on concurrent connections. Each client opens only a handful. */
 const MAX_CONNECTIONS = 256
 /** Idle connections are closed after this long. It is generous, because a request may wait for the disk or a peer. */
 const IDLE_TIMEOUT_MS = 600_000
@@ -36,7 +36,7 @@ export interface RegistryInit {
   readonly node: NodeId
   readonly assertMayPush: () => void
   readonly limits?: UploadLimits
-  /** Without it, manifests stay until a client deletes them. */
+  /** When to delete old untagged manifests. If unset, they stay until a client deletes them. */
   readonly expiry?: ExpiryPolicy | undefined
   readonly log: Logger
 }
@@ -71,7 +71,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,
-    // Of a repeated parameter the last value counts, so that every value is a string.
+    // Keep only the last value of a repeated query parameter, so that every value is a string.
     routerOptions: { maxParamLength: 2048, querystringParser: text => Object.fromEntries(new URLSearchParams(text)) },
     // A path that cannot be decoded fails before routing.
     frameworkErrors: (error, request, reply) =>

@@ -1,14 +1,15 @@
 import type { Span } from '../../../rollout/index.ts'
 
 /**
- * Segment sizes. The first is small so that it arrives quickly; later ones are large enough to keep many peers busy.
+ * Blobs are fetched from peers in segments of this many chunks. The first is small so that it arrives quickly; later
+ * ones are large enough to keep many peers busy.
  */
 const MIN_SEGMENT_CHUNKS = 64
 const MAX_SEGMENT_CHUNKS = 512
 
 /**
- * The segment of a blob that a chunk is fetched with: 64 chunks (about 4 MiB), then 128, 256, and 512 from there on.
- * Boundaries are fixed, so concurrent readers of a blob share its transfers.
+ * Returns the range of chunks to fetch together with `chunk`. A blob's segments have 64 chunks (about 4 MiB), then 128,
+ * 256, and 512 from there on. Boundaries are fixed, so concurrent readers of a blob share its transfers.
  */
 export function segmentOf({ from, to }: Pick<Span, 'from' | 'to'>, chunk: number): { from: number; to: number } {
   let start = from

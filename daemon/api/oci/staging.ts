@@ -8,7 +8,7 @@ import { algorithmOf, hexOf, type OciDigest } from './digests.ts'
 
 /** How long a blob is kept if no manifest refers to it. */
 export const RETENTION_MS = 24 * 3_600_000
-/** A record is the SHA-256 of the blob's chunk index, in hex, and then that index. */
+/** A staged blob's record file starts with a checksum, the hex SHA-256 of the chunk index that follows it. */
 const CHECKSUM_BYTES = 64
 /** A record is named by the blob's SHA-256, followed by its SHA-512 if it was uploaded under that digest. */
 const RECORD_NAME = /^([0-9a-f]{64})(?:-([0-9a-f]{128}))?$/
@@ -20,7 +20,7 @@ const recordNameOf = (name: OciDigest, { digest }: OciBlob): string =>
  * them. They survive a restart and expire after a day.
  */
 export interface Staging {
-  /** Undefined if the blob is not here, or one of its chunks was lost. */
+  /** Returns a staged blob, or undefined if it is not staged or one of its chunks was lost. */
   get(name: OciDigest): OciBlob | undefined
   /** Durably records a blob whose chunks are stored, and protects them from garbage collection. */
   add(name: OciDigest, blob: OciBlob): Promise<void>
@@ -43,7 +43,7 @@ interface Staged {
 
 export const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
-/** Must be opened before the store's first garbage collection. */
+/** Loads the staged blobs. Call it before the store's first garbage collection, which would delete their chunks. */
 export async function openStaging(directory: string, store: ChunkReader & ChunkWriter): Promise<Staging> {
   const folder = join(directory, 'staged')
   if ((await mkdir(folder, { recursive: true, mode: 0o700 })) !== undefined)
@@ -95,7 +95,7 @@ export async function openStaging(directory: string, store: ChunkReader & ChunkW
   }
 }
 
-/** Undefined if the file is damaged. The client then finds the blob missing, and uploads it again. */
+/** Reads a staged blob's chunk list. Returns undefined for a damaged file, so the client uploads the blob again. */
 async function readRecord(path: string): Promise<ChunkRef[] | undefined> {
   const record = await readFile(path).catch(() => Buffer.alloc(0))
   const index = record.subarray(CHECKSUM_BYTES)

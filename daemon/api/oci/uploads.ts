@@ -8,13 +8,13 @@ import { parseContentRange, uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 
 export interface UploadLimits {
-  /** Concurrent uploads. */
+  /** The maximum number of concurrent uploads. */
   readonly sessions: number
-  /** Blobs that no manifest has named yet. */
+  /** The maximum number of staged blobs: finished uploads that no manifest refers to yet. */
   readonly staged: number
-  /** Bytes of one blob. */
+  /** The maximum size of one blob, in bytes. */
   readonly blob: number
-  /** Bytes of all uploads and of the blobs that no manifest has named yet. */
+  /** The maximum total size of uploads in progress and staged blobs, in bytes. */
   readonly total: number
   /** How long an upload may go without a request, in milliseconds. */
   readonly idle: number
@@ -45,10 +45,10 @@ export interface UploadBody {
   readonly contentLength?: string | undefined
 }
 
-/** Uploads are streamed into the chunk store. What a dropped one leaves there goes with the next collection. */
+/** Streams blob uploads into the chunk store. The next garbage collection removes an abandoned upload's chunks. */
 export interface BlobUploads {
   begin(repository: string): BlobUpload
-  /** Throws `BLOB_UPLOAD_UNKNOWN`. */
+  /** Looks up an upload in progress. Throws `BLOB_UPLOAD_UNKNOWN` if there is none. */
   find(repository: string, id: string): BlobUpload
   /** Appends a body, which must start at the upload's end. If the client disconnects, the received part is kept. */
   append(upload: BlobUpload, incoming: UploadBody): Promise<void>
@@ -59,7 +59,7 @@ export interface BlobUploads {
   cancel(upload: BlobUpload): Promise<void>
   /** Cancels uploads that have been idle for too long. */
   sweep(now: number): void
-  /** Waits for the requests in progress, whose connections the caller has closed. */
+  /** Waits for the requests in progress, then drops all uploads. The caller must close their connections first. */
   close(): Promise<void>
 }
 
@@ -70,7 +70,7 @@ interface Session extends BlobUpload {
   touched: number
   /** The request in progress. Never rejects. */
   busy: Promise<unknown> | undefined
-  /** Whether that request's body is still open. Afterwards it only waits for the disk. */
+  /** True while the current request's body is arriving. Once false, the request is only waiting for the disk. */
   isReceiving: boolean
 }
 
@@ -93,7 +93,7 @@ export function createUploads(
   }
   /** Allows one request per upload at a time, because concurrent writes would be interleaved. */
   const exclusively = async (upload: BlobUpload, work: (session: Session) => Promise<void>): Promise<void> => {
-    // A client that resumes after a broken connection may be back before the received part is stored.
+    // Wait for the previous request's disk writes: a client may resume an interrupted upload before they finish.
     if (!sessionOf(upload).isReceiving) await sessionOf(upload).busy
     const session = sessionOf(upload)
     if (session.busy !== undefined)
@@ -105,7 +105,7 @@ export function createUploads(
     session.busy = done.catch(() => undefined)
     await done
   }
-  /** A failed write leaves a gap in the blob, so the upload cannot go on. */
+  /** Awaits a write, and ends the upload if it fails, because a failed write leaves a gap in the blob. */
   const orEnd = <T>(session: Session, writing: Promise<T>): Promise<T> =>
     writing.catch(error => {
       end(session)
@@ -174,7 +174,10 @@ export function createUploads(
         cause: interruption,
       })
   }
-  /** A client need not name the algorithm until the end. SHA-512 is rare, so it is computed from the stored chunks. */
+  /**
+   * Computes an upload's SHA-512 from its stored chunks. It is not computed while streaming, because it is rarely
+   * needed and a client may name the algorithm only in its last request.
+   */
   const sha512Of = async ({ blob, bytes }: Session): Promise<OciDigest> => {
     const hash = createHash('sha512')
     for await (const piece of staging.read(blob.refs, 0, bytes - blob.tail.byteLength)) hash.update(piece)

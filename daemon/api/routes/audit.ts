@@ -54,7 +54,7 @@ export function auditHandlers({ cluster }: Deps) {
       const entries = []
       for await (const entry of auditor.entries(node, { entry: 1, line: 0 }, signal)) entries.push(entry)
       const reported = cluster.members()?.find(node)?.layers ?? []
-      // A host no longer reports the layer of an app that it has stopped.
+      // Add stopped apps from the audit log, because the host no longer reports their layers.
       const stops = entries.filter(({ kind, detail }) => kind === 'activated' && detail.image === '')
       const layers = new Set([...reported.map(({ layer }) => layer), ...stops.map(({ subject }) => subject)])
       return { node, name: nameOf(node), causes: causesOf(entries, [...layers]) }

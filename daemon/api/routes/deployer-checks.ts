@@ -33,14 +33,17 @@ export const createDeployers = (deps: {
   resolve: reference => deps.images.images.resolve(reference).digest,
 })
 
-/** Rejects, and audits, a deployer's plan whose image the deployer may not run or that is misnamed in the plan. */
+/**
+ * Checks a plan signed by a deployer key. Throws, and writes an audit entry, if the deployer may not run the image or
+ * if the plan's `name:version` does not match the image.
+ */
 export async function assertDeployerMayRun(
   { trust, audit }: Pick<ClusterDeps, 'trust' | 'audit'>,
   images: ImageDeps['images'],
   statement: Uint8Array,
   signal: AbortSignal,
 ): Promise<void> {
-  // An invalid statement is rejected and audited when it is submitted.
+  // Ignore an invalid statement here: the submit handler rejects and audits it.
   const plan = attempt(() => openPlan(trust.demand(), statement))
   if (plan === undefined || !isDeployerPlan(trust.demand().policy, plan)) return
   try {
@@ -49,14 +52,14 @@ export async function assertDeployerMayRun(
     assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
     const actual = `${manifest.name}:${manifest.version}`
     if (version !== actual)
-      throw new FleetError('refused', `the plan gives image ${actual} another name; draft it again`)
+      throw new FleetError('refused', `the plan calls its image ${version}, but the image is ${actual}; draft it again`)
   } catch (error) {
     planRefused(audit.note, statement, plan, error)
     throw error
   }
 }
 
-/** Rejects a policy that some member does not support, or that would compete with one that this node cannot read. */
+/** Rejects a new policy if some member does not support it, or if this node is too old to read the latest policy. */
 export function assertMembersSupportPolicy(
   cluster: Pick<ClusterDeps, 'trust' | 'members'>,
   statement: Uint8Array,

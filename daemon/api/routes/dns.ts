@@ -12,7 +12,7 @@ interface Deps {
   readonly cluster: Pick<ClusterDeps, 'members' | 'network'>
 }
 
-/** The route through which fleetd-resolver asks for fleet names. */
+/** The route that fleetd-resolver uses to resolve `.fleet` DNS names. */
 export function dnsHandlers({ node: { now }, cluster }: Deps) {
   const startedAt = now()
   const members = () => cluster.members()?.members() ?? []

@@ -11,8 +11,8 @@ const OFFER_TIMEOUT_MS = 30_000
 const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 
 /**
- * The image that a reference names. One that is not on this host is looked up on other members, if the reference is a
- * whole digest or a tag that was pushed to a member's registry. No chunk is fetched.
+ * Resolves an image reference without fetching any chunks. Other members are asked only if the image is not on this
+ * host and the reference is a full digest or a registry tag.
  */
 export async function findInFleet(images: Images, reference: string, signal: AbortSignal): Promise<StoredImage> {
   const digest = /^[0-9a-f]{64}$/.test(reference) ? (reference as Digest) : images.tagged(reference)

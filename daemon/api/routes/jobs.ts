@@ -28,7 +28,10 @@ export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
   }
 }
 
-/** The host at the other end checks the command and its signatures. This daemon cannot read them. */
+/**
+ * Opens tunnels for remote commands. This daemon cannot read the traffic, so the target host verifies each command and
+ * its signatures.
+ */
 export function runTunnel({ cluster, host }: Deps): OpenTunnel {
   const { find } = memberFinder(cluster)
   return async (reference, deployer) => {

@@ -8,7 +8,7 @@ import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
-/** Logs are needed most when the group has no quorum, so the ledger is not waited for long. */
+/** The time limit for reading the ledger. It is short, because logs must stay available when there is no quorum. */
 const LEDGER_TIMEOUT_MS = 1_000
 
 interface Deps {
@@ -28,7 +28,9 @@ export function logHandlers({ cluster, host, rollouts: { groups, plans } }: Deps
         members()
           .members()
           .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
-      /** A host reports a new app only when its turn in the rollout is over. */
+      /**
+       * The hosts that a rollout is installing the app on. They report the app only after their update has finished.
+       */
       const expected = (): readonly NodeId[] => {
         const value = groups.known(group)
         const state = value && appState(value, app, plans.get)

@@ -63,7 +63,7 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
   return { fleet: cluster.trust.demand().fleet, reached, failed }
 }
 
-/** An expired token is also reported to the log and to `fleetctl doctor`, like a member's refusal. */
+/** Parses an invite token. An expired token is also logged and reported to `fleetctl doctor`, as a refused join is. */
 function readToken(cluster: MemberActionDeps['cluster'], text: string): InviteToken {
   try {
     return parseToken(text, wallClock())
@@ -83,7 +83,7 @@ function whyNotReached(error: unknown): string {
 /** Marks a failed or overdue node as left; `prune` also unlists it. Throws `refused` if it is alive or away. */
 export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
   const { members, find } = memberFinder(cluster)
-  // A rebuilt host reuses its name, so the name stands for all of its bearers that are gone.
+  // A rebuilt host reuses its name, so apply the command to every departed member with that name.
   const gone = members()
     .members()
     .filter(member => member.name === reference && !isLiving(member))

@@ -6,14 +6,14 @@ import type { ClusterDeps } from '../deps.ts'
 export type MemberFinderDeps = Pick<ClusterDeps, 'trust' | 'members'>
 
 export interface MemberFinder {
-  /** Throws `unclaimed` until the daemon has joined a fleet. */
+  /** Returns the member list. Throws `unclaimed` until the daemon has joined a fleet. */
   members(): Members
   /**
-   * Finds a member by name, id, or a prefix of either. A name means its living bearer, if it has one. Throws
+   * Finds a member by name, id, or a prefix of either. If members share a name, a live one is preferred. Throws
    * `not-found`, or `conflict` if several match.
    */
   find(reference: string): MemberSnapshot
-  /** Falls back to the id for an unknown node. */
+  /** Returns a node's name, or its id if the node is unknown. */
   nameOf(node: NodeId): string
 }
 

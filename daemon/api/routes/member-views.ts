@@ -10,7 +10,7 @@ export interface ViewSource {
   readonly now: () => Millis
 }
 
-/** All members as the API shows them, by name. `known` holds the views to reuse, and gets the new ones. */
+/** Converts all members to their API views, sorted by name. `known` is an optional cache of views. */
 export async function memberViews(
   { self, members, now }: ViewSource,
   known?: WeakMap<MemberSnapshot, MemberView>,
@@ -27,7 +27,7 @@ export async function memberViews(
   })
 }
 
-/** Like `memberViews`, but a member that has not changed keeps its view, and with it its estimated round-trip time. */
+/** Returns a caching version of `memberViews`. An unchanged member's view is reused, including its RTT estimate. */
 export function watchedViews(source: ViewSource): () => Promise<MemberView[]> {
   let last: { readonly lead: number; readonly views: WeakMap<MemberSnapshot, MemberView> } | undefined
   return () => {

@@ -20,11 +20,11 @@ import { memberFinder } from './member-finder.ts'
 
 /** How often a watch polls the ledger cache for a newer value. */
 const POLL_INTERVAL_MS = 25
-/** The status of a busy ledger is reported no more often than this. */
+/** The minimum time between status updates of a watch, however fast the ledger changes. */
 const MIN_INTERVAL_MS = 200
-/** A watch reads from the voters at first, and when the cache has not changed for this long. */
+/** A watch reads the ledger from the voters when it starts, and again if the cache is unchanged for this long. */
 const READ_INTERVAL_MS = 5_000
-/** After this long without a quorum, a watch reports the last known status with that reason. */
+/** After this long without a quorum, a watch sends the last known status with a note that voters are missing. */
 const QUORUM_TIMEOUT_MS = 15_000
 /** A watch fails after this long if it has no status at all to report. */
 const FIRST_STATUS_TIMEOUT_MS = 60_000
@@ -41,7 +41,10 @@ export function rolloutHandlers(deps: Deps) {
   const { images, store } = deps.images
   const { rollouts } = deps.rollouts
   const { find } = memberFinder(deps.cluster)
-  /** Each group has its own release of a version. This is the newest one here, preferring one that completed. */
+  /**
+   * Resolves `name:version` to a release in the group's history, since each group builds its own release of a version.
+   * Picks the newest whose rollout completed, or else the newest.
+   */
   function releaseIn(group: string, layer: string, reference: string): Digest | undefined {
     const value = deps.rollouts.groups.known(group)
     const matches = images.list().filter(({ manifest }) => `${manifest.name}:${manifest.version}` === reference)

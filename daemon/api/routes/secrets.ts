@@ -23,10 +23,10 @@ interface Deps {
   readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
 }
 
-/** For reading a ledger and the manifests that it names. */
+/** The time limit for finding which releases use a secret, which reads the ledger and the releases' manifests. */
 const USAGE_TIMEOUT_MS = 4_000
 
-/** A release that a group's ledger names. `isCurrent`: hosts run it or are about to. */
+/** A release listed in a group's ledger. `isCurrent` is true if hosts run it or are about to. */
 interface Use {
   readonly app: string
   readonly image: Digest
@@ -34,16 +34,16 @@ interface Use {
 }
 
 interface Usage {
-  /** The versions that any release in the ledger uses. */
+  /** The secret's versions that are used by any release in the ledger. */
   readonly versions: readonly Digest[]
-  /** The apps whose current release uses one. */
+  /** The apps whose current release uses the secret. */
   readonly apps: readonly string[]
-  /** Why these may be incomplete. */
+  /** Set if a lookup failed, in which case `versions` and `apps` may be incomplete. */
   readonly lookupError: FleetError | undefined
 }
 
 function usesOf({ layer, target, history, phase, stopped }: App): Use[] {
-  // After an abort, some hosts stay on the newest release.
+  // An aborted rollout's release still counts as current, because some hosts keep running it.
   const unfinished = !isOver(phase) || (phase === 'aborted' && !stopped) ? history.at(-1) : undefined
   return [
     ...(target === null ? [] : [{ app: layer, image: target.image, isCurrent: true }]),
@@ -51,7 +51,7 @@ function usesOf({ layer, target, history, phase, stopped }: App): Use[] {
   ]
 }
 
-/** The releases that use a secret, by the group's ledger. */
+/** Finds which releases in the group's ledger use a secret. */
 async function usageOf(
   { rollouts: { groups, appPeers } }: Deps,
   { group, name }: Pick<Secret, 'group' | 'name'>,
@@ -83,12 +83,12 @@ async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Pr
   if (apps.length > 0)
     throw new FleetError(
       'conflict',
-      `secret ${secret.name} is used by the current release of ${apps.join(', ')}; deploy a release without it, or undeploy, first`,
+      `secret ${secret.name} is used by the current release of ${apps.join(', ')}; first deploy a release without it, or undeploy the app`,
     )
   if (lookupError !== undefined)
     throw new FleetError(
       lookupError.code,
-      `cannot tell whether a release uses secret ${secret.name}: ${lookupError.message}; try again when its hosts are back`,
+      `cannot tell whether a release uses secret ${secret.name}: ${lookupError.message}; try again when the group's hosts are reachable`,
     )
 }
 
@@ -106,7 +106,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
     hosts: statement.body.hosts.map(node => ({ node, name: nameOf(node) })),
   })
 
-  /** A host that this daemon has not heard of may only be switched off, so it stays. */
+  /** False if a node was revoked or moved to another group. An unknown node counts, as it may just be powered off. */
   function isStillIn(group: string, node: NodeId): boolean {
     return !trust.demand().revoked.has(node) && (members().find(node)?.group ?? group) === group
   }
@@ -126,7 +126,8 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
         usageOf(deps, { group, name }, signal),
       ])
       const current = newest.get(name)
-      // The operator signs this list unseen, so a former operator must not be able to put a host on it.
+      // Reuse the host list only if a current operator signed it. The list is signed again without review, so a former
+      // operator must not be able to add a host.
       const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : []
       return {
         isSet: current !== undefined && current.body.payload !== null,

@@ -100,11 +100,11 @@ async function assertSpareRoom(retention: Retention, bytes: number): Promise<voi
     )
 }
 
-/** Refuses an image that cannot fit before its first chunk is sent. The store checks each write again. */
+/** Frees space for an upload, or throws `no-space` before any chunk is sent. The store checks each write again. */
 async function makeRoom(retention: Retention, bytes: number): Promise<void> {
   if (bytes === 0) return
   const { used, quota, free, minFree } = await retention.space()
-  // No image is removed for one that would not fit into an empty store.
+  // Evict other images only if the upload would fit into an empty store.
   if (bytes <= Math.min(quota, used + free - minFree) && (await retention.makeRoom(bytes))) return
   const limit =
     used + bytes > quota

@@ -13,9 +13,9 @@ export interface SerfCoordinate {
 export interface SerfQuery {
   readonly name: string
   readonly payload: Uint8Array
-  /** Names or ids; empty: no filter. */
+  /** The names or ids of the nodes to query. If empty, nodes are not filtered by name. */
   readonly nodes: readonly string[]
-  /** Regular expressions over the whole value. */
+  /** Tag filters. Each regular expression must match the tag's whole value. */
   readonly tags: Readonly<Record<string, string>>
   readonly ack: boolean
   /** 0 selects a default that grows with the fleet's size. */
@@ -44,7 +44,7 @@ export interface SerfLogLine {
 export interface SerfBackend {
   now(): Millis
   members(): readonly MemberSnapshot[]
-  /** Takes members' addresses or invite tokens. Returns how many members were reached, and throws if none was. */
+  /** Joins through member addresses or invite tokens. Returns how many members were reached, and throws if none was. */
   join(addresses: readonly string[], signal: AbortSignal): Promise<number>
   /** Passes the user events from before this node joined to handlers and listeners, in the background. */
   replay(): void
@@ -53,10 +53,12 @@ export interface SerfBackend {
   /** Stops the daemon. Responses that were already sent still reach their clients. */
   stop(): void
   forceLeave(node: string, prune: boolean): Promise<void>
-  /** A tag that is both set and removed ends up set. */
+  /** Sets and removes this node's tags. A tag that is in both arguments ends up set. */
   changeTags(set: Readonly<Record<string, string>>, remove: readonly string[]): Promise<void>
   fire(event: { name: string; payload: Uint8Array; coalesce: boolean }): Promise<void>
-  /** Resolves when the query ends. An invalid query must be rejected within the current turn of the event loop. */
+  /**
+   * Runs a query and resolves when it ends. An invalid query must be rejected in the current turn of the event loop.
+   */
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */
   coordinate(node: string): SerfCoordinate | undefined

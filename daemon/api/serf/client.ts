@@ -23,7 +23,7 @@ export interface SerfClient {
   send(seq: Seq, body: unknown): void
 }
 
-/** The incoming queries that were streamed to a client, by the id that it responds with. */
+/** Queries that were streamed to a client and await its response. Each gets an id for the `respond` command. */
 export interface PendingQueries {
   add(query: IncomingQuery, now: Millis): number
   /** Undefined for an unknown query, or after its deadline. */

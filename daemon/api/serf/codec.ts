@@ -19,10 +19,10 @@ export function decodeMap(bytes: Uint8Array): object {
   try {
     value = msgpack.decode(bytes, { rawStrings: true, useBigInt64: true })
   } catch (cause) {
-    throw new FleetError('corrupt', 'a message is not valid msgpack', { cause })
+    throw new FleetError('corrupt', 'an RPC message is not valid msgpack', { cause })
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value) || value instanceof Uint8Array)
-    throw new FleetError('corrupt', 'a message is not a map')
+    throw new FleetError('corrupt', 'an RPC message is not a map')
   return value
 }
 
@@ -36,7 +36,7 @@ const utf8 = new TextDecoder()
 const EMPTY = new Uint8Array()
 const raw = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expected text or bytes')
 
-/** Bytes. Go clients send nil for an empty slice. */
+/** The schema of a byte field. It accepts nil, which Go clients send for an empty slice. */
 export const payload = raw.nullish().transform(bytes => bytes ?? EMPTY)
 export const text = payload.transform(bytes => utf8.decode(bytes))
 export const flag = z

@@ -40,7 +40,7 @@ export function createFramer(limit: () => number): (chunk: Uint8Array) => Genera
     if (remaining.length > 0) remaining[remaining.length - 1]! -= 1
     if (token.values > 0) {
       if (remaining.length >= SERF_LIMITS.depth)
-        throw new FleetError('corrupt', `a message is nested deeper than ${SERF_LIMITS.depth}`)
+        throw new FleetError('corrupt', `an RPC message is nested deeper than ${SERF_LIMITS.depth} levels`)
       remaining.push(token.values)
     }
     while (remaining.at(-1) === 0) remaining.pop()
@@ -104,7 +104,10 @@ function tokenAt(buffer: Uint8Array, at: number, end: number): Token | undefined
     case 0xdf:
       return counted(buffer, at, end, 2 << (tag - 0xde), 0, 2)
     default:
-      throw new FleetError('corrupt', 'a message holds an extension type or an unused tag')
+      throw new FleetError(
+        'corrupt',
+        'an RPC message contains an unsupported msgpack type (an extension type or an unused tag)',
+      )
   }
 }
 

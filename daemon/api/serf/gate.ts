@@ -13,7 +13,7 @@ export interface Gate {
   open(): boolean
 }
 
-/** Without a `token`, clients need not authenticate. */
+/** Creates the handshake and authentication state for one client. Without a `token`, it need not authenticate. */
 export function createGate(token: string | undefined): Gate {
   let hasHandshake = false
   let isAuthenticated = token === undefined

@@ -1,20 +1,20 @@
 /** Resource limits for Serf clients. Sizes are in bytes and times in milliseconds. */
 export const SERF_LIMITS = {
-  /** Concurrent connections. */
+  /** The maximum number of concurrent connections. */
   clients: 256,
   /** The time allowed for the handshake and authentication. */
   handshakeTimeoutMs: 5_000,
-  /** The size of a header or body before authentication. The longest is `auth`. */
+  /** The maximum size of a header or body before authentication. The largest such message is the body of `auth`. */
   handshakeMessageBytes: 2 * 1024,
-  /** The size of a header or body after authentication: a 64 KiB payload plus its envelope. */
+  /** The maximum size of a header or body after authentication: a 64 KiB payload plus its envelope. */
   message: 128 * 1024,
-  /** The nesting depth of arrays and maps. The protocol needs only 2. */
+  /** The maximum nesting depth of arrays and maps. The protocol needs only 2. */
   depth: 4,
-  /** Unread output per client. A client with more is disconnected. */
+  /** The maximum unread output per client. A client that exceeds it is disconnected. */
   queued: 4 * 1024 * 1024,
-  /** Event streams per client. */
+  /** The maximum number of event streams per client. */
   streams: 64,
-  /** Running queries per client. */
+  /** The maximum number of running queries per client. */
   queries: 32,
   /**
    * The delay between a query's last answer and its `done` record. The `serf` CLI reads acks and responses from two
@@ -22,13 +22,13 @@ export const SERF_LIMITS = {
    * by never ending a query before its timeout.
    */
   doneDelayMs: 100,
-  /** Incoming queries that one client may still respond to. Beyond that, the oldest is dropped. */
+  /** The maximum number of queries that await one client's response. Beyond that, the oldest is dropped. */
   pending: 1024,
-  /** Event types in one `stream` command. */
+  /** The maximum number of event filters in one `stream` command. */
   filters: 64,
-  /** The length of a regular expression in a member filter. */
+  /** The maximum length of a regular expression in a member filter. */
   pattern: 512,
-  /** Members that are encoded per turn of the event loop: about 10 ms at worst. */
+  /** How many members are encoded per turn of the event loop. A batch takes at most about 10 ms. */
   batch: 200,
   /** How long a client gets to read pending output when its connection is closing. */
   drainTimeoutMs: 1_000,

@@ -83,8 +83,8 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
 }
 
 /**
- * Encodes the members that pass the filter, without the old identities of rebuilt hosts: Serf's clients know members by
- * name. It yields between batches, so a large fleet does not delay probes.
+ * Encodes the members that pass the filter. It omits the old identities of rebuilt hosts, because Serf clients expect
+ * unique names, and yields between batches so that a large fleet does not delay probes.
  */
 export async function recordsOf(
   members: readonly MemberSnapshot[],

@@ -45,7 +45,7 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
       fail(
         new FleetError(
           'unavailable',
-          `cannot listen for Serf clients on ${host}:${port}: ${error.message}; give --serf-rpc another address`,
+          `cannot listen for Serf clients on ${host}:${port}: ${error.message}; choose a different address with --serf-rpc`,
           { cause: error },
         ),
       ),

@@ -80,7 +80,7 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
     return last !== true && !gone.signal.aborted
   })
   try {
-    // Unread input is discarded below: closing a socket with unread input would lose the last reply.
+    // Keep the socket open after the loop, to drain it: closing it with unread input would lose the last reply.
     read: for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
       for (const value of framer(chunk as Uint8Array)) if (!(await conversation(value))) break read
     }

@@ -10,7 +10,7 @@ export interface StatsSources {
   eventHandlers(): readonly string[]
 }
 
-/** Go's names for the architectures that Node calls otherwise. */
+/** Maps Node.js architecture names to Go's, where they differ. */
 const GO_ARCH: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', ppc64: 'ppc64le' }
 
 /** The output of `serf info`, with every key that a Serf agent has. */
@@ -22,14 +22,14 @@ export function statsOf({ node, cluster, eventHandlers }: StatsSources): ReturnT
       arch: GO_ARCH[arch()] ?? arch(),
       version: `node ${process.version}`,
       cpu_count: String(availableParallelism()),
-      // The nearest equivalents: one thread runs JavaScript, for these sockets, timers and requests.
+      // The closest equivalents of Go's figures: one JavaScript thread, and its active sockets, timers and requests.
       max_procs: '1',
       goroutines: String(process.getActiveResourcesInfo().length),
     },
     serf: {
       ...counts(cluster.members()),
       member_time: String(node.dataDir.epoch),
-      // Serf's clocks show the time that the next event or query will get.
+      // Add 1, because Serf reports the Lamport time of the next event or query.
       event_time: String((cluster.events()?.ltime() ?? 0) + 1),
       query_time: String(cluster.queries.ltime() + 1),
       // fleetd has no broadcast queues: messages go straight to the connections.

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import { createPeerUsers } from './peer-user.ts'
 
-/** Who sees everything: the users who can open the API socket, or all. */
+/** Who has full access to the web page: users who can open the API socket (`owner`), or all local users (`all`). */
 export type WebAccess = 'owner' | 'all'
 
 const peerUser = createPeerUsers()
@@ -9,13 +9,13 @@ const peers = new WeakMap<Socket, Promise<number | undefined>>()
 
 const OPEN_TO_ALL = 'set "webAccess: all" in the configuration of fleetd to show them to every local user and app'
 
-/** Why a connection gets only the public view, and what to do about it. Undefined if it may see everything. */
+/** Returns a message that explains why a connection's access is restricted, or undefined if it has full access. */
 export async function restrictionOf(socket: Socket, access: WebAccess): Promise<string | undefined> {
   if (access === 'all') return undefined
   if (!peers.has(socket)) peers.set(socket, peerUser(socket))
   const uid = await peers.get(socket)
   const own = process.geteuid?.()
-  // The API socket belongs to the daemon's user, and has mode 0600.
+  // Allow the same users as the API socket (mode 0600) does: root and the daemon's own user.
   if (uid !== undefined && (uid === 0 || uid === own)) return undefined
   const owners = own === 0 ? 'root' : `root and to its own user (uid ${own})`
   const rule = `fleetd shows app output, run settings, failure details, events and audit logs only to ${owners}`

@@ -11,12 +11,12 @@ export type Connection = Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddr
 export type PeerUsers = (connection: Connection) => Promise<number | undefined>
 
 const ESTABLISHED = '01'
-/** The tables are no snapshot: a row can be skipped while other sockets close. */
+/** How often a socket is looked up. Reading /proc/net/tcp is not atomic, and can skip a row while sockets close. */
 const ATTEMPTS = 2
 
 /**
- * Finds peers in Linux's socket tables (proc_net(5)). Reading them walks every socket of the host, so only one read runs
- * at a time, and all connections that arrive meanwhile share the next.
+ * Looks up local clients' uids in Linux's socket tables (proc_net(5)). A read walks every socket on the host, so only
+ * one runs at a time, and connections that arrive meanwhile share the next read.
  */
 export function createPeerUsers(proc = '/proc'): PeerUsers {
   let running: Promise<unknown> = Promise.resolve()
@@ -47,7 +47,7 @@ export function createPeerUsers(proc = '/proc'): PeerUsers {
   }
 }
 
-/** The uids of open sockets, by `LOCAL REMOTE` as the tables write them. */
+/** The owner uids of open sockets, keyed by the `LOCAL REMOTE` address pair in /proc/net/tcp format. */
 type Owners = ReadonlyMap<string, readonly number[]>
 
 async function readOwners(proc: string, wanted: ReadonlySet<string>): Promise<Owners> {
@@ -57,7 +57,7 @@ async function readOwners(proc: string, wanted: ReadonlySet<string>): Promise<Ow
       for await (const line of createInterface({ input: createReadStream(join(proc, table)) })) {
         const [, local, remote, state, , , , uid, , inode] = line.trim().split(/ +/, 10)
         const row = `${local} ${remote}`
-        // A socket that its process has closed has no inode, and is listed as root's.
+        // Skip sockets without an inode: their process has closed them, and the kernel lists them as owned by root.
         if (wanted.has(row) && state === ESTABLISHED && Number(inode) > 0)
           owners.set(row, [...(owners.get(row) ?? []), Number(uid)])
       }
@@ -72,7 +72,10 @@ async function readOwners(proc: string, wanted: ReadonlySet<string>): Promise<Ow
 const V6_LOOPBACK = [...Array<number>(15).fill(0), 1]
 const V4_MAPPED_PREFIX = [...Array<number>(10).fill(0), 0xff, 0xff]
 
-/** The rows that the peer's socket can have. An IPv6 socket reaches an IPv4 listener through mapped addresses. */
+/**
+ * Returns the address pairs under which /proc/net may list the client's socket. An IPv4 connection has two, because the
+ * client may use an IPv6 socket with IPv4-mapped addresses.
+ */
 function rowsOf({ remoteAddress = '', remotePort, localAddress = '', localPort }: Connection): string[] {
   if (remotePort === undefined || localPort === undefined) return []
   const row = (from: readonly number[], to: readonly number[]): string =>
@@ -83,14 +86,14 @@ function rowsOf({ remoteAddress = '', remotePort, localAddress = '', localPort }
   return [row(from, to), row([...V4_MAPPED_PREFIX, ...from], [...V4_MAPPED_PREFIX, ...to])]
 }
 
-/** The kernel prints an address as 32-bit words in the host's byte order. */
+/** Formats an address and port as in /proc/net/tcp: hex, in 32-bit words of the host's byte order. */
 function endpoint(address: readonly number[], port: number): string {
   const bytes = Buffer.from(address)
   if (endianness() === 'LE') bytes.swap32()
   return `${bytes.toString('hex')}:${port.toString(16).padStart(4, '0')}`.toUpperCase()
 }
 
-/** In a user namespace, all users from outside appear as the overflow uid (user_namespaces(7)). */
+/** True if `uid` may be the overflow uid, which stands for every user outside this namespace (user_namespaces(7)). */
 async function mayBeUnmapped(proc: string, uid: number): Promise<boolean> {
   const read = (file: string, otherwise: string): Promise<string> =>
     readFile(join(proc, file), 'utf8').catch(() => otherwise)

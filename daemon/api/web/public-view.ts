@@ -1,7 +1,7 @@
-// The routes of the web listener, and what each shows to a user who cannot open the API socket.
+// The routes of the web listener, and how each is redacted for a user who cannot open the API socket.
 //
-// A reason can quote a check's command or URL, or the last line of a hook. Other hosts write it, in the words of their
-// version, so it is withheld whole and never parsed.
+// A `reason` field can quote a check's command or URL, or a hook's output. Its wording depends on the fleetd version of
+// the host that wrote it, so it is always withheld entirely and never parsed.
 import {
   type AppView,
   type DriftReportView,
@@ -18,13 +18,16 @@ import type { ResponseFilter } from '../http/index.ts'
 
 const WITHHELD = { reason: '(reason withheld)', output: '(output withheld)', path: '(name withheld)' }
 
-/** `private` refuses the route. A function returns the public part of a result or update, or undefined if it has none. */
+/**
+ * How a route is served to a restricted user: `private` refuses it, and a function redacts each response. The function
+ * returns undefined to refuse a response.
+ */
 type View<N extends RouteName> = 'private' | ((value: Sent<N>) => Sent<N> | undefined)
 type Sent<N extends RouteName> = Exclude<Result<N> | Update<N>, undefined>
 
 const unchanged = <T>(value: T): T => value
 
-/** An empty text says that nothing is wrong, which is public. */
+/** Replaces a reason with a placeholder. An empty reason is kept, since it only says that nothing is wrong. */
 const withhold = <T extends string | null>(text: T): T | string =>
   text === null || text === '' ? text : WITHHELD.reason
 
@@ -33,7 +36,7 @@ const withoutReason = <T extends { readonly reason: string }>(value: T): T => ({
   reason: withhold(value.reason),
 })
 
-/** The ledger quotes a host only when it counts that host as failed. */
+/** Redacts a rollout's reason if any host failed. Only then can the reason quote a host's output. */
 const generation = <T extends { readonly reason: string; readonly failed: number }>(status: T): T =>
   status.failed === 0 ? status : withoutReason(status)
 
@@ -48,7 +51,7 @@ const members = <T extends { readonly members: readonly MemberView[] }>(value: T
   members: value.members.map(withoutReason),
 })
 
-/** The reasons of other marks name an app's files or quote a check. */
+/** Redacts a taint's reason, which may name app files or quote a check. Manual, hotfix and age taints are public. */
 const mark = (value: MarkView): MarkView =>
   value.why === 'manual' || value.why === 'hotfix' || value.why === 'age' ? value : withoutReason(value)
 
@@ -86,13 +89,16 @@ const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): Dri
   drainFailure: withhold(drainFailure),
 })
 
-/** The daemon's log is not served to anybody. The POST routes take signed statements, so the sender needs no authority. */
+/**
+ * The API routes that the web listener forwards. The daemon's log is deliberately absent. The POST routes are open to
+ * every user, because they accept only signed statements.
+ */
 export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/info': unchanged,
   'GET /v1/members': members,
   'GET /v1/members/watch': members,
   'GET /v1/rtt': unchanged,
-  // Events and audit entries are refused, because a program would take a changed payload or entry for the real one.
+  // Refuse events and audit entries instead of redacting them: a script could mistake redacted data for the original.
   'GET /v1/events': 'private',
   'GET /v1/audit': 'private',
   'GET /v1/why/:node': 'private',
@@ -134,7 +140,7 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'POST /v1/policy': unchanged,
 }
 
-/** Limits a request to the public view. `restriction` is the message of a refusal. */
+/** Returns the response filter for a restricted user. `restriction` is the error message for refused routes. */
 export function publicView(restriction: string): ResponseFilter {
   const refuse = (): never => {
     throw new FleetError('unauthorized', restriction)

@@ -50,7 +50,7 @@ export async function serve(request: IncomingMessage, response: ServerResponse, 
     const isRead = request.method === 'GET' && READABLE_PATH.test(pathname) && request.url!.startsWith(pathname)
     if (isRead || SUBMITTABLE.some(name => name === `${request.method} ${request.url}`)) {
       const restriction = await restrictionOf(request.socket, site.access)
-      // A stream for a caller that has gone meanwhile would never be told to end.
+      // Skip a client that has already disconnected: its stream would miss the close event and never end.
       if (request.socket.destroyed) return
       site.api.answer(request, response, restriction === undefined ? undefined : publicView(restriction))
       return

@@ -23,7 +23,7 @@ import { createLibp2pNetwork, type Network, withAddressLookup } from '../../netw
 import { createSubscriptions } from '../../network/subscriptions.ts'
 import { createHealthReporter, type HealthReporter } from '../../rollout/index.ts'
 
-/** What the other wiring files build on. */
+/** The shared services that the other wiring files depend on. */
 export interface DaemonContext {
   readonly node: NodeContext
   /** The configuration at startup. */
@@ -32,7 +32,9 @@ export interface DaemonContext {
   readonly version: string
   /** `node.now` with fractions of a millisecond, for round-trip times. */
   readonly exactNow: () => Millis
-  /** `node.network`, dialling members at the addresses in their records. It reaches members that are not neighbours. */
+  /**
+   * Like `node.network`, but it also reaches members that are not neighbours, by dialling their advertised addresses.
+   */
   readonly memberNetwork: Network
   readonly refusals: RefusalLog
   readonly invites: Invites

@@ -46,7 +46,7 @@ import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
 import type { ImageServices } from './images.ts'
 
-/** What runs on this host, and what monitors it or takes it out of service. */
+/** The components that run this host's apps, monitor them, and take the host out of service. */
 export interface HostParts {
   readonly shared: HostServices
   readonly logs: Logs
@@ -59,16 +59,16 @@ export interface HostParts {
   readonly reboots: Reboots
   readonly hostLock: HostLock
   readonly name: string
-  /** What the host announces beside the features of its version. */
+  /** Feature flags that this host announces in addition to those of its fleetd version. */
   readonly features: readonly string[]
   start(): void
   /** Call before the host joins its fleet as a member of this group. */
   enterGroup(group: string): Promise<void>
-  /** Drains the host and stops its programs. Only `stop` may follow. Resolves with what went wrong. */
+  /** Drains the host and stops its programs. Only `stop` may follow. Resolves to a list of any problems. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
-  /** Call before the host leaves the fleet. */
+  /** Ends the host's jobs and releases its ledger permit. Call it before the host leaves the fleet. */
   giveUpPermit(): Promise<void>
-  /** With `leave`, the programs are stopped too. */
+  /** Stops these components. The host's programs keep running unless `leave` is set. */
   stop(options: { leave: boolean }): Promise<void>
 }
 
@@ -79,7 +79,7 @@ export interface HostInit {
   requestStop(request: StopRequest): void
 }
 
-/** Resolves when every driver has found what it runs. */
+/** Builds the host's components. Resolves once every layer's driver has detected what is currently running. */
 export async function createHost(context: DaemonContext, init: HostInit): Promise<HostParts> {
   const { node, config, live, health, memberNetwork } = context
   const { dataDir, network, directory, random, log } = node
@@ -215,8 +215,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
     enterGroup: group => enterGroup(dataDir, group, hostLock.reason(), layers.all),
     async shutDown(onStep) {
-      // Nothing may judge, replace or undrain a program from here on. These stop taking steps at once, and `stop` waits
-      // for the steps in progress.
+      // Stop the rollout and drain state machines, so that they do not fail, replace or undrain a program during
+      // shutdown. They start no new steps from here on; the later call to `stop` awaits those in progress.
       for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
       const [problems] = await Promise.all([shutDown(downtime, onStep), jobs.endAll()])
       return problems

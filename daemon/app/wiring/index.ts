@@ -1,5 +1,5 @@
-// Constructs the parts of the daemon and hands each its collaborators. No rule lives here. ../fleetd.ts starts and
-// stops what these files build.
+// Constructs the parts of the daemon and injects their dependencies. This folder contains no business logic.
+// ../fleetd.ts starts and stops the parts.
 
 export { createCluster } from './cluster.ts'
 export { createDaemonContext, type DaemonContext } from './context.ts'

@@ -7,7 +7,7 @@ import { createNodeOrders, createRollouts, type LayerSet } from '../../rollout/i
 import type { HostParts } from './host.ts'
 import type { ImageServices } from './images.ts'
 
-/** What takes operators' plans and orders. */
+/** Creates the services that accept operators' rollout plans and orders. */
 export async function createRolloutServices(
   node: NodeContext,
   { ledger, layers, host }: { ledger: Ledger; layers: LayerSet; host: HostParts },

@@ -1,16 +1,17 @@
 import { type ErrorCode, FleetError } from '../../../protocol/errors.ts'
 
 /**
- * Heavy work, exported as `run` by a file named `NAME.job.ts`. In the daemon's bundle it runs in a thread of its own
- * (see build.mjs), and elsewhere it is a plain call. So it must not depend on either:
+ * CPU-heavy work, exported as `run` by a file named `NAME.job.ts`. In the daemon's bundle it runs in a worker thread
+ * (see build.mjs), and elsewhere it is a plain call. A job must work both ways. In a thread:
  *
- * - Its input, its result and all that passes through `daemon` are cloned. A Buffer arrives as a Uint8Array, and a view
- *   copies all the memory behind it, unless that is a SharedArrayBuffer.
- * - An abort ends the thread without running `finally` blocks. The caller cleans up.
+ * Its input, its result and all that passes through `daemon` are cloned. A Buffer arrives as a Uint8Array, and a view
+ * copies all the memory behind it, unless that is a SharedArrayBuffer.
+ *
+ * An abort ends the thread without running `finally` blocks, so the caller must clean up.
  */
 export type Job = (input: unknown, daemon: DaemonCalls, signal: AbortSignal) => Promise<unknown>
 
-/** What a job may ask of the main thread. */
+/** The functions that a job can call on the main thread. */
 export type DaemonCalls = Readonly<Record<string, (...args: unknown[]) => unknown>>
 
 export interface JobStart {
@@ -18,7 +19,7 @@ export interface JobStart {
   readonly calls: readonly string[]
 }
 
-/** Cloning an error keeps only its message and stack. */
+/** An error sent between threads. `fields` carries its properties, because cloning keeps only the message and stack. */
 interface SentError {
   readonly error: Error
   readonly fields: Record<string, unknown>

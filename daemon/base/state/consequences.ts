@@ -1,22 +1,22 @@
-/** What losing a file means, by the start of its path in the data directory. The first match counts. */
+/** Maps paths in the data directory to a message that explains the effect of losing the file. The first match wins. */
 const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
   [/^(format|accepts-releases|spare\/|state\/voted)/, 'it is rebuilt'],
-  [/^state\/epoch/, 'the count of starts continues from a number that is higher than any before'],
+  [/^state\/epoch/, "the node's start counter resumes from a number higher than any used before"],
   [/^state\/fleet/, 'this node is in no fleet until it joins again with a new invite'],
   [/^state\/ledger\//, 'this node does not vote in that group until the other voters have restored its state'],
   [/^state\/(revocations|documents\/|roll)/, 'other members send its content again'],
   [/^state\/voter-offers/, 'a pending change of voters may still name this node after it has left'],
   [
     /^state\/handovers/,
-    'while it is damaged, this node takes no new vote; delete it only if the file "format" holds 1',
+    'while it is damaged, this node cannot become a new voter; delete it only if the file "format" contains 1',
   ],
   [/^state\/bootstrap/, 'a node that has met no member yet needs "fleetctl join" again'],
   [/^state\/peers/, 'the node waits for a member to dial it, unless --join or mDNS finds one'],
   [/^state\/time/, "expiry checks start again from the host's clock and the signed policies"],
-  [/^state\/tags/, 'the configured tags apply; repeat any "fleetctl tags"'],
+  [/^state\/tags/, 'the configured tags apply; repeat any changes made with "fleetctl tags"'],
   [/^state\/pins/, 'no image is pinned; repeat any "fleetctl image pin"'],
   [/^state\/consent/, 'repeat any "fleetctl node consent"'],
-  [/^state\/(mark|run)-orders/, 'orders for this node that were signed before it started are refused'],
+  [/^state\/(mark|run)-orders/, 'orders for this node that were signed before the daemon started are refused'],
   [/^state\/handlers/, 'event handlers resume with the next user event'],
   [/^state\/drain/, 'the host stays drained if the ledger holds its permit'],
   [/^state\/(reboot|boot|intent\/)/, 'the undrain hooks run, and the host returns to service'],
@@ -33,7 +33,7 @@ const CONSEQUENCES: readonly (readonly [RegExp, string])[] = [
     /^layers\/.*\/machine\.json/,
     "the booted system counts as the installed one, and is replaced by the group's target",
   ],
-  [/^layers\/.*\/trial\.json/, 'the reboots of a switch in progress are counted from zero'],
+  [/^layers\/.*\/trial\.json/, 'the reboot count of a system update in progress restarts from zero'],
   [/^layers\/.*\/attempts\.json/, 'a system that failed on this host may be booted once more'],
   [/^layers\/.*\/step\.json/, 'an interrupted switch or undo command is not repeated; check which image the host runs'],
 ]

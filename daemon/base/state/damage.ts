@@ -5,21 +5,23 @@ import { type DamagedFile, millis } from '../../../protocol/index.ts'
 import { consequenceOf } from './consequences.ts'
 
 export const DAMAGED = 'damaged'
-/** Bounds of `damaged/`. The oldest entries go first, and a file that is too large leaves only its name. */
+/**
+ * Retention limits for `damaged/`. The oldest entries are deleted first; of an oversized file, only the name is kept.
+ */
 const KEPT = { entries: 128, bytes: 64 * 1024 * 1024, ms: 7 * 86_400_000 }
 const ENTRY = /^(\d{1,15})-(damaged|missing)-(restored|lost)-(.+)$/
 
 type Problem = DamagedFile['problem']
 
-/** Records the files that were found damaged or missing, in the log and in `damaged/`. Nothing here rejects. */
+/** Records damaged or missing files, in the log and in `damaged/`. Its methods never reject. */
 export interface DamageLog {
-  /** Keeps a damaged file for inspection, and removes it from its place unless `leave` is set. */
+  /** Moves a damaged file to `damaged/` for inspection. With `leave`, the original also stays in place. */
   setAside(path: string, options?: { readonly restored?: boolean; readonly leave?: boolean }): Promise<void>
-  /** Records a loss of which there is nothing to keep. */
+  /** Records a missing or damaged file without saving a copy of it. */
   note(path: string, problem: Problem, options?: { readonly restored?: boolean }): Promise<void>
-  /** Whether this run has lost the content of a file whose path in the data directory starts with `prefix`. */
+  /** Whether a file under `prefix`, relative to the data directory, was found lost since the daemon started. */
   hasLost(prefix: string): boolean
-  /** The recent findings, one for each file, until an operator deletes `damaged/`. */
+  /** Lists recently damaged or missing files, once each. Deleting `damaged/` clears the list. */
   list(): Promise<DamagedFile[]>
 }
 
@@ -35,7 +37,7 @@ export function createDamageLog(root: string, log: Pick<Logger, 'error'> | undef
   const folder = join(root, DAMAGED)
   const lost = new Set<string>()
   const logged = new Set<string>()
-  /** By file, the findings that the disk did not take. */
+  /** The entries that could not be written to `damaged/`, keyed by file. */
   const unsaved = new Map<string, Entry>()
 
   async function record(path: string, problem: Problem, restored: boolean, keep?: (to: string) => Promise<void>) {
@@ -78,7 +80,7 @@ export function createDamageLog(root: string, log: Pick<Logger, 'error'> | undef
 
 const writeName = (path: string): Promise<void> => writeFile(path, '', { mode: 0o600 })
 
-/** Oldest first. */
+/** Lists the entries in `damaged/`, oldest first. */
 async function entriesOf(folder: string): Promise<Entry[]> {
   const entries: Entry[] = []
   for (const name of await readdir(folder).catch(() => [])) {
@@ -90,7 +92,7 @@ async function entriesOf(folder: string): Promise<Entry[]> {
   return entries.sort((a, b) => a.at - b.at)
 }
 
-/** `newest` stays whatever its time says: the clock may have been set back. */
+/** Deletes entries beyond the retention limits. `newest` is always kept, in case the clock was set back. */
 async function prune(folder: string, newest: string): Promise<void> {
   const others = (await entriesOf(folder)).filter(({ name }) => name !== newest).reverse()
   let bytes = (await lstat(join(folder, newest))).size

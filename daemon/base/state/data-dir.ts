@@ -41,16 +41,16 @@ import { createStores, FOLDERS, type Stores } from './stores.ts'
  * bad node.key or state/fleet is an error. Anything else is restored, or set aside and reported.
  */
 export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'> {
-  /** Absolute. */
+  /** The directory's absolute path. */
   readonly path: string
   readonly key: KeyPair
-  /** The number of this start. Greater than all earlier ones, and synced to disk before it is used. */
+  /** A counter that increases with every start of the daemon. It is synced to disk before it is used. */
   readonly epoch: number
   readonly db: Database
   readonly damage: DamageLog
-  /** For small files outside `state/` that no peer can restore. */
+  /** Stores files with a backup copy. Use it for small files outside `state/` that no peer can restore. */
   readonly spared: SparedFiles
-  /** What the setting `releases` defaults to. */
+  /** The default value of the `releases` setting. */
   readonly acceptsReleases: boolean
   /** Makes fleetd 0.1 and 0.2 refuse this directory. */
   forbidDowngrade(): Promise<void>
@@ -88,7 +88,7 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
     )
   }
   const damage = createDamageLog(path, log)
-  // Before the lock, because opening the database rewrites its files.
+  // Compare file sizes before taking the lock, because locking opens the database, which rewrites its files.
   const shortfall = await compareWithInventory(path)
   const database = await lock(path, damage)
   try {
@@ -122,10 +122,10 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   }
 }
 
-/** What can be read of a data directory that cannot be opened. Writes are dropped. */
+/** A read-only view of a data directory, for when the disk is not writable. Writes are silently dropped. */
 export type DataDirView = Pick<DataDir, 'path' | 'key' | 'acceptsReleases' | 'readFile' | 'writeDurably' | 'fleet'>
 
-/** Takes no lock and writes nothing. Throws `corrupt` without a key. */
+/** Reads a data directory without locking or writing it. Throws `corrupt` if the node key is missing or damaged. */
 export async function viewDataDir(dir: string): Promise<DataDirView> {
   const path = resolve(dir)
   const root = join(path, 'state')

@@ -50,13 +50,16 @@ async function openOrReplace(folder: string, damage: DamageLog): Promise<Store |
     return level
   } catch (error) {
     if ((error as FleetError).code !== 'corrupt') throw error
-    // LOCK stays, or two daemons could each lock a file of that name.
+    // Keep the LOCK file: if it were replaced, two daemons could each lock a different file of that name.
     for (const name of await readdir(folder)) if (!/^LO(CK|G)/.test(name)) await damage.setAside(join(folder, name))
     return openLevel(folder)
   }
 }
 
-/** Undefined when another process has it open. A damaged one starts empty. Throws `no-space` or `unavailable`. */
+/**
+ * Opens the database, replacing a damaged one with an empty one. Returns undefined if another process has it open.
+ * Throws `no-space` or `unavailable`.
+ */
 export async function openDatabase(folder: string, damage: DamageLog): Promise<OpenDatabase | undefined> {
   const level = await openOrReplace(folder, damage)
   if (level === undefined) return undefined
@@ -109,7 +112,7 @@ export async function openDatabase(folder: string, damage: DamageLog): Promise<O
   }
 }
 
-/** A table that was cut short is an invalid argument to LevelDB, and a lost manifest an I/O error. */
+/** Matches LevelDB errors that mean damage: a truncated table is "invalid argument", a lost manifest "no such file". */
 const DAMAGE = /corruption|invalid argument|no such file/i
 
 function asDatabaseError(error: unknown, folder: string): FleetError {

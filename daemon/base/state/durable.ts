@@ -20,7 +20,7 @@ export async function writeDurably(path: string, content: string | Uint8Array, m
     await rename(temporary, path)
     await syncDirectory(dirname(path))
   } catch (error) {
-    // The temporary file was never acknowledged, and a full disk needs its space.
+    // Remove the temporary file to free its space. This is safe, because the write was never acknowledged.
     await rm(temporary, { force: true }).catch(() => undefined)
     throw diskError(error, path)
   }
@@ -39,7 +39,9 @@ export async function syncDirectory(path: string): Promise<void> {
   }
 }
 
-/** Undefined if the file does not exist. One on a bad sector reads as empty, so that it counts as damaged. */
+/**
+ * Reads a file, or returns undefined if it is missing. After EIO it returns no bytes, which callers treat as damage.
+ */
 export async function readIfThere(path: string): Promise<Buffer | undefined> {
   try {
     return await readFile(path)

@@ -19,7 +19,7 @@ export interface Files {
   readFile(name: string): Promise<Uint8Array | undefined>
   /** Verifies a file as `readFile` does, and gives it a spare copy if it lacks one. */
   check(name: string): Promise<void>
-  /** Throws `no-space`, with the old content intact. */
+  /** Replaces a file atomically. If the disk is full, throws `no-space` and leaves the old content intact. */
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
   remove(name: string): Promise<void>
   /** The sorted names in a folder such as `ledger`, without the folder. Pass '' for the top level. */
@@ -35,7 +35,10 @@ const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
  * from the other voters.
  */
 const UNSPARED = /^(documents\/|ledger\/|(roll|time|handlers|promises)$)/
-/** Reading these as absent would found a second fleet or ledger, or let a voter forget its Paxos promises. */
+/**
+ * Files whose damage is an error. Treating them as missing could create a second fleet or ledger, or let a voter forget
+ * its Paxos promises.
+ */
 const NEVER_ABSENT = /^(fleet$|handovers$|ledger\/)/
 
 /** Creates the folders if needed, and removes temporary files that a crash left behind. */
@@ -78,7 +81,7 @@ export async function openFiles(
   const filesFor = (name: string) => (UNSPARED.test(name) ? PLAIN_FILES : spares)
 
   const heal = async (name: string, path: string): Promise<Uint8Array | undefined> => {
-    // A write may have replaced the file meanwhile.
+    // Read the file again, because a write may have replaced it since the damage was found.
     const content = (await spares.restore(path)) ?? (await readIfThere(path))
     const bytes = content && verified(name, content)
     if (content === undefined || bytes !== undefined) return bytes

@@ -9,7 +9,7 @@ import { removeInventory, type Shortfall } from './inventory.ts'
 import type { Spares } from './spares.ts'
 import { FOLDERS } from './stores.ts'
 
-/** Restores what has a spare copy, and sets aside the other damaged state files, before anything reads them. */
+/** Restores damaged files from their spare copies, and sets aside the rest. Runs before anything reads the state. */
 export async function heal(root: string, files: Files, spares: Spares, hasStoppedCleanly: boolean): Promise<void> {
   if (await hasOtherVersionRun(root, spares)) await spares.clear()
   await spares.restoreAll(hasStoppedCleanly)
@@ -18,32 +18,36 @@ export async function heal(root: string, files: Files, spares: Spares, hasStoppe
   for (const folder of folders) names.push(...(await files.names(folder)).map(name => `${folder}/${name}`))
   for (const name of names)
     await files.check(name).catch(error => {
-      // The file's reader decides what follows.
+      // Ignore `corrupt` here: the code that later reads the file gets the same error and handles it.
       if (toFleetError(error).code !== 'corrupt') throw error
     })
 }
 
-/** A fleetd that keeps no spare copies leaves them out of date, and counts its start like any other. */
+/**
+ * True if the last run was by a fleetd version that does not maintain spare copies, so they may be stale. Such a run
+ * increments the epoch file without updating its copy.
+ */
 async function hasOtherVersionRun(root: string, spares: Spares): Promise<boolean> {
   const path = join(root, 'state/epoch')
   const content = await readIfThere(path)
   return content !== undefined && verified('epoch', content) !== undefined && !(await spares.matches(path, content))
 }
 
-/** Reports what has vanished or shrunk since the start before `epoch` ended, unless `heal` has dealt with it. */
+/** Reports files that have vanished or shrunk since the previous clean stop, unless `heal` has handled them. */
 export async function reportShortfall(
   root: string,
   shortfall: Shortfall | undefined,
   epoch: number,
   damage: DamageLog,
 ): Promise<void> {
-  // Another version may have run since. That cannot be told if the epoch was lost.
+  // Ignore the inventory if another fleetd version has run since it was saved. If the epoch was lost, assume not.
   const files = shortfall?.epoch === epoch - 1 || damage.hasLost('state/epoch') ? (shortfall?.files ?? []) : []
   for (const { path, problem } of files) {
     const isHealed = path.startsWith(join(root, 'state')) && (existsSync(path) || problem === 'damaged')
     if (!isHealed) await damage.note(path, problem)
   }
-  // Without `voted`, a voter would take a missing ledger file for one that it never had. An empty one reads as damaged.
+  // If `voted` was lost too, a missing ledger file would look as if this node had never voted. Recreate the file empty,
+  // so that it reads as damaged.
   for (const { path, problem } of damage.hasLost('state/voted') ? files : [])
     if (problem === 'missing' && dirname(path) === join(root, 'state/ledger')) await writeDurably(path, '')
   await removeInventory(root)

@@ -8,16 +8,16 @@ import { readIfThere, writeDurably } from './durable.ts'
 import type { Files } from './files.ts'
 import { FOLDERS } from './stores.ts'
 
-/** The layout of a data directory when it is created. */
+/** The format version of a newly created data directory. */
 export const FORMAT = 1
-/** The same layout, with state that fleetd 0.1 and 0.2 must not ignore. */
+/** The format version that locks out fleetd 0.1 and 0.2, for state that they would ignore. The layout is the same. */
 const NEWEST_FORMAT = 2
 
 export const forbidDowngrade = (path: string): Promise<void> => writeDurably(join(path, 'format'), `${NEWEST_FORMAT}\n`)
 
 /**
- * An empty file in every directory that was made since releases exist. Upgrading fleetd must not give operators new
- * power over a host, so a directory without it refuses releases by default.
+ * A marker file in data directories created by a fleetd that supports releases. Without it, a host refuses releases by
+ * default, because upgrading fleetd must not give operators new power over the host.
  */
 export const ACCEPTS_RELEASES = 'accepts-releases'
 
@@ -63,7 +63,7 @@ export async function openIdentity(
   return { key, epoch }
 }
 
-/** Whether the directory accepts releases by default. An empty file has no checksum, so `state/` remembers it too. */
+/** Whether the directory accepts releases by default. The marker file has no checksum, so `state/` keeps a copy. */
 export async function openAcceptsReleases(path: string, files: Files, damage: DamageLog): Promise<boolean> {
   const file = join(path, ACCEPTS_RELEASES)
   const isRemembered = (await files.readFile(ACCEPTS_RELEASES)) !== undefined
@@ -79,8 +79,9 @@ async function rebuild(file: string, content: string, damage: DamageLog): Promis
 }
 
 /**
- * The time in milliseconds exceeds any count of starts, and any earlier result of this function. The files' times stand
- * in for a clock that has lost its battery. Should peers still know a higher epoch, membership moves past it.
+ * Picks a new epoch after the epoch file was lost. It uses the time in milliseconds, which exceeds any start count and
+ * any earlier result. File modification times are a lower bound, in case the clock was reset. If peers still know a
+ * higher epoch, the membership protocol moves past it.
  */
 async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Promise<number> {
   if (!damage.hasLost('state/epoch')) await damage.note(join(path, 'state/epoch'), 'missing')
@@ -88,7 +89,7 @@ async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Pr
   let latest = Math.max(Date.now(), (await stat(keyFile)).mtimeMs)
   for (const name of await files.names('')) latest = Math.max(latest, (await stat(join(path, 'state', name))).mtimeMs)
   const epoch = Math.ceil(latest) + MAX_STARTS_BETWEEN_LOSSES
-  // The key's time remembers the result, in case the clock is still wrong at the next loss.
+  // Save the result as the key file's mtime, in case the epoch is lost again while the clock is still wrong.
   await utimes(keyFile, new Date(), new Date(epoch)).catch(() => undefined)
   return epoch
 }
@@ -111,7 +112,7 @@ async function isInUse(files: Files): Promise<boolean> {
   return epoch !== undefined && epochSchema.safeParse(decode(epoch, MAX_EPOCH_BYTES)).data?.[1] !== 0
 }
 
-/** Throws `corrupt`. */
+/** Reads the node's key pair. Throws `corrupt` if the key file is missing or has the wrong size. */
 export async function readKey(path: string): Promise<KeyPair> {
   const file = join(path, 'node.key')
   const seed = await readIfThere(file)
@@ -124,7 +125,7 @@ export async function readKey(path: string): Promise<KeyPair> {
   return keyPairFromSeed(seed)
 }
 
-/** Undefined if it is lost. Throws `corrupt` if it was stored for another key. */
+/** Reads the stored epoch, or undefined if it is lost. Throws `corrupt` if it belongs to another node key. */
 async function readEpoch(path: string, files: Files, key: KeyPair): Promise<number | undefined> {
   const bytes = await files.readFile('epoch')
   const stored = bytes && epochSchema.safeParse(decode(bytes, MAX_EPOCH_BYTES)).data

@@ -1,5 +1,5 @@
-// A file that was deleted, or a log that was cut short, looks like one that was never written. So a daemon that stops
-// cleanly lists its files, and the next one compares.
+// Detects deleted or truncated files, which would otherwise look as if the data had never been written. The daemon
+// records its files' sizes when it stops cleanly, and compares them at the next start.
 import { readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
@@ -9,17 +9,17 @@ import { readIfThere, TEMPORARY_SUFFIX } from './durable.ts'
 
 const FILE = 'inventory'
 const FOLDERS = ['state', 'state/documents', 'state/ledger', 'db', 'packs', 'events', 'audit', 'secrets', 'evidence']
-/** LevelDB's lock and its text logs hold no data. */
+/** Files left out of the inventory: LevelDB's lock and text logs hold no data. */
 const NO_DATA = /^db\/(LOCK|LOG)/
 const schema = z.tuple([z.number(), z.array(z.tuple([z.string(), z.number()]))])
 
 export interface Shortfall {
-  /** The start whose clean stop the comparison is with. */
+  /** The epoch of the daemon run that saved the inventory. */
   readonly epoch: number
   readonly files: readonly { readonly path: string; readonly problem: 'missing' | 'damaged' }[]
 }
 
-/** Never rejects: without the list, the next start only notices less. */
+/** Records the size of every data file. Never rejects: without the list, the next start just skips the comparison. */
 export async function saveInventory(root: string, epoch: number): Promise<void> {
   const sizes: [string, number][] = []
   for (const folder of FOLDERS)

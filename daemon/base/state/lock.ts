@@ -8,8 +8,8 @@ import { pidFileOf, readLivePid, removePidFile, writePidFile } from './pid-file.
 
 /**
  * Locks a data directory by opening its database. LevelDB's fcntl(2) lock ends with the process, so there are no stale
- * locks, and no pids to confuse across containers or reboots. The pid file plays no part in it. Throws
- * `conflict` with the directory and that pid.
+ * locks, and no pids to confuse across containers or reboots. Throws `conflict` if the directory is in use; the pid
+ * file serves to name the holder.
  */
 export async function lock(path: string, damage: DamageLog): Promise<OpenDatabase> {
   const place = await realpath(path)
@@ -24,7 +24,7 @@ export async function lock(path: string, damage: DamageLog): Promise<OpenDatabas
     await database?.close()
     held.delete(place)
     const found = diskError(error, pidFileOf(path))
-    // On a read-only file system the lock cannot even be tried.
+    // The lock cannot be taken on a read-only file system, so use the pid file to detect a running daemon.
     const pid = isUnwritable(found) && database === undefined ? await readLivePid(path) : undefined
     throw pid === undefined || pid === process.pid ? found : inUse(path, pid)
   }
@@ -39,8 +39,8 @@ export async function lock(path: string, damage: DamageLog): Promise<OpenDatabas
   }
 }
 
-// A process loses an fcntl(2) lock when it closes any descriptor of the file, as a second attempt to open the database
-// would. So the process tracks its own locks.
+// The directories that this process has locked. Opening a database twice would drop its fcntl(2) lock, which a process
+// loses when it closes any descriptor of the file.
 const held = new Set<string>()
 
 function inUse(path: string, pid: number | undefined): FleetError {

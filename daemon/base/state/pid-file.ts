@@ -13,7 +13,7 @@ export async function writePidFile(directory: string): Promise<void> {
   await writeFile(pidFileOf(directory), `${process.pid}\n`, { mode: 0o600 })
 }
 
-/** Never rejects: a file that stays behind is recognised as stale. */
+/** Removes the pid files. Errors are ignored, because a leftover file is recognised as stale. */
 export async function removePidFile(directory: string): Promise<void> {
   for (const file of [pidFileOf(directory), startFileOf(directory)])
     await rm(file, { force: true }).catch(() => undefined)

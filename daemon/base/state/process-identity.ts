@@ -9,10 +9,10 @@ export interface ProcessIdentity {
   readonly startTime: string
 }
 
-/** Undefined when there is no such process, or it is a zombie. Rejects if descriptors have run out. */
+/** Looks up a process. Returns undefined if it is gone or a zombie, and rejects if file descriptors have run out. */
 export async function identify(pid: number): Promise<ProcessIdentity | undefined> {
   try {
-    // The kernel answers from memory, in a tenth of the time that the thread pool would take.
+    // Read synchronously: /proc is served from memory, so this is ten times faster than using the thread pool.
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
     // The command's name, in parentheses, may hold spaces and parentheses itself.
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
@@ -24,7 +24,7 @@ export async function identify(pid: number): Promise<ProcessIdentity | undefined
   }
 }
 
-/** In doubt a process is alive: taking it for dead would start a second one. */
+/** Whether the process still runs. Returns true if the check fails, so that callers do not start a duplicate. */
 export const isAlive = ({ pid, startTime }: ProcessIdentity): Promise<boolean> =>
   identify(pid).then(
     found => found?.startTime === startTime,

@@ -3,8 +3,8 @@ import { FleetError } from '../../../protocol/index.ts'
 import type { SparedFiles } from './spares.ts'
 
 /**
- * Reads a JSON file. Undefined if it is missing, or damaged and set aside. Throws `corrupt` if it is damaged and `files`
- * cannot report that; `advice` says what to do before removing it.
+ * Reads and validates a JSON file. Returns undefined if it is missing, or was damaged and has been set aside. If
+ * `files` cannot set it aside, throws `corrupt`, with `advice` on what to do before deleting the file.
  */
 export async function readRecord<T>(
   files: SparedFiles,

@@ -9,9 +9,9 @@ const SEARCH = 0o011
 const LIST = 0o004
 
 /**
- * Lets programs that run as another user reach their slots and FLEET_DATA, and nothing else of the data directory.
- * Layers for which `isShared` is false stay closed: an image of an older fleetd holds its private files as
- * world-readable.
+ * Lets programs that run as another user reach their slots and FLEET_DATA, and nothing else in the data directory.
+ * Layers for which `isShared` is false stay inaccessible, because private files are world-readable in images from an
+ * older fleetd.
  */
 export async function shareWithPrograms(dataDir: string, isShared: (layer: string) => boolean): Promise<void> {
   const { mode } = await stat(dataDir)
@@ -19,7 +19,7 @@ export async function shareWithPrograms(dataDir: string, isShared: (layer: strin
   for (const name of [LAYERS, APP_DATA]) await share(join(dataDir, name))
   for (const layer of await readdir(join(dataDir, LAYERS))) {
     if (isShared(layer)) await share(join(dataDir, LAYERS, layer))
-    // An operator who has opened the whole directory may rely on that.
+    // Do not restrict the layer if the operator has made the data directory world-readable and may rely on that.
     else if ((mode & LIST) === 0) await close(join(dataDir, LAYERS, layer))
   }
   await share(dataDir)

@@ -15,7 +15,7 @@ export interface SparedFiles {
   /** Like `writeDurably`. */
   write(path: string, content: string | Uint8Array): Promise<void>
   remove(path: string): Promise<void>
-  /** Gives up a file whose content makes no sense. False if nobody would learn of that, and the file stays. */
+  /** Sets aside and reports a file with invalid content. Without a damage log, leaves the file and returns false. */
   discard(path: string): Promise<boolean>
 }
 
@@ -32,11 +32,13 @@ export const PLAIN_FILES: SparedFiles = {
  * exists is never out of date, and a file that differs from it is damaged.
  */
 export interface Spares extends SparedFiles {
-  /** Makes a copy of a file whose content is known to be right, if it has none. */
+  /** Creates the spare copy of a verified file, unless one exists. */
   keep(path: string, content: Uint8Array): Promise<void>
   /** Restores a file that differs from its copy. Returns the right content, or undefined if there is no copy. */
   restore(path: string): Promise<Buffer | undefined>
-  /** Restores every file. `reportBadCopies`: the last daemon stopped cleanly, so no copy can be half written. */
+  /**
+   * Restores every damaged file. Set `reportBadCopies` only after a clean stop, as a crash may leave partial copies.
+   */
   restoreAll(reportBadCopies: boolean): Promise<void>
   /** Whether the file has a copy with this content. */
   matches(path: string, content: Uint8Array): Promise<boolean>
@@ -54,7 +56,7 @@ export function createSpares(root: string, damage: DamageLog): Spares {
     return bytes && Buffer.from(bytes)
   }
 
-  /** Needs no sync and may fail: a copy that is absent or incomplete is made again at the next start. */
+  /** Writes a spare copy, best effort and without fsync. A missing or partial copy is recreated at the next start. */
   async function keep(path: string, content: Uint8Array): Promise<void> {
     try {
       await mkdir(folder, { recursive: true, mode: 0o700 })
@@ -109,7 +111,7 @@ export function createSpares(root: string, damage: DamageLog): Spares {
     async restoreAll(reportBadCopies) {
       for (const name of await readdir(folder).catch(() => [])) {
         const path = join(root, name.replaceAll('+', '/'))
-        // A layer whose whole directory is gone is installed again.
+        // Do not restore a file whose directory is gone: that layer will be reinstalled.
         const isWanted = existsSync(dirname(path))
         if (isWanted && (await restore(path)) !== undefined) continue
         if (isWanted && reportBadCopies) await damage.setAside(join(folder, name))

@@ -15,7 +15,7 @@ import { createSerialQueue } from '../serial-queue.ts'
 import { mapInTurns } from '../turns.ts'
 import { damagedFileError, type Files } from './files.ts'
 
-/** What proves this node's membership of its fleet. */
+/** The signed documents that prove this node's membership of its fleet. */
 export interface FleetState {
   /** The policies, from policy 1 on, as signed. */
   readonly chain: readonly Uint8Array[]
@@ -30,7 +30,7 @@ export interface Stores {
     load(): Promise<FleetState | undefined>
     save(fleet: FleetState): Promise<void>
   }
-  /** A set that only grows. */
+  /** The signed revocations. They are only ever added, never removed. */
   readonly revocations: {
     load(): Promise<readonly Uint8Array[]>
     /** Skips envelopes that are already stored. */
@@ -41,7 +41,7 @@ export interface Stores {
     load(): Promise<readonly (readonly [NodeId, readonly Address[]])[]>
     save(peers: readonly (readonly [NodeId, readonly Address[]])[]): Promise<void>
   }
-  /** The addresses in the node's invite, for as long as it has met no peer. */
+  /** The bootstrap addresses from the node's invite, kept until the node has reached its first peer. */
   readonly bootstrap: {
     load(): Promise<readonly Address[]>
     save(addresses: readonly Address[]): Promise<void>
@@ -84,7 +84,7 @@ const addressesSchema = z.array(z.string().transform(text => text as Address))
 const peerSchema = z.tuple([z.string().transform(text => parseNodeId(text)), addressesSchema])
 const parsePeers = (bytes: Uint8Array) => mapInTurns(decodeList(bytes), peer => peerSchema.parse(peer))
 
-/** `root` is only for messages. */
+/** Creates typed accessors for the state files. `root` is used only in error messages. */
 export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
   /** Reads and validates a file. Throws `corrupt`. */
   const read = async <T>(name: string, parse: (bytes: Uint8Array) => T | Promise<T>): Promise<T | undefined> => {

@@ -52,7 +52,7 @@ export interface AuditInit {
   readonly version: string
   readonly epoch: number
   readonly now: () => Millis
-  /** Dates the entries. Defaults to `now`. */
+  /** The clock for entry timestamps. Defaults to `now`. */
   readonly wall?: () => Millis
   readonly log: Logger
   /** Called after new entries are on disk. */
@@ -156,7 +156,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     detail: { version: init.version, epoch: `${init.epoch}` },
   })
 
-  /** Logs a trim before deleting anything, with the hash that the remaining chain starts from. */
+  /** Deletes entries past the retention limits. It first logs the hash that the remaining chain starts from. */
   const trim = async (): Promise<void> => {
     const old = await segments.old(millis(wall() - RETENTION.time), RETENTION.bytes)
     if (old === undefined) return

@@ -19,7 +19,7 @@ export const stream: Command = command(z.object({ Type: text }), ({ Type }, clie
   if (filters === undefined) return { error: TEXTS.invalidFilter }
   if (client.streams.has(seq)) return { error: TEXTS.streamExists }
   if (client.streams.size >= SERF_LIMITS.streams)
-    return { error: `a client may have ${SERF_LIMITS.streams} streams; stop one first` }
+    return { error: `a client may have at most ${SERF_LIMITS.streams} streams; stop one first` }
   const { backend, pending } = client
   client.streams.set(seq, () => undefined) // Reserves the sequence number until the reply is written.
   return {

@@ -70,6 +70,6 @@ const refuseKeys = (): never => {
   )
 }
 
-/** install-key, use-key and remove-key. */
+/** Refuses `install-key`, `use-key` and `remove-key`, because fleetd has no gossip keyring. */
 export const key: Command = command(z.object({ Key: text }), refuseKeys, NO_KEYS)
 export const listKeys: Command = bare(refuseKeys, NO_KEYS)

@@ -10,7 +10,10 @@ import { type Command, command } from './command.ts'
 
 const NS_PER_MS = 1_000_000
 
-/** `RelayFactor` is ignored: answers return over a connection, through other members if there is no direct one. */
+/**
+ * Serf's `query` command. `RelayFactor` is ignored, because responses use reliable connections and are relayed
+ * automatically if there is no direct one.
+ */
 export const query: Command = command(
   z.object({
     FilterNodes: texts,
@@ -25,7 +28,7 @@ export const query: Command = command(
     const ping = body.Name === `${INTERNAL_PREFIX}ping` && body.Payload.byteLength === 0
     if (body.Name.startsWith(INTERNAL_PREFIX) && !ping) return { error: TEXTS.internalPrefix }
     if (client.queries >= SERF_LIMITS.queries)
-      return { error: `a client may have ${SERF_LIMITS.queries} queries under way; wait for one to end` }
+      return { error: `a client may have at most ${SERF_LIMITS.queries} queries under way; wait for one to end` }
     const answers = inOrder(client, seq)
     client.queries += 1
     const over = client.backend
@@ -57,7 +60,7 @@ export const query: Command = command(
   },
 )
 
-/** Unanchors an expression: in a query, unlike in `members`, Serf matches it anywhere in the value. */
+/** Makes a tag filter match anywhere in the value, as Serf's `query` does. fleetd would match the whole value. */
 const unanchored = (expression: string): string => `[\\s\\S]*(?:${expression})[\\s\\S]*`
 
 /** Buffers answers until the reply to the `query` command has been written. */

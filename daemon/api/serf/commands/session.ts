@@ -7,7 +7,7 @@ export const handshake: Command = command(z.object({ Version: counter }), ({ Ver
   return { error }
 })
 
-/** A wrong token closes the connection, so every guess costs a new one. */
+/** Serf's `auth` command. A wrong token closes the connection, so that every guess needs a new connection. */
 export const auth: Command = command(z.object({ AuthKey: text }), ({ AuthKey }, { gate }) => {
   const error = gate.authenticate(AuthKey)
   return { error, last: error !== '' }

@@ -3,13 +3,16 @@ import { useContext, useRef } from 'preact/hooks'
 import { ACCESS_PATH, type AccessView } from '../access-view.ts'
 import { useAnswer } from './live.ts'
 
-/** The page waits for the first answer. Later, the daemon may restart with another setting. */
+/**
+ * How often the page polls its access level: quickly until the first response, which rendering waits for, then slowly
+ * in case the daemon restarts with another setting.
+ */
 const POLL_MS = { first: 500, later: 10_000 }
 
-/** Why the daemon withholds something from this reader. Null if it shows everything. */
+/** The daemon's explanation of why this user's access is restricted. Null if the user has full access. */
 export const Restriction = createContext<string | null>(null)
 
-/** The daemon's last answer. Undefined before the first. */
+/** Polls the daemon for this user's access restriction. Returns undefined until the first response. */
 export function useRestriction(): string | null | undefined {
   const known = useRef<string | null | undefined>(undefined)
   const answer = useAnswer<AccessView>(`.${ACCESS_PATH}`, known.current === undefined ? POLL_MS.first : POLL_MS.later)
@@ -32,12 +35,12 @@ interface PrivateProps {
   /** The heading, if the children are a whole view. */
   readonly title?: string
   readonly what?: string
-  /** Prints the same on the host. */
+  /** The fleetctl command that shows the same information on the host. */
   readonly command: string
   readonly children: ComponentChildren
 }
 
-/** Renders its children only if the daemon would answer them. */
+/** Renders its children if the user has full access, and otherwise suggests the equivalent fleetctl command. */
 export function Private({ title, what = 'This', command, children }: PrivateProps) {
   if (useContext(Restriction) === null) return <>{children}</>
   return (

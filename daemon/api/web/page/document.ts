@@ -13,7 +13,7 @@ export interface SignedDocument {
   readonly signed: string
 }
 
-/** More characters than any document that a daemon accepts. */
+/** The maximum length of a file that the page parses. No document that a daemon accepts is this long. */
 const MAX_LENGTH = 4 * 1024 * 1024
 
 /** Returns undefined if the text is not a signed document of a kind that the page can submit. */

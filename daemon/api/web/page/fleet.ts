@@ -1,6 +1,8 @@
 import type { LayerState, MembersChange, MemberView, RolloutStatusView } from '../../../../protocol/index.ts'
 
-/** `isReplacing`: it holds a permit for a rollout, which the health report of a host in a large fleet does not show. */
+/**
+ * A member, with `isReplacing` set while it holds a rollout permit. In large fleets, health reports omit that state.
+ */
 type ListedMember = MemberView & { readonly isReplacing?: true }
 
 /** The member list from the event stream. Each complete update is a new object, so views can compare by identity. */
@@ -69,7 +71,7 @@ export function conditionOf({ status, health, drained, layers, isReplacing }: Li
 }
 
 export interface Filter {
-  /** Part of a name, a version, a tag or a taint, or the beginning of an id. */
+  /** Search text. It matches part of a name, version, tag or taint, or the beginning of an id. */
   readonly text: string
   /** A condition, `TROUBLE`, or empty for all members. */
   readonly condition: string
@@ -113,7 +115,7 @@ const isOf = (condition: Condition, wanted: string): boolean =>
 
 const rank = (member: MemberView): number => CONDITIONS.indexOf(conditionOf(member))
 
-/** Numbers in names by their value: web-9 before web-10. */
+/** Compares names in natural order, so that web-9 sorts before web-10. */
 export const compare = new Intl.Collator('en', { numeric: true }).compare
 
 function matches({ id, name, tags, taint, drained, layers, addrs }: MemberView, text: string): boolean {

@@ -23,7 +23,7 @@ export function bytesOf(bytes: number): string {
   return `${at === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[at]}`
 }
 
-/** Enough of a digest or an id to tell it from the others. */
+/** Abbreviates a digest or id for display. */
 export const short = (text: string): string => text.slice(0, 12)
 
 /** The last characters of a node id, since all ids share a prefix. */

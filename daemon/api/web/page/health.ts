@@ -4,7 +4,7 @@ import { CHANGING, type Fleet } from './fleet.ts'
 
 type Layer = MemberView['layers'][number]
 
-/** How one layer of one host is doing now, in the order in which bars show it. */
+/** The health states of a layer on one host, in the order in which health bars show them. */
 const LAYER_HEALTHS = ['healthy', 'other', 'changing', 'failing', 'down', 'unknown', 'empty'] as const
 export type LayerHealth = (typeof LAYER_HEALTHS)[number]
 
@@ -14,7 +14,7 @@ export interface Part {
   readonly word: string
 }
 
-/** Green is for a program that runs and passes all its checks. One without checks only has to run. */
+/** The colour and label of each health state. Green (`ok`) means that a program runs and passes its checks, if any. */
 export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
   healthy: { kind: 'ok', word: 'healthy' },
   other: { kind: 'busy', word: 'on another image' },
@@ -27,7 +27,7 @@ export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> =
 
 export function layerHealthOf(member: MemberView, layer: Layer | undefined): LayerHealth {
   if (member.status === 'failed' || member.status === 'overdue') return 'down'
-  // What a host said before it went quiet is not its health now.
+  // Ignore the last health report of a host that is not responding or is drained, because it may be out of date.
   if (member.status !== 'alive' || member.drained !== null) return 'unknown'
   if (layer === undefined) return 'empty'
   if (CHANGING.includes(layer.state)) return 'changing'
@@ -40,7 +40,7 @@ export function layerHealthOf(member: MemberView, layer: Layer | undefined): Lay
 
 export const isUnhealthy = (health: LayerHealth): boolean => health === 'failing' || health === 'down'
 
-/** The parts of a bar for hosts in these states, out of `total` hosts. */
+/** Counts hosts by health state, as segments of a bar that represents `total` hosts. */
 export function healthParts(healths: readonly LayerHealth[], total: number = healths.length): Part[] {
   return [
     ...LAYER_HEALTHS.map(health => ({
@@ -57,7 +57,7 @@ interface Running {
   readonly group?: string
 }
 
-/** By node id, the health of the members that run an image. */
+/** Returns the health of each member that runs an image, keyed by node id. */
 export function healthsOn(fleet: Fleet, { digest, layer, group }: Running): Map<string, LayerHealth> {
   const found = new Map<string, LayerHealth>()
   for (const member of fleet.members.values()) {
@@ -68,7 +68,7 @@ export function healthsOn(fleet: Fleet, { digest, layer, group }: Running): Map<
   return found
 }
 
-/** A host that is healthy on something else than the app's target does not count as healthy. */
+/** Returns an app's health on one host. A healthy host that does not run the target image counts as `other`. */
 export function appHealthOf(fleet: Fleet, { app, target }: AppView, node: string): LayerHealth {
   const member = fleet.members.get(node)
   if (member === undefined) return 'unknown'

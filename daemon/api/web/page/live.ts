@@ -57,7 +57,7 @@ export function follow<U>(
   }
 }
 
-/** The members, live. */
+/** Subscribes to the member list, and returns it with the state of the connection. */
 export function useFleet(): { fleet: Fleet; connection: Connection } {
   const [fleet, setFleet] = useState<Fleet>(NOBODY)
   const [connection, setConnection] = useState<Connection>('connecting')
@@ -102,7 +102,7 @@ export function useAnswer<T>(
       let isRefused = document.hidden
       if (!document.hidden) {
         const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
-        // The first response of an append-only result may be large.
+        // Allow more time for the first request of an append-only list, because that response may be large.
         const isFirst = grown !== undefined && known === undefined
         const waitSeconds =
           everyMs === undefined
@@ -131,7 +131,7 @@ export function useAnswer<T>(
   return answer
 }
 
-/** `waitSeconds` is the daemon's time limit in seconds, or undefined for none. */
+/** Sends one GET request. `waitSeconds` limits how long the daemon may take; undefined means no limit. */
 async function askOnce<T>(path: string, gone: AbortSignal, waitSeconds: number | undefined): Promise<RequestState<T>> {
   try {
     const limited = waitSeconds === undefined ? [] : [AbortSignal.timeout(waitSeconds * 1_000 + SILENCE)]

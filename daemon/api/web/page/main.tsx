@@ -39,7 +39,7 @@ function Page() {
   const { fleet, connection } = useFleet()
   const answer = useAnswer<Info>('v1/info', 10_000)
   const info = answer.state === 'answered' ? answer.value : undefined
-  // Poll as well, because a silently dead stream looks the same as an idle one.
+  // Treat a failed poll as a lost connection, because a dead event stream looks the same as an idle one.
   const now = answer.state === 'refused' ? 'lost' : connection
   const restriction = useRestriction()
   const main = useRef<HTMLElement>(null)

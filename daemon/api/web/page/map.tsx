@@ -6,11 +6,11 @@ import { Mark, shapeAt } from './parts.tsx'
 import { memberLink, membersLink } from './route.ts'
 import { type Cell, mapOf } from './summary.ts'
 
-/** Zones shown before the list is expanded, those with problems first. */
+/** The maximum number of zones shown until the user expands the list. Zones with problems come first. */
 const FIRST_ZONES = 40
 const USUAL: readonly Condition[] = ['well', 'unknown']
 
-/** Every member as a mark, by zone and group. */
+/** Shows the fleet as a grid of zones and groups, with a status icon for each member. */
 export function FleetMapView({ fleet }: { fleet: Fleet }) {
   const [all, setAll] = useState(false)
   const map = useMemo(() => mapOf(fleet), [fleet])
@@ -62,7 +62,7 @@ export function FleetMapView({ fleet }: { fleet: Fleet }) {
 /** Fleets up to this size are shown with member names. */
 const NAMED = 30
 
-/** A cell of a small fleet, listing its members. */
+/** One zone-and-group cell of the fleet map. Used for small fleets, it lists the members by name. */
 function NamedCell({ members }: { members: readonly MemberView[] }) {
   return (
     <ul class="named">
@@ -77,7 +77,7 @@ function NamedCell({ members }: { members: readonly MemberView[] }) {
   )
 }
 
-/** A cell of a large fleet: one SVG with a mark per member. */
+/** One zone-and-group cell of the fleet map. Used for large fleets, it draws one SVG with an icon per member. */
 function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
   const { members, counts, zone, group } = cell
   const columns = Math.max(Math.min(members.length, 5), Math.ceil(Math.sqrt(members.length * 2.4)))
@@ -96,7 +96,7 @@ function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
       paths.set(condition, (paths.get(condition) ?? '') + shape)
     }
 
-  /** A click on a mark opens its member; a click elsewhere lists the whole cell. */
+  /** Opens the member whose icon was clicked. A click elsewhere follows the link to the cell's member list. */
   const onClick = (event: MouseEvent): void => {
     const marks = (event.currentTarget as Element).querySelector('svg')!.getBoundingClientRect()
     const column = Math.floor(((event.clientX - marks.left) / marks.width) * columns)

@@ -9,7 +9,7 @@ import type { Counts } from './summary.ts'
 
 // Small shared components. Colour is never the only signal: a word or a shape always repeats it.
 
-/** A condition's mark: its shape differs as well as its colour. */
+/** The status icon for a member's condition. Icons differ in shape as well as in colour. */
 export function Mark({ condition }: { condition: Condition }) {
   return (
     <svg class={`mark ${condition}`} viewBox="0 0 10 10" aria-hidden="true">
@@ -18,7 +18,7 @@ export function Mark({ condition }: { condition: Condition }) {
   )
 }
 
-/** The outline of a condition's mark, in a square of this size. */
+/** Returns the SVG path of a condition's status icon, fitted into a square of `size` at (x, y). */
 export function shapeAt(condition: Condition, x: number, y: number, size: number): string {
   const half = size / 2
   switch (condition) {
@@ -39,7 +39,7 @@ export function shapeAt(condition: Condition, x: number, y: number, size: number
     case 'left': {
       const wall = size * 0.22
       const inner = size - 2 * wall
-      // A frame.
+      // A hollow square.
       return `M${x} ${y}h${size}v${size}h${-size}zM${x + wall} ${y + wall}v${inner}h${inner}v${-inner}z`
     }
     default:
@@ -93,7 +93,7 @@ export function HealthWord({ health }: { health: LayerHealth }) {
   )
 }
 
-/** The parts of a bar in words. */
+/** The legend of a stacked bar: each segment's colour, count and label. */
 export function Legend({ parts }: { parts: readonly Part[] }) {
   return (
     <ul class="legend">
@@ -106,7 +106,7 @@ export function Legend({ parts }: { parts: readonly Part[] }) {
   )
 }
 
-/** An image's share of a layer's hosts, by their health. Anything but healthy is also spelled out. */
+/** A bar of the hosts that run an image, split by health. States other than healthy are also listed as text. */
 export function HealthBar({ parts, label }: { parts: readonly Part[]; label: string }) {
   const notable = parts.filter(({ kind }) => kind !== 'ok' && kind !== 'rest')
   return (

@@ -5,10 +5,10 @@ export type PageRoute =
   | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }
   | { readonly view: 'member' | 'image'; readonly name: string }
-  /** Without `app`, the newest rollout of group `name`. */
+  /** One rollout in group `name`: that of `app`, or the group's newest if `app` is unset. */
   | { readonly view: 'rollout'; readonly name: string; readonly app?: string }
   | { readonly view: 'app'; readonly group: string; readonly name: string }
-  /** `node` is empty for this daemon's own. */
+  /** A node's audit log. An empty `node` means this daemon. */
   | { readonly view: 'audit'; readonly node: string }
 
 export function parseRoute(hash: string): PageRoute {

@@ -7,7 +7,7 @@ export type Counts = Readonly<Record<Condition, number>>
 export interface Cell {
   readonly zone: string
   readonly group: string
-  /** The worst first, then by name. */
+  /** Sorted by condition, worst first, and then by name. */
   readonly members: readonly MemberView[]
   readonly counts: Counts
 }
@@ -27,7 +27,7 @@ export function countsOf(members: Iterable<MemberView>): Counts {
   return counts
 }
 
-/** Members by zone and group; the zones with the most trouble first. */
+/** Arranges members by zone and group. Zones with the most members that need attention come first. */
 export function mapOf(fleet: Fleet): FleetMap {
   const found = new Map<string, Map<string, MemberView[]>>()
   const groups = new Set<string>()
@@ -102,6 +102,6 @@ export function fetchingOf(members: readonly MemberView[]): { count: number; mea
   return { count: progress.length, mean: progress.reduce((sum, part) => sum + part, 0) / progress.length }
 }
 
-/** Each group's newest rollout, followed by its others that are in progress. */
+/** Lists each group's newest rollout, followed by the group's other rollouts in progress. */
 export const allRollouts = ({ rollouts, concurrent = [] }: RolloutList): RolloutStatusView[] =>
   rollouts.flatMap(newest => [newest, ...concurrent.filter(({ group }) => group === newest.group)])

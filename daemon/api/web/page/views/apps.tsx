@@ -15,10 +15,10 @@ interface Apps {
 }
 
 const POLL_MS = 2_000
-/** Hosts that an app's card lists, and hosts that its own view lists. */
+/** The maximum number of hosts shown on an app's card and on its detail page. */
 const SHOWN = { card: 5, app: 100 }
 
-/** What `fleetctl status` shows. */
+/** Lists all apps and their health, like `fleetctl status`. */
 export function AppsView({ fleet }: { fleet: Fleet }) {
   const answer = useAnswer<Apps>('v1/apps', POLL_MS)
   return (
@@ -59,7 +59,7 @@ function AppCard({ fleet, app }: { fleet: Fleet; app: AppView }) {
   )
 }
 
-/** One app in one group: every host, and the output of its programs. */
+/** The detail page of an app in one group, with its hosts and logs. */
 export function App({ fleet, group, name }: { fleet: Fleet; group: string; name: string }) {
   const answer = useAnswer<Apps>(`v1/apps?${new URLSearchParams({ group, app: name })}`, POLL_MS)
   return (

@@ -21,7 +21,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
       <h1>Audit log of {name}</h1>
       <p class="quiet">
         What <a href={memberLink(node)}>{self ? 'this daemon' : name}</a> did, refused and was ordered.
-        {self && ' The page of each member leads to its own log.'}
+        {self && " Each member's page links to that member's audit log."}
       </p>
       <form class="filter" onSubmit={event => event.preventDefault()}>
         <label>
@@ -88,7 +88,7 @@ function Entries({ entries }: { entries: readonly Entry[] }) {
   )
 }
 
-/** Verifies the log once, against its hash chain and the heads that other members hold. */
+/** Verifies the audit log once, against its hash chain and the hashes of it that other members have stored. */
 function Verified({ query }: { query: string }) {
   const answer = useAnswer<AuditVerified>(`v1/audit/verify?${query}`)
   if (answer.state === 'asking') return <p class="quiet">Comparing the log with the hashes that other members hold …</p>

@@ -112,7 +112,7 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers, who
   )
 }
 
-/** The most diverged members to list. */
+/** The maximum number of diverged members that are listed. */
 const LISTED = 100
 
 function Stragglers(props: {
@@ -177,7 +177,7 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
                 </th>
                 <td>{layer}</td>
                 <td>{mark.reason}</td>
-                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'now, under the next permit'}</td>
+                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'as soon as the host gets a permit'}</td>
               </tr>
             ))}
           </tbody>

@@ -21,7 +21,7 @@ export function Events() {
     const stop = follow<EventView>('v1/events?follow=true', {
       open: () => undefined,
       update(event) {
-        // A reconnected stream replays earlier events.
+        // Skip duplicates, because a reconnected stream replays earlier events.
         if ((kept[0]?.cursor ?? -1) >= event.cursor) return
         kept = [event, ...kept].slice(0, KEPT)
         frame ||= requestAnimationFrame(show)

@@ -6,8 +6,8 @@ import { Answered, Section } from '../parts.tsx'
 import { auditLink } from '../route.ts'
 
 /**
- * A member's image age, drift, taints and their causes. Remount it when the member's image changes: the causes need the
- * whole audit log, so they are fetched once.
+ * Shows a member's image age, drift, taints and their causes. The causes are fetched only on mount, because that reads
+ * the whole audit log, so remount the component when the member's image changes.
  */
 export function Kept({ node, name }: { node: string; name: string }) {
   const of = encodeURIComponent(node)
@@ -73,9 +73,9 @@ function Layer({ layer, image, since, until, marks, compared }: LayerDrift) {
 }
 
 function comparison(compared: LayerDrift['compared'], now: number): string {
-  if (compared === null) return 'it was not compared yet'
+  if (compared === null) return 'it has not been checked for drift yet'
   const { error, total, files, bytes, at } = compared
-  if (error !== null) return `it could not be compared: ${error}`
+  if (error !== null) return `the drift check failed: ${error}`
   const found = total === 0 ? 'it matches its image' : `it differs from its image in ${plural(total, 'place')}`
   return `${found} (${plural(files, 'file')}, ${bytesOf(bytes)}, looked at ${at > now - 1_000 ? 'now' : `${ageOf(now - at)} ago`})`
 }

@@ -5,20 +5,20 @@ import { follow } from '../live.ts'
 
 const KEPT_LINES = 1_000
 const TAIL_LINES = { most: 100, least: 5 }
-/** A reader this close to the end is following the output. */
+/** The log view auto-scrolls while it is within this many pixels of the bottom. */
 const FOLLOWING_PX = 24
 
 interface Row {
   readonly key: number
-  /** Undefined for a notice of the daemon. */
+  /** The time and origin of a log line. Undefined for a notice from the daemon itself. */
   readonly source: { readonly at: number; readonly writer: string } | undefined
   readonly text: string
 }
 
-/** What `fleetctl logs --follow` shows. */
+/** Streams an app's logs, like `fleetctl logs --follow`. */
 export function Logs({ group, app, hosts }: { group: string; app: string; hosts: readonly AppHost[] }) {
   const [node, setNode] = useState('')
-  // Fixed at the start: another value would open the stream again.
+  // Compute the lines per host only once, because a changed value would reopen the stream.
   const [tailOfEach] = useState(() =>
     Math.max(TAIL_LINES.least, Math.min(TAIL_LINES.most, Math.floor(KEPT_LINES / hosts.length))),
   )
@@ -62,7 +62,7 @@ function useLogs(path: string): { rows: readonly Row[]; problem: string } {
           }))
     setRows([])
     return follow<LogUpdate>(path, {
-      // Every connection starts with the last lines again.
+      // Clear the rows on each connection, because the daemon sends the most recent lines again.
       open() {
         setRows([])
         setProblem('')
@@ -75,7 +75,7 @@ function useLogs(path: string): { rows: readonly Row[]; problem: string } {
   return { rows, problem }
 }
 
-/** Stays at the newest line unless the reader has scrolled away from it. */
+/** Renders log lines, and scrolls to the newest unless the user has scrolled up. */
 function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
   const box = useRef<HTMLElement>(null)
   const isFollowing = useRef(true)

@@ -68,7 +68,9 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
                   <td>
                     {state === 'empty' && wholeHost === true ? 'running' : state}
                     {settingsChanged === true && ', run settings changed'}
-                    {state === 'fetching' && <Progress part={progress} label={`Fetching for layer ${layer}`} />}
+                    {state === 'fetching' && (
+                      <Progress part={progress} label={`Image download progress for layer ${layer}`} />
+                    )}
                   </td>
                   <td>
                     <HealthWord health={layerHealthOf(member, member.layers[at])} />

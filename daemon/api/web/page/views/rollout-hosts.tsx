@@ -5,7 +5,7 @@ import { useNow } from '../live.ts'
 import { Section, Swatch } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
-/** The daemon asks no more hosts than this for their stage. */
+/** The maximum number of hosts listed. The daemon fetches the rollout stage from at most this many. */
 const SHOWN = 32
 
 const STAGE_WORDS: Readonly<Record<RolloutHost['steps'][number]['stage'], string>> = {
@@ -24,7 +24,7 @@ interface Stage extends Omit<Part, 'count'> {
 
 interface Props {
   readonly hosts: readonly RolloutHost[]
-  /** Of the members that run the rollout's image. */
+  /** The current health of each member that runs the rollout's image, by node id. */
   readonly healths: ReadonlyMap<string, LayerHealth>
   readonly isOver: boolean
   readonly isUndone: boolean
@@ -35,10 +35,11 @@ function stageOf(host: RolloutHost, { healths, isOver, isUndone }: Props, now: n
   const health = healths.get(host.node)
   if (host.outcome === 'failed' || host.failure !== null)
     return { kind: 'bad', word: 'failed', detail: host.failure?.reason ?? '' }
-  if (host.passedOver === true) return { kind: 'unsure', word: 'passed over', detail: 'it left or stayed down' }
+  if (host.passedOver === true)
+    return { kind: 'unsure', word: 'passed over', detail: 'the host left the fleet or stayed down' }
   if (host.outcome === 'written-off') return { kind: 'unsure', word: 'written off', detail: '' }
   if (health !== undefined && host.outcome === 'ok' && isUnhealthy(health))
-    return { ...HEALTH_STYLES[health], detail: 'it passed its checks during the rollout' }
+    return { ...HEALTH_STYLES[health], detail: 'the host passed its checks during the rollout, but is unhealthy now' }
   if (isUndone) {
     if (health !== undefined) return { kind: 'busy', word: isOver ? 'still on it' : 'reverting', detail: '' }
     const wasOnIt = host.outcome === 'ok' || host.steps.some(({ stage }) => stage === 'starting')
@@ -59,7 +60,7 @@ function stageOf(host: RolloutHost, { healths, isOver, isUndone }: Props, now: n
 
 const ORDER: readonly Part['kind'][] = ['bad', 'busy', 'unsure', 'rest', 'ok']
 
-/** Each host's stage, and the last lines of programs that failed. */
+/** Lists each host's rollout stage, with the last output lines of programs that failed. */
 export function RolloutHosts(props: Props) {
   const now = useNow()
   if (props.hosts.length === 0) return null

@@ -19,7 +19,7 @@ import { Why } from './member.tsx'
 import { MemberList } from './members.tsx'
 import { RolloutHosts } from './rollout-hosts.tsx'
 
-/** The most members to ask why they are waiting. */
+/** The maximum number of members that the page asks why they are waiting. */
 const ASKED = 3
 
 export function Rollouts({ fleet }: { fleet: Fleet }) {
@@ -47,7 +47,7 @@ export function Rollouts({ fleet }: { fleet: Fleet }) {
   )
 }
 
-/** A rollout in three lines. */
+/** A summary card for a rollout: its target and phase, a progress bar, and host counts. */
 export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
   const { group, generation, phase, image, ok, total, reason } = status
   const unhealthy = unhealthyOf(status, [...healthsOf(fleet, status).values()])
@@ -55,7 +55,7 @@ export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutSt
     <li class="card">
       <div class="between">
         <a href={rolloutLink(group, status.app)}>
-          <b>{group}</b> to {image?.version ?? 'an image not known here'}
+          <b>{group}</b> to {image?.version ?? 'an image unknown to this daemon'}
         </a>
         <span>
           <Phase phase={phase} /> <span class="quiet">generation {generation}</span>
@@ -80,7 +80,10 @@ const healthsOf = (fleet: Fleet, { image, group }: RolloutStatusView): Map<strin
 const unhealthyOf = ({ ok }: { readonly ok: number }, healths: readonly (LayerHealth | undefined)[]): number =>
   Math.min(ok, healths.filter(health => health !== undefined && isUnhealthy(health)).length)
 
-/** The ledger counts a host that passed its checks once. It stays green only while it passes and the rollout stands. */
+/**
+ * The progress bar segments for hosts that passed their checks during the rollout. They are green only if the host is
+ * still healthy and the rollout has not been undone.
+ */
 const passedParts = (status: RolloutStatusView, ok: number, unhealthy: number): Part[] => [
   { count: ok - unhealthy, ...(isUndone(status) ? { kind: 'unsure', word: 'had it' } : { kind: 'ok', word: 'on it' }) },
   ...(unhealthy > 0 ? [{ kind: 'bad', count: unhealthy, word: 'unhealthy now' } as const] : []),
@@ -117,7 +120,7 @@ function OtherRollouts({ status: { group, otherActive } }: { status: RolloutStat
   )
 }
 
-/** An app's rollout, or the group's newest, live. */
+/** The live detail page of an app's rollout, or of the group's newest rollout if `app` is undefined. */
 export function Rollout({ fleet, group, app }: { fleet: Fleet; group: string; app: string | undefined }) {
   const answer = useAnswer<RolloutStatusView>(pathOf(group, app), 1_000)
   const members = useMemo(() => select(fleet, { ...NO_FILTER, group }, 'condition'), [fleet, group])
@@ -146,7 +149,7 @@ export function Rollout({ fleet, group, app }: { fleet: Fleet; group: string; ap
   )
 }
 
-/** The hosts of the plan, in its order. */
+/** Polls the status of the rollout's hosts, which are listed in rollout order. */
 function useRolloutHosts({ group, app, generation, phase }: RolloutStatusView): readonly RolloutHost[] {
   const path = pathOf(group, app, '/hosts')
   const answer = useAnswer<{ generation: number; hosts: RolloutHost[] }>(path, isUnderWay(phase) ? 1_000 : 3_000)
@@ -166,7 +169,7 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
     <>
       <p>
         <Phase phase={phase} />{' '}
-        {image === null ? 'an image not known here' : <a href={imageLink(image.digest)}>{image.version}</a>}{' '}
+        {image === null ? 'an image unknown to this daemon' : <a href={imageLink(image.digest)}>{image.version}</a>}{' '}
         <span class="quiet">generation {generation}</span>
       </p>
       {reason !== '' && <p class="why">{reason}</p>}
@@ -209,7 +212,10 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
   )
 }
 
-/** `passed` has the present health of each host that passed, in the plan's order. The waves divide that order. */
+/**
+ * Shows a progress bar for each wave. `passed` lists all hosts in rollout order, with the current health of those that
+ * were updated successfully. Each wave is a consecutive slice of that list.
+ */
 function Waves({ status, passed }: { status: RolloutStatusView; passed: readonly (LayerHealth | undefined)[] }) {
   const now = useNow()
   const { waves } = status
@@ -265,7 +271,7 @@ function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView })
 }
 const WAITING: readonly string[] = ['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying', 'reverting']
 
-/** The generations before the newest one, and how they ended. */
+/** Lists earlier rollouts and how they ended. */
 function History({ group, app }: { group: string; app: string | undefined }) {
   const now = useNow()
   const answer = useAnswer<RolloutHistory>(pathOf(group, app, '/history'), 5_000)
