@@ -8,7 +8,7 @@ export interface BootstrapSettings {
   readonly init: boolean
   /** Path of the key file for `init`. */
   readonly operatorKey: string
-  /** Invites and addresses. */
+  /** The values of `--join`: invite tokens and member addresses. */
   readonly join: readonly string[]
 }
 
@@ -55,7 +55,10 @@ async function joinWithInvite(node: NodeContext, lifecycle: JoinLifecycle, invit
   }
 }
 
-/** A founder that has lost its membership must not found a second fleet because `init` is still in its settings. */
+/**
+ * Throws if this node has been in a fleet before. If its membership file is lost, a leftover `init` setting must not
+ * create a second fleet.
+ */
 async function assertNeverJoined({ dataDir }: NodeContext): Promise<void> {
   if ((await dataDir.readFile('group')) === undefined) return
   throw new FleetError(

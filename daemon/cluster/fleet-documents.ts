@@ -12,10 +12,10 @@ import type { Audit } from './audit/index.ts'
 import type { MemberDirectory } from './members/directory.ts'
 import type { Trust } from './trust/index.ts'
 
-/** `fromDisk`: the document was stored before this daemon started. */
+/** Applies one kind of document. `fromDisk` is true if the document was stored before this daemon started. */
 type DocumentHandler = (statement: Uint8Array, fromDisk: boolean) => unknown
 
-/** Applies the operators' documents: policies and revocations itself, other kinds through their subscriber. */
+/** Applies operators' documents. It handles policies and revocations itself, and passes other kinds to subscribers. */
 export interface FleetDocuments {
   /** Sets the one handler of a kind of document. */
   subscribe(kind: Exclude<DocumentKind, 'policy' | 'revocation'>, handler: DocumentHandler): void
@@ -47,7 +47,7 @@ export function createFleetDocuments(init: {
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!
     latest.signed(clock)
-    // An older daemon has accepted it, so refusing it here would fork the policy.
+    // Only warn about dropped deployers: an older daemon has accepted this policy, so refusing it would fork the chain.
     if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
       log.warn(
         `policy ${policy.version} leaves out all deployers, as fleetctl 0.1 does; if that was not meant, add them again with "fleetctl policy edit --add-deployer"`,

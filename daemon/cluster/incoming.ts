@@ -1,10 +1,10 @@
-// Checks that the messages of all peers pass, whatever they are about.
+// Validation and rate limiting helpers for all kinds of messages from peers.
 import type * as z from 'zod'
 import { createTokenBucket, type TokenBucket } from '../../membership/index.ts'
 import { check, decode, FleetError, LIMITS, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import type { GossipVerdict } from '../network/index.ts'
 
-/** A parser that throws `corrupt` or `too-large`. Its errors quote nothing of the message, which may hold a secret. */
+/** Creates a message parser that throws `corrupt` or `too-large`. Errors never quote the input, which may be secret. */
 export function messageParser(what: string, maxBytes: number = LIMITS.rpcMessage, maxValues?: number) {
   return <T>(schema: z.ZodType<T>, bytes: Uint8Array): T => {
     const parsed = check(schema, decode(bytes, maxBytes, maxValues))
@@ -19,7 +19,7 @@ export function verdictOf(error: unknown): GossipVerdict {
   return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
 }
 
-/** A token bucket for each of the most recent `authors`. One that was evicted starts with a full bucket. */
+/** Rate limits messages per author. It tracks the `rate.authors` most recent ones; an evicted author's limit resets. */
 export function createAuthorRateLimiter(rate: Readonly<Record<'perSecond' | 'burst' | 'authors', number>>) {
   const buckets = new Map<NodeId, TokenBucket>()
   return (author: NodeId, now: Millis): boolean => {

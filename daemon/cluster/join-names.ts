@@ -5,13 +5,13 @@ import type { Address, Millis, NodeId, Random } from '../../protocol/index.ts'
 import { pause } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 
-/** The wait between lookups of a name doubles from the first to the last, and starts over when its records change. */
+/** The bounds of the exponential backoff between DNS lookups of a join name. It resets when the records change. */
 const FIRST_WAIT_MS = 1_000
 const LAST_WAIT_MS = 30_000
 const MAX_NAMES = 64
-/** A name with more unknown records than this has a different sample of them dialled in each round. */
+/** The maximum number of addresses dialled per DNS lookup. If there are more, each round dials a random sample. */
 const MAX_DIALS_PER_ROUND = 16
-/** A record at which a member answered without advertising it, as through NAT, is left alone for this long. */
+/** How long to skip an address at which a member answered but which it does not advertise, as with NAT. */
 const ANSWER_VALID_MS = 10 * 60_000
 
 export interface JoinNamesInit {
@@ -23,14 +23,15 @@ export interface JoinNamesInit {
 }
 
 export interface JoinNames {
-  /** Follows those of the addresses that are DNS names, until `stop`. */
+  /** Keeps resolving and dialling the DNS names among `addresses` until `stop` is called. */
   follow(addresses: readonly Address[]): void
   stop(): void
 }
 
 /**
- * Keeps resolving the names that this node was told to join, and dials every record at which it knows no live member.
- * Membership is content with the first record that answers, which leaves islands when DNS lags behind the hosts.
+ * Keeps resolving the DNS names that this node was told to join, and dials every address that has no known live member.
+ * The membership layer stops at the first address that answers, which can leave the fleet partitioned when DNS updates
+ * lag.
  */
 export function createJoinNames(init: JoinNamesInit): JoinNames {
   const followed = new Map<Address, AbortController>()
@@ -40,7 +41,7 @@ export function createJoinNames(init: JoinNamesInit): JoinNames {
       for (const name of addresses.filter(address => address.startsWith('/dns'))) {
         if (stopped || followed.has(name) || followed.size >= MAX_NAMES) continue
         const stopping = new AbortController()
-        // Each dial of a round listens to the signal.
+        // Raise the listener limit, because every concurrent dial listens to this signal.
         setMaxListeners(4 * MAX_DIALS_PER_ROUND, stopping.signal)
         followed.set(name, stopping)
         void followName(init, name, stopping.signal)
@@ -73,7 +74,7 @@ async function followName(init: JoinNamesInit, name: Address, signal: AbortSigna
       seen = records
       lastFailure = undefined
       const due = init.random.shuffle(unknown.filter(record => !dialling.has(record)))
-      // A stale record takes seconds to time out, which must not delay the next lookup.
+      // Dial in the background: a stale address takes seconds to time out, which must not delay the next lookup.
       for (const record of due.slice(0, MAX_DIALS_PER_ROUND - dialling.size)) {
         dialling.add(record)
         void dialRecord(init, record, answers, signal).finally(() => dialling.delete(record))
@@ -102,6 +103,6 @@ async function dialRecord(init: JoinNamesInit, record: Address, answers: Answers
     answers.set(record, { peer: await init.network.connect(undefined, [record], signal), at: init.now() })
   } catch (error) {
     if (!signal.aborted)
-      init.log.debug({ record }, `failed to dial a record of a join name: ${(error as Error).message}`)
+      init.log.debug({ record }, `failed to dial an address resolved from a DNS join name: ${(error as Error).message}`)
   }
 }

@@ -34,8 +34,8 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeLabels } from './trust/index.ts'
 
 /**
- * The assumed downtime of this daemon. A member that failed within it is reported to handlers, perhaps a second time,
- * because the event may have been missed. Older failures are not reported.
+ * How long this daemon is assumed to have been down before it started. Members that failed in that window are reported
+ * to handlers, perhaps twice, in case the event was missed. Older failures are not reported.
  */
 const ASSUMED_DOWNTIME_MS = 10 * 60_000
 
@@ -45,14 +45,14 @@ export interface JoinLifecycle {
   events(): Events | undefined
   /** Redeems an invite, starts membership if it is not running, and dials the invite's addresses. */
   enter(token: InviteToken): Promise<void>
-  /** Dials a member's address until it answers. Before the daemon has joined a fleet, the address is kept for then. */
+  /** Dials a member's address until it answers. If the daemon is in no fleet yet, dialling starts once it joins one. */
   seek(address: Address): void
   /** Starts membership with the stored certificate. */
   resume(): Promise<void>
   close(): Promise<void>
 }
 
-/** Works out this node's labels, some of which its invite may fix. */
+/** Computes this node's labels, some of which may be dictated by its invite. */
 export interface LabelBinder {
   /** Throws `unauthorized` if the invite has another value for a configured tag. */
   assertAllowedBy(token: InviteToken): void
@@ -60,22 +60,22 @@ export interface LabelBinder {
   bind(check: (labels: NodeLabels) => Promise<void>): Promise<NodeLabels>
 }
 
-/** What the rest of the daemon contributes to a join, in the order of the calls. */
+/** Callbacks into the rest of the daemon during a join, listed in the order in which they are called. */
 export interface JoinHooks {
   /** Rejects if the host may not join this group now. */
   enterGroup(group: string): Promise<void>
   services(): SelfRecord['services']
   followEvents(events: Events): void
-  /** Membership runs, and all stored documents have been applied. */
+  /** Called once membership is running and all stored documents have been applied. */
   joined(group: string): Promise<void>
 }
 
 export interface JoinInit {
   readonly name: string
   readonly version: string
-  /** What this host can do, beyond what every daemon of its version can. */
+  /** Feature flags that this host announces in addition to those of its fleetd version. */
   readonly features: readonly string[]
-  /** The bytes that releases may declare on this host. */
+  /** The memory, in bytes, that is available to the releases on this host. */
   readonly memory: number
   readonly profile: () => Profile
   /** Set if another host launched this one as its successor. */
@@ -107,7 +107,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     if (serfEvent !== undefined) eventBus.publish({ type: 'members', event: serfEvent, members: [member] })
   }
 
-  /** Membership reports only other members. As in Serf, handlers also learn when this node's own tags change. */
+  /** Adds a member-update event when this node's own tags change, as in Serf. Membership reports only other nodes. */
   const withOwnUpdates = (members: Members): Members => ({
     ...members,
     changeRecord(change) {
@@ -137,7 +137,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
   const hasMetNobody = async (): Promise<boolean> => (await dataDir.peers.load()).length === 0
 
   async function startServices(members: Members, group: string): Promise<void> {
-    // A crash or a disk error may have come between applying a policy and gossiping it.
+    // Gossip all policies again, in case a crash or disk error came between applying one and gossiping it.
     for (const { bytes } of trust.demand().chain.slice(1)) await members.addDocument(encodeDocument('policy', bytes))
     const isFounder =
       genesisVotersOf(trust.demand(), group)?.includes(network.self) === true &&
@@ -198,7 +198,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       directory.attach(undefined)
       throw error
     }
-    // A device that joined offline may restart many times before it first reaches a member.
+    // Dial the invite's saved addresses: a device that joined offline may restart before it first reaches a member.
     if (await hasMetNobody()) pending.push(...(await dataDir.bootstrap.load()))
     for (const address of pending.splice(0)) seek(address)
   }
@@ -241,7 +241,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
   }
 }
 
-/** The members as the rest of the daemon sees them, with real addresses first. */
+/** Builds the member index for the rest of the daemon, listing real addresses before container bridge addresses. */
 const indexOf = (members: Members): (() => MemberIndex) =>
   followMembers({
     changes: members.changes,
@@ -251,7 +251,7 @@ const indexOf = (members: Members): (() => MemberIndex) =>
     },
   })
 
-/** Membership that reads its members from the index, and keeps resolving the names that it joined by. */
+/** Wraps `members` so that lookups use the index, and DNS names passed to `join` are resolved periodically. */
 function withIndexAndNames(members: Members, index: () => MemberIndex, names: JoinNames): Members {
   return {
     ...members,
@@ -282,7 +282,7 @@ function subscribe({ subscriptions, documents, directory }: NodeContext, events:
       discovered: (peer, addresses) => members()?.events.discovered(peer, addresses),
       moved: addresses => members()?.changeRecord({ addresses: [...addresses] }),
     },
-    // Other listeners look peers up in the member list.
+    // Run before the other listeners, because they look peers up in the member list.
     { first: true },
   )
   subscriptions.topic('members', message => members()?.gossip(message) ?? 'ignore')

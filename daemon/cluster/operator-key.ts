@@ -21,7 +21,7 @@ export async function loadOrCreateOperatorKey(file: string): Promise<KeyPair> {
   return key
 }
 
-/** Undefined if the file does not exist. */
+/** Reads the operator key, or returns undefined if the file does not exist. Throws if other users can access it. */
 export async function readOperatorKey(file: string): Promise<KeyPair | undefined> {
   const info = await stat(file).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined

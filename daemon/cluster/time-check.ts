@@ -6,7 +6,7 @@ import type { Network } from '../network/index.ts'
 
 /** The RPC service that reports this node's trusted time. fleetd 0.1 does not have it. */
 const SERVICE = 'time'
-/** A smaller lead of the trusted time over the host's clock is left to run out. */
+/** The trusted time is corrected only if it is at least this far ahead of the host's clock. */
 const MIN_LEAD_MS = 5_000
 const MAX_ASKED = 5
 const CHECK_INTERVAL_MS = 10_000
@@ -22,22 +22,23 @@ export interface TimeCheckInit {
 }
 
 /**
- * Takes back the trusted time after the host's clock was ahead. A host cannot tell a corrected clock from one that was
- * wrongly set back, so most of the neighbours that it asks must agree with it. They answer with their trusted time,
- * so setting back every clock in the fleet revives no plan. Nothing is sent while the two clocks agree.
+ * Moves the trusted time back after a fast host clock was corrected. A host cannot tell a correction from a clock that
+ * was wrongly set back, so a majority of the neighbours asked must agree. They answer with their own trusted time, so
+ * setting back every clock in the fleet revives no expired plan. Nothing is sent while the trusted time matches the
+ * host's clock.
  *
  * Registers an RPC service, so call it before the network starts. Returns the check, which also runs periodically.
  */
 export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheckInit): () => Promise<void> {
   network.serve(SERVICE, () => encode(latest()))
 
-  /** At most how far the peer's trusted time is ahead of this host's clock; NaN if it does not say. */
+  /** Returns an upper bound on how far a peer's trusted time is ahead of this host's clock, or NaN on failure. */
   const aheadMs = async (peer: NodeId): Promise<number> => {
     const asked = wall()
     try {
       const reply = await network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
       const time = check(fields.time, decode(reply, 16))
-      // The host's clock may have been set again meanwhile.
+      // Discard the measurement if the host's clock was set back during the request.
       return time.success && wall() >= asked ? time.data - asked : Number.NaN
     } catch {
       return Number.NaN

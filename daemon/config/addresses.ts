@@ -22,7 +22,7 @@ const isAddress = (text: string): boolean => parseEndpoint(text) !== undefined
 const isHostPort = (text: string): boolean => isAddress(text) && !text.startsWith('/')
 const hasIp = (text: string): boolean => isIP(parseEndpoint(text)?.host ?? '') !== 0
 
-/** A port alone is accepted where the host is not in doubt. */
+/** Turns a bare port such as `5000` into `:5000`, for settings that have an obvious default host. */
 const withColon = (text: string): string => text.replace(/^\s*(?=\d+\s*$)/, ':')
 
 const address = (complete: (text: string) => string, isValid: (text: string) => boolean, expected: string) =>
@@ -36,20 +36,20 @@ const onLoopback = (port: number) => (text: string) => completeAddress(withColon
 
 const PEER_SYNTAX = 'expected HOST:PORT, [IPV6]:PORT or /ip4/HOST/tcp/PORT'
 
-/** Only an IP address may leave out the port: a bare word is more likely the name of an interface. */
+/** Adds the default port to a bare IP address, but not to a bare name, which is more likely an interface name. */
 function completeListen(text: string): string {
   const completed = completeAddress(text, { port: PEER_PORT })
   return hasIp(completed) ? completed : withColon(text).trim()
 }
 
-/** `:7946` is every address of both families. */
+/** The schema of `listen`. An address without a host, such as `:7946`, expands to the IPv4 and IPv6 wildcards. */
 export const listenAddresses = z
   .array(address(completeListen, text => parseEndpoint(text, { host: '::' }) !== undefined, PEER_SYNTAX))
   .min(1)
   .max(LIMITS.addresses)
   .overwrite(all => all.flatMap(text => (text.startsWith(':') ? [`0.0.0.0${text}`, `[::]${text}`] : [text])))
 
-/** The port may be left out. `complete` then takes it from `listen`. */
+/** The schema of an `advertise` address. If the port is omitted, it defaults to the port of `listen`. */
 export const advertisedAddress = address(
   text => text.trim(),
   text => parseEndpoint(text, { port: PEER_PORT }) !== undefined,
@@ -59,7 +59,9 @@ export const advertisedAddress = address(
   return parseEndpoint(completed)?.port !== 0 && !isWildcard(completed)
 }, 'expected an address that others can dial, with its port')
 
-/** A mistyped invite must not pass for a host name, which would be logged and sent to a resolver. */
+/**
+ * The schema of a `join` value. A mistyped invite is never treated as a host name, which would leak to logs and DNS.
+ */
 export const joinTarget = address(
   text => (/^\s*fleet1\./i.test(text) ? text.trim() : completeAddress(text, { port: PEER_PORT })),
   text => isToken(text) || isAddress(text),

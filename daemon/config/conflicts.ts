@@ -2,7 +2,7 @@ import { parseEndpoint } from '../../protocol/index.ts'
 import { isLoopback, isUnix, isWildcard } from './addresses.ts'
 import type { Config } from './schema.ts'
 
-/** One message for each combination of valid settings that cannot work. */
+/** Returns an error message for each combination of settings that are valid alone but conflict with each other. */
 export const conflictsIn = (config: Config): string[] => [
   ...accessConflicts(config),
   ...networkConflicts(config),
@@ -25,7 +25,7 @@ function* accessConflicts(config: Config): Generator<string> {
 
 function* networkConflicts(config: Config): Generator<string> {
   if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
-    yield 'advertise needs HOST:PORT when listen picks a free port'
+    yield 'advertise needs HOST:PORT with an explicit port when listen uses port 0'
   if (config.interface.length > 0 && config.advertise.length > 0)
     yield 'interface and advertise both choose the addresses to advertise; set only one'
   if (config.interface.length > 0 && !config.listen.every(isWildcard))

@@ -23,9 +23,9 @@ type Tags = Readonly<Record<string, string>>
 type TagStore = Pick<DataDir, 'readFile' | 'writeDurably'>
 
 const TAGS_FILE = 'tags'
-/** Keys such as `aws:zone` are stored apart, so that fleetd 0.1 can still read its file after a downgrade. */
+/** A separate file for tags with keys such as `aws:zone`, so that fleetd 0.1 can read `tags` after a downgrade. */
 const EXTENDED_TAGS_FILE = 'tags-extended'
-/** The configured tags at the time of the last change, and the tags that resulted. */
+/** A tags file holds the configured tags at the time of saving, then the effective tags with run-time changes. */
 const tagsFileSchema = z.tuple([fields.tags, fields.tags])
 
 /** What can change while the daemon runs: the reloadable settings and this node's labels. */
@@ -33,7 +33,7 @@ export interface LiveConfig extends LabelBinder {
   /** The configuration as last reloaded. */
   settings(): Config
   labels(): NodeLabels
-  /** Like `labels`, but before the node has rejoined its fleet it gives the labels that it will have then. */
+  /** Like `labels`, but also usable before the node has rejoined its fleet: it predicts the labels after the join. */
   expectedLabels(): Promise<NodeLabels>
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void
@@ -114,7 +114,7 @@ export function labelsUnder(token: InviteToken, configured: NodeLabels): NodeLab
   return bound
 }
 
-/** This node's tags. One that was set at run time stays until the configuration changes it. Throws `corrupt`. */
+/** Loads this node's tags. A tag set at run time persists until its configured value changes. Throws `corrupt`. */
 async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
   const basic = await readTags(store, TAGS_FILE)
   if (basic === undefined) return configured
@@ -133,7 +133,7 @@ async function readTags(store: TagStore, file: string): Promise<[Tags, Tags] | u
   return bytes && tagsFileSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
 }
 
-/** Both writes are queued at once, so that concurrent changes reach each file in the same order. */
+/** Saves both tag files. The writes are queued together, so concurrent changes reach each file in the same order. */
 async function saveTags(store: TagStore, configured: Tags, tags: Tags): Promise<void> {
   await Promise.all([
     store.writeDurably(TAGS_FILE, encode([basicTagsOf(configured), basicTagsOf(tags)])),

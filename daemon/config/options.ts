@@ -67,7 +67,7 @@ export const OPTIONS = {
       key: 'agentLayer',
       flags: '--no-agent-layer',
       kind: 'switch',
-      help: 'Have no agent layer unless one is configured',
+      help: 'Do not let "fleetctl upgrade" replace this daemon, unless an agent layer is configured',
     },
     {
       key: 'releaseUsers',
@@ -152,7 +152,7 @@ export const OPTIONS = {
       key: 'voterTimeout',
       flags: '--voter-timeout <time>',
       kind: 'text',
-      help: 'Replace a failed voter after this time, or a quarter of it if the next failure would lose the quorum (default: 2m)',
+      help: 'Replace a failed ledger voter after this time, or after a quarter of this time if one more failure would lose the quorum (default: 2m)',
     },
   ],
   'Event handlers': [
@@ -286,7 +286,7 @@ export const OPTIONS = {
       key: 'ociKeep',
       flags: '--oci-keep <n>',
       kind: 'number',
-      help: 'Keep this many untagged images in each repository of the registry, and those in use (default: all)',
+      help: 'Keep this many unused, untagged images in each registry repository, and delete older ones (default: all)',
     },
     {
       key: 'fleetlock',

@@ -50,14 +50,12 @@ const launchToken = z.string().transform((text, context): string => {
   }
 })
 
-/** Each limited zone needs its own token bucket. */
+/** The maximum number of zones with a rate limit, since each needs its own token bucket. */
 const MAX_ZONE_LIMITS = 256
-/** Budget usage is saved to disk periodically, so the window must be much longer than that interval. */
+/** The shortest period for `--zone-budget`. It must be much longer than the interval at which usage is saved. */
 const MIN_BUDGET_WINDOW_MS = 60_000
 
-/**
- * Handlers share a few execution slots. Instead of more handlers, use one script that dispatches on its environment.
- */
+/** The maximum number of event handlers, since only a few run at once. One script can dispatch many event types. */
 const MAX_HANDLERS = 64
 
 const handlerSpec = z.string().transform((text, context): HandlerSpec => {

@@ -31,7 +31,10 @@ import {
 } from './wire.ts'
 import type { Witness } from './witness.ts'
 
-/** How many members are asked for a log's signed heads. To hide a rewrite, a node would need all of them to collude. */
+/**
+ * How many members are asked for the signed checkpoints (heads) that they hold of an audit log. To hide a rewrite, a
+ * node would need all of them to collude.
+ */
 const MAX_WITNESSES = 8
 /** Limit on logs verified concurrently. */
 const MAX_CONCURRENT = 4

@@ -6,7 +6,7 @@ const SEARCH_ENTRIES = 2_000
 /** How many refused documents are remembered, so that one that keeps arriving is logged once. */
 const MAX_REMEMBERED = 256
 
-/** By plan, the last phase in the recent entries of the log. */
+/** Returns each plan's most recently logged rollout phase, by searching the end of the audit log. */
 export async function lastAudited(audit: Audit): Promise<Map<string, string>> {
   const phases = new Map<string, string>()
   const from = { entry: Math.max(1, audit.tail().seq - SEARCH_ENTRIES), line: 0 }

@@ -18,7 +18,7 @@ import { messageParser } from '../incoming.ts'
 
 /** Received heads are stored in one write after this delay. */
 const WRITE_DELAY_MS = 5_000
-/** More are written at once, since a long write would block the event loop. */
+/** The number of pending changes that triggers an immediate write, since a larger write would block the event loop. */
 const MAX_PENDING = 256
 const PREFIX = 'audit-heads/'
 
@@ -34,20 +34,20 @@ export const storedHeadOf = ({ body: { seq, hash, epoch }, clock, bytes }: Opene
 })
 
 /**
- * The heads that this node keeps of each audit log. The database could have been tampered with, so a stored list is
- * verified again, but only once it is used as evidence: a large fleet has tens of thousands of signatures.
+ * Stores the signed checkpoints (heads) of each node's audit log. The database could have been tampered with, so stored
+ * signatures are verified again. That happens lazily, because a large fleet has tens of thousands.
  */
 export interface HeadStore {
   nodes(): NodeId[]
   readonly size: number
   has(node: NodeId): boolean
-  /** May hold forged heads. */
+  /** Returns a node's stored heads without checking their signatures, so some may be forged. */
   unverified(node: NodeId): HeadList
   verified(node: NodeId): HeadList
-  /** Adds to what `unverified` or `verified` returned. */
+  /** Replaces a node's heads. `list` must be derived from the result of `unverified` or `verified`. */
   set(node: NodeId, list: HeadList): void
   delete(node: NodeId): void
-  /** Writes what is pending. */
+  /** Flushes pending writes. */
   close(): Promise<void>
 }
 

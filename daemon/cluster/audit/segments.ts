@@ -173,7 +173,7 @@ async function openFolder(folder: string, node: NodeId): Promise<AuditSegments> 
   }
 }
 
-/** A segment that was trimmed meanwhile reads as empty. A `log-trimmed` entry accounts for it. */
+/** Reads a segment. If retention has just deleted it, it reads as empty, and a `log-trimmed` entry explains the gap. */
 async function contentOf(path: string): Promise<Buffer> {
   try {
     return await readFile(path)

@@ -8,7 +8,7 @@ import type { AuditPosition, AuditSegments } from './segments.ts'
  */
 export const SERVICE = { log: 'audit-log', heads: 'audit-heads' } as const
 
-/** Limit on the lines in one page. A single line always fits. */
+/** The maximum total size of the lines in one page. A single line always fits. */
 export const PAGE_BYTES = 256 * 1024
 
 const place = z.object({ entry: fields.counter, line: fields.counter })

@@ -18,16 +18,16 @@ import { type HeadStoreInit, type OpenedHead, openHeadStore, storedHeadOf } from
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
 
 /**
- * When to publish this node's head, which reaches every member: at most once per `every`, and `after` a new entry, so
- * that one rollout step is covered by one head. All nodes log a new policy at the same moment, so each adds a random
- * delay of up to `each` per known log.
+ * The timing for gossiping this node's log head. `every` is the minimum interval. `after` is the delay after a new
+ * entry, so that one head covers a whole rollout step. `each` is the random jitter per known node, because all nodes
+ * log a new policy at the same moment.
  */
 const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** Minimum interval for republishing the head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
- * The entries that every host of a rollout writes. Their head travels with the host's next health report. Without one it
- * is published after `each` for every known log, so that it adds little to what a large fleet gossips.
+ * The kinds of entry that every host logs during a rollout. To limit gossip, the new log head is attached to the host's
+ * next health report. If none is sent, the head is published after ROUTINE_MS.each per known node.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['plan-accepted', 'rollout-phase', 'image-added', 'image-removed', 'evidence'] as const),
@@ -56,7 +56,7 @@ export interface WitnessInit {
   readonly knows: (node: NodeId) => boolean
   /** True if the node is in the member list. `knows` can stay true forever after it is unlisted. */
   readonly isListed: (node: NodeId) => boolean
-  /** Whether heads travel with health reports. */
+  /** Whether all members support delta-encoded health reports, which can carry the log head. */
   readonly takesDeltas: () => boolean
   readonly now: () => Millis
   readonly random: Random
@@ -72,7 +72,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   let publishedSeq = 0
   let growing = false
   let publishAt = 0
-  /** New neighbours wait for the head, which a delta may not bring them. */
+  /** True while a new neighbour needs the head published on its own, because it may be unable to decode a delta. */
   let isAwaited = true
 
   /** Makes room if needed, by evicting the former member with the oldest head. */
@@ -87,7 +87,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   const take = (node: NodeId, head: StoredHead): ReturnType<typeof takeHead>['taken'] => {
     const likely = takeHead(known.unverified(node), head)
-    // A forged head in the database must neither accuse a node nor hide its real heads.
+    // Verify the stored heads before trusting a conflict or a duplicate, because the database may hold forged ones.
     const { list, taken } = likely.taken === 'news' ? likely : takeHead(known.verified(node), head)
     if (taken === 'known') return taken
     known.set(node, list)
@@ -118,7 +118,9 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     publishedAt = now()
     network.publish('events', encodeEvents('audit', sign()))
   }
-  /** The earliest requested time wins, so that new entries do not wait behind a republication for neighbours. */
+  /**
+   * Schedules publication of the head, unless one is due sooner. So a long republish delay never holds up new entries.
+   */
   const publishAfter = (wait: number): void => {
     const at = now() + wait
     if (publishTimer !== undefined && at >= publishAt) return

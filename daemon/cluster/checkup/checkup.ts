@@ -21,7 +21,7 @@ import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_
 /** How many live members, and how many failed or overdue ones, are checked. */
 const MAX_LIVE_PEERS = 24
 const MAX_FAILED_PEERS = 8
-/** Must exceed the time that the peer takes to probe this host. */
+/** The timeout for a checkup request. It must exceed the time that the peer takes to probe this host. */
 const REQUEST_TIMEOUT_MS = 2 * TCP_PROBE_TIMEOUT_MS
 /**
  * How long the peers' answers are reused. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, which would
@@ -52,12 +52,14 @@ export interface CheckupInit {
   readonly refusal?: () => CheckupReport['refusal']
   readonly now: () => Millis
   readonly wall: () => number
-  /** The time by which plans expire. */
+  /** The trusted clock, which decides whether a plan has expired. */
   readonly trusted?: () => Millis
   readonly random: Random
 }
 
-/** Registers an RPC service, so call it before the network starts. */
+/**
+ * Creates the runner of `fleetctl doctor` checks. It registers an RPC service, so call it before the network starts.
+ */
 export function createCheckup(init: CheckupInit): CheckupRunner {
   const { network, members, now, random } = init
   const wall = (): Millis => Math.floor(init.wall()) as Millis
@@ -94,7 +96,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
   }
 
   const checkPeers = async (): Promise<PeerCheck[]> => {
-    // A peer counts the interval from when a request arrived, which may have been just before its answer.
+    // Respect the peers' rate limit. Count from the last reply, since its request may have arrived just before.
     const waitMs = Math.min(CACHE_MS, answeredAt + CACHE_MS - now())
     if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs))
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))
@@ -155,10 +157,10 @@ async function unlessAborted<T>(work: () => Promise<T>, signal: AbortSignal): Pr
 
 const NOBODY = { uid: 65_534, gid: 65_534 }
 
-/** What a root daemon needs from its host to keep apps away from its files. Undefined for any other daemon. */
+/** Checks the host features that a root daemon needs to keep apps away from its files. Undefined if not root. */
 async function hostProtections(): Promise<CheckupResult['protections']> {
   if (process.geteuid!() !== 0) return undefined
-  // A container may hide the setting, which distributions turn on.
+  // Assume that the sysctl is on if a container hides it, because distributions enable it by default.
   const hardLinks = await readFile('/proc/sys/fs/protected_hardlinks', 'latin1').catch(() => '1')
   return { descriptors: await canCloseDescriptors(NOBODY), hardLinks: hardLinks.trim() !== '0' }
 }

@@ -40,7 +40,9 @@ export function clockOf(asked: Millis, heard: Millis, [came, went]: PeerAnswer):
   return { aheadMs: (came - asked + (went - heard)) / 2, errorMs: Math.max(0, heard - asked - (went - came)) / 2 }
 }
 
-/** Probes only the addresses in the caller's own record, so that the service cannot be used to scan other hosts. */
+/**
+ * Handles a peer's checkup request. It probes only the caller's advertised addresses, so it cannot scan other hosts.
+ */
 export function serveCheckup(init: {
   readonly network: Pick<Network, 'tcpProbe'>
   readonly addressesOf: (node: NodeId) => readonly Address[]

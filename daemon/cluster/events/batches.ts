@@ -9,7 +9,10 @@ const SYNCED = LENGTH + 4
 const CHECKSUM = SYNCED + 4
 const HEADER = CHECKSUM + 32
 
-/** Layout: magic, body length, `synced` (fsynced bytes of the segment), SHA-256 of those two and the body, body. */
+/**
+ * Frames a batch as: magic, body length, `synced` (the segment's fsynced bytes), checksum, body. The checksum is the
+ * SHA-256 of the length, `synced` and the body.
+ */
 export function sealBatch(body: Uint8Array, synced: number): Buffer {
   const header = Buffer.alloc(HEADER)
   MAGIC.copy(header)

@@ -84,7 +84,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
   const listeners = new Set<() => void>()
   const timer = createWakeTimer(now, () => input({ type: 'wake' }))
   let durable = journal.state.cursor
-  /** By cursor, for the readers that wake in this round of the event loop. Later ones decode and verify an event again. */
+  /** Caches new events by cursor for one event loop iteration, so that waiting readers need not verify them again. */
   const justWritten = new Map<number, UserEvent>()
 
   const verify = (bytes: Uint8Array) => {

@@ -76,7 +76,8 @@ export function createJournalWriter(init: JournalWriterInit): JournalWriter {
     }
   }
   /**
-   * Records that need an fsync: a published seq must never be reused, while other nodes' events can be fetched again.
+   * True for records that need an immediate fsync. This node must never reuse a sequence number that it has published,
+   * whereas other nodes' events can be fetched again.
    */
   const isOwn = (item: JournaledEffect): boolean =>
     item.type === 'settled' || (item.type === 'deliver' && item.event.statement.body.node === init.self)

@@ -65,7 +65,7 @@ export async function openJournal(
 ): Promise<Journal> {
   try {
     await mkdir(folder, { recursive: true, mode: 0o700 })
-    // A segment that was deleted or cut short would pass for one that was never written.
+    // Reset the journal if a segment was deleted or truncated, because replay cannot detect the missing data.
     let wasReset = damage?.hasLost('events/') === true
     if (wasReset) for (const name of await segmentsIn(folder)) await damage!.setAside(join(folder, name))
     for (;;) {
@@ -136,7 +136,7 @@ async function openSegments(
     } catch (error) {
       if (file === of) throw diskError(error, path)
     }
-    // A roll may have switched segments meanwhile. It syncs the old one first.
+    // Skip the update if `roll` has switched segments meanwhile. `roll` syncs the old segment itself.
     if (file === of) synced = Math.max(synced, end)
   }
   let avoidUntil = Number.NEGATIVE_INFINITY

@@ -17,7 +17,7 @@ export interface NewEvent {
   readonly coalesce: boolean
 }
 
-/** This node's own events, from the request to fire one until it is on disk. */
+/** Tracks this node's own events from the call to `fire` until they are on disk. */
 export interface EventOutbox {
   fire(event: NewEvent): Promise<UserEvent>
   written(event: UserEvent): void
@@ -54,7 +54,7 @@ export function createEventOutbox(init: EventOutboxInit): EventOutbox {
         'too-large',
         `the payload of event ${name} is ${payload.byteLength} bytes, over the limit of ${LIMITS.eventPayload}; publish the data as an image, or send a reference to it`,
       )
-    // Peers would drop an event with a sequence number that they have seen.
+    // Refuse rather than guess the sequence number: peers would drop an event that reuses one.
     if (init.hasLostSequence())
       throw new FleetError(
         'unavailable',

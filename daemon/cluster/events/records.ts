@@ -34,7 +34,7 @@ function fieldsOf(record: JournalRecord): readonly unknown[] {
   }
 }
 
-/** Throws `corrupt`. */
+/** Decodes a batch of journal records. Throws `corrupt` if it is malformed. */
 export function decodeRecords(fleet: FleetId, body: Uint8Array): JournalRecord[] {
   const parsed = z.array(recordSchema).safeParse(decode(body, Number.MAX_SAFE_INTEGER))
   if (!parsed.success) throw new FleetError('corrupt', 'malformed event journal record')

@@ -22,9 +22,9 @@ import { createSaver, type InviteFiles, type Item, loadItems, toItem } from './s
 import { createInviteSync } from './sync.ts'
 import { listInvites } from './view.ts'
 
-/** Member events come in bursts, so the peers are worked out again at most this often. */
+/** The minimum interval for recomputing which peers to sync with, because member events come in bursts. */
 const PEER_REVIEW_MS = 2_000
-/** Received statements that are remembered by their hash. */
+/** The maximum number of statement hashes cached to skip duplicates. */
 const MAX_REMEMBERED = 4_096
 
 export interface Invites {
@@ -35,7 +35,7 @@ export interface Invites {
   admitted(use: InviteFact): void
   linkUp(peer: NodeId): void
   membersChanged(): void
-  /** Fetches again what was refused because its signer was unknown. */
+  /** Syncs with peers again, because a new policy may authorize statements that were rejected before. */
   policyChanged(): void
 }
 
@@ -73,7 +73,7 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
     return fact !== undefined
   }
 
-  /** A removed operator's invites admit nobody, and must not be able to fill the registry. */
+  /** Records a statement, but ignores new invites from a removed operator, who could otherwise fill the registry. */
   const add = (fact: InviteFact): AddResult =>
     registry.has(fact.invite.id) || hasCurrentSigner(trust.demand(), fact.invite) ? registry.add(fact, now()) : 'stale'
 
@@ -84,7 +84,9 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
     void save()
   }
 
-  /** Every neighbour sends the same statements, and verifying one costs far more than hashing it. */
+  /**
+   * Hashes of the statements already recorded. Every neighbour sends the same ones, and verifying them is expensive.
+   */
   const recorded = new Set<Digest>()
   function receive(items: readonly Item[], from: NodeId): void {
     if (recorded.size > MAX_REMEMBERED) recorded.clear()
@@ -102,7 +104,7 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
 
   let isReviewDue = false
   let reviewed: readonly NodeId[] = []
-  /** Neighbours are asked when their link comes up, and the other peers here. */
+  /** Pulls invites from new sync peers that are not neighbours. Neighbours are handled when their link comes up. */
   function reviewPeers(): void {
     isReviewDue = false
     const known = new Set([...reviewed, ...network.links()])

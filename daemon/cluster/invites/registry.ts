@@ -12,8 +12,8 @@ export interface InviteEntry {
 }
 
 /**
- * What an invite means for one node. `holder`: a member has admitted the node with it. `used`: it is for one host, and
- * that is another. Expiry is not considered.
+ * An invite's status for one node, ignoring expiry. `holder`: the node was admitted with this invite. `used`: the
+ * invite is single-use, and another node has used it.
  */
 export type InviteStatus = 'holder' | 'revoked' | 'used' | 'open'
 
@@ -49,7 +49,10 @@ export function createInviteRegistry(): InviteRegistry {
     return [...held.values()]
   }
 
-  /** Keeps the earliest uses. The first two of a one-use invite always fit: they enforce it, and show a breach. */
+  /**
+   * Records a use of an invite, keeping the earliest if space is short. A single-use invite always has room for two
+   * uses: the first enforces the limit, and the second reveals a violation.
+   */
   const addUse = ({ invite, uses }: InviteEntry, use: Fact<'use'>): boolean => {
     const { node } = use.statement.body
     const before = uses.get(node)
@@ -83,7 +86,7 @@ export function createInviteRegistry(): InviteRegistry {
       if (isStale(invite, now)) return 'stale'
       const known = held.get(invite.id)
       if (known !== undefined) return merge(known, fact) ? 'added' : 'known'
-      // Half of the room is reserved for the statements that keep hosts out.
+      // Reserve half of the capacity for statements that deny access: revocations, and uses of single-use invites.
       const restricts = fact.kind === 'revocation' || (fact.kind === 'use' && invite.body.once === true)
       const room = restricts ? 2 * LIMITS.invites : LIMITS.invites
       if (held.size >= room && entries(now).length >= room) return 'full'

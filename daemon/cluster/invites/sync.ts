@@ -8,14 +8,16 @@ import { messageParser } from '../incoming.ts'
 import { type InviteRegistry, SUMMARY_LENGTH } from './registry.ts'
 import { type Item, itemSchema, toItem } from './store.ts'
 
-/** The request has the caller's checksums and a cursor, and the reply the next statements in buckets that differ. */
+/**
+ * The RPC service that takes the caller's bucket checksums, and returns a page of statements from differing buckets.
+ */
 const PULL = 'invites-pull'
-/** The request has new statements. */
+/** The RPC service that delivers new statements to a peer. */
 const PUSH = 'invites-push'
-/** Verifying this many statements blocks the event loop for about 30 ms. */
+/** The maximum number of statements in one message. Verifying this many blocks the event loop for about 30 ms. */
 const ITEMS_PER_MESSAGE = 64
 const MAX_MESSAGE_BYTES = 512 * 1024
-/** Enough for a full registry. */
+/** The maximum number of pages in one pull, which is enough for a full registry. */
 const MAX_PAGES = 2_048
 const REQUEST_TIMEOUT_MS = 15_000
 const RETRY_MS = 5_000
@@ -48,11 +50,11 @@ export interface InviteSync {
   push(facts: readonly InviteFact[], from?: NodeId): void
 }
 
-/** Registers RPC services, so call it before the network starts. */
+/** Creates the invite sync. It registers RPC services, so call it before the network starts. */
 export function createInviteSync(init: InviteSyncInit): InviteSync {
   const { registry, network, peers, receive, now, log } = init
   serve(init)
-  /** What is left to do for each peer. A peer has at most one request in flight. */
+  /** The pending pulls and pushes for each peer. A peer has at most one request in flight. */
   const work = new Map<NodeId, { pulls: number; readonly outbox: InviteFact[] }>()
   const request = (peer: NodeId, service: string, body: unknown): Promise<Uint8Array> =>
     network.request(peer, service, encode(body), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
@@ -85,10 +87,10 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     work.delete(peer)
   }
 
-  /** Each peer has rounds of its own, so that a slow one does not keep a revocation from the others. */
+  /** Starts a separate sync loop for a peer, so that a slow peer cannot delay sending a revocation to the others. */
   function startRounds(peer: NodeId): void {
     const retryMs = (_failures: number, { code }: FleetError): number | undefined => {
-      // A peer that is gone pulls when its link returns. `not-found` is the answer of fleetd 0.1.
+      // Do not retry fleetd 0.1, which answers `not-found`, or a disconnected peer, which pulls when it reconnects.
       if (code !== 'not-found' && peers().includes(peer)) return RETRY_MS
       work.delete(peer)
       return undefined
@@ -105,7 +107,7 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   }
 
   const unsent: { readonly fact: InviteFact; readonly from: NodeId | undefined }[] = []
-  /** Set while uses wait. */
+  /** The timer that batches uses of reusable invites. While it is set, they are queued instead of sent. */
   let timer: NodeJS.Timeout | undefined
   function flush(): void {
     clearTimeout(timer)
@@ -121,13 +123,13 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     pull: peer => schedule(peer, 1, []),
     push(facts, from) {
       unsent.push(...facts.map(fact => ({ fact, from })))
-      // A revocation takes the waiting uses along, since it spares the hosts that they name.
+      // Send queued uses together with a revocation, because hosts that have already used the invite stay members.
       if (timer === undefined || !facts.every(canWait)) flush()
     },
   }
 }
 
-/** The use of a reusable invite keeps no host out. */
+/** True for a use of a reusable invite. Sending it can be delayed, because it denies access to no host. */
 const canWait = ({ kind, invite }: InviteFact): boolean => kind === 'use' && invite.body.once !== true
 
 function serve({ registry, network, receive, now }: InviteSyncInit): void {

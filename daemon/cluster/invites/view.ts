@@ -11,7 +11,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { InviteEntry } from './registry.ts'
 
-/** Certificates verified between two turns of the event loop. */
+/** How many certificates are verified before yielding to the event loop. */
 const CERTIFICATES_PER_TURN = 32
 
 export interface CertifiedMember {
@@ -20,7 +20,7 @@ export interface CertifiedMember {
   readonly certificate: Uint8Array
 }
 
-/** Lists the recorded invites, and those that only the certificates of members show. */
+/** Lists the recorded invites, plus any others that are found in members' certificates. */
 export async function listInvites(
   authority: Authority,
   recorded: readonly InviteEntry[],

@@ -32,9 +32,9 @@ export interface MemberDirectory
   /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly UnavailableMember[]
   /**
-   * The members that count against the budget when `asker` goes down: the failed and drained ones, and those that fail the checks of
-   * a layer. A layer that fails on `asker` too is left out, since taking `asker` down costs it nothing. With `app`, only
-   * that layer counts, because replacing an app leaves the host's other layers running.
+   * Lists the members that count against the disruption budget when `asker` wants to go down: failed or drained
+   * members, and those with a failing layer. Layers that also fail on `asker` are ignored, since they lose no capacity.
+   * With `app`, only that layer counts, because replacing an app leaves the host's other layers running.
    */
   notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
   /** Like `notServing`, for a ledger that has a budget per app: each member counts only for the apps that it lists. */
@@ -53,7 +53,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
   /** The group's failed members, and those of its drained or failing ones that pass `isOut`. */
   const downOr = (group: string, isOut: (member: MemberSnapshot) => boolean): UnavailableMember[] => {
     const current = index()
-    // A host that was rebuilt under its old name has taken the place of the failed one.
+    // A failed member does not count as down if a rebuilt host with the same name has replaced it.
     const isDown = ({ status, name }: MemberSnapshot): boolean =>
       status === 'failed' && !current.named(name).some(other => other.group === group && isReachable(other))
     const counts = (member: MemberSnapshot): boolean => isDown(member) || (isReachable(member) && isOut(member))

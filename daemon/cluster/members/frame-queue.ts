@@ -2,17 +2,17 @@ import type { Frame } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import { nextTurn } from '../../base/turns.ts'
 
-/** Smaller frames, which include all probes, are cheap enough to handle as they arrive. */
+/** Frames up to this size, which include all probes, are handled immediately instead of being queued. */
 const SMALL_BYTES = 4 * 1024
-/** How many statements are verified in one turn. */
+/** How many statements are verified before yielding to the event loop. */
 const PIECE_ITEMS = 4
-/** Twice what an honest peer sends in answer to one request. What is dropped is requested again. */
+/** The queue limit per peer: twice an honest peer's response to one request. Dropped frames are requested again. */
 const MAX_QUEUED_BYTES = 4 * 1024 * 1024
 
-/** Spreads the large frames of anti-entropy over turns of the event loop. */
+/** Queues large anti-entropy frames and processes them in pieces, so that they do not block the event loop. */
 export interface FrameQueue {
   frame(peer: NodeId, bytes: Uint8Array): void
-  /** Forgets what is queued of a link that is down. */
+  /** Discards a peer's queued frames when its link goes down. */
   drop(peer: NodeId): void
 }
 
@@ -55,7 +55,7 @@ export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): 
       if (bytes.byteLength <= SMALL_BYTES) {
         const frame = decode(peer, bytes)
         if (frame === undefined) return
-        // The end of an answer must not overtake its start, or the sync would count as complete.
+        // Queue a response's last frame behind its earlier ones, or the sync would be marked complete too early.
         if (queue === undefined || frame.type !== 'items' || !frame.last) return deliver(peer, frame)
       }
       if (queue === undefined) {
@@ -71,10 +71,13 @@ export function createFrameQueue({ decode, deliver, onError }: FrameQueueInit): 
   }
 }
 
-/** Small frames count as large ones, which bounds their number. */
+/** A frame's cost against the queue limit. The minimum cost also bounds the number of small frames. */
 const sizeOf = ({ byteLength }: Uint8Array): number => Math.max(SMALL_BYTES, byteLength)
 
-/** Cuts only before a record, since a member's status is derived from all the statements that come with it. */
+/**
+ * Splits a frame into small pieces. It splits only before a member record, because a member's status is derived from
+ * the record together with the statements that follow it.
+ */
 function* piecesOf(frame: Frame): Generator<Frame> {
   if (frame.type !== 'items') return yield frame
   let start = 0

@@ -4,20 +4,20 @@ import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 const SAMPLE_MS = 125
 /** Shorter delays are not reported. */
 const MIN_STALL_MS = 250
-/** This much work between two calls starts the sampling. */
+/** Delay sampling starts when the event loop was busy for this long between two calls to `worst`. */
 const BUSY_MS = 100
-/** How long the sampling goes on after that. */
+/** How long sampling continues after the event loop was last busy. */
 const SAMPLING_MS = 10_000
 
 /**
- * Measures event loop stalls. A late timer shows those that overlap its deadline, which are the ones that could make a
- * probe time out. `monitorEventLoopDelay` shows all, but its samples would be half of an idle daemon's wake-ups, so it
- * runs only while the loop is busy.
+ * Measures event loop stalls. Timer lateness reveals the stalls that could make a probe time out.
+ * `monitorEventLoopDelay` reveals all stalls, but would double an idle daemon's wake-ups, so it runs only while the
+ * loop is busy.
  */
 export interface LoopDelay {
   /**
-   * The longest stall since the last one reported, in milliseconds; 0 if none reached MIN_STALL_MS. Call it from a
-   * timer, with the time by which that is late.
+   * Returns the longest stall since the last one reported, in milliseconds, or 0 if none reached MIN_STALL_MS. Call it
+   * from a timer, and pass how late the timer fired.
    */
   worst(lateMs: number): number
   stop(): void
@@ -40,7 +40,7 @@ export function watchLoopDelay(): LoopDelay {
     if (activeMs - before >= BUSY_MS) busyAt = now
     if (isStopped || now - busyAt > SAMPLING_MS) stopSampling()
     else if (histogram === undefined) {
-      // A new one, since a histogram that is enabled again records the pause as a delay.
+      // Create a new histogram, because a re-enabled one would record the time that it was disabled as a delay.
       histogram = monitorEventLoopDelay({ resolution: SAMPLE_MS })
       histogram.enable()
     }

@@ -3,14 +3,14 @@ import type { NodeId } from '../../../protocol/index.ts'
 
 const NONE: readonly never[] = []
 
-/** fleetd 0.1 reports only the health of the whole host. */
+/** Lists a member's failing layers. fleetd 0.1 reports no health per layer, so the host's health is used instead. */
 export const failingLayers = ({ layers, health }: Pick<MemberSnapshot, 'layers' | 'health'>): string[] =>
   layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
 
 const isImpaired = (member: MemberSnapshot): boolean =>
   member.status === 'failed' || member.drained !== null || failingLayers(member).length > 0
 
-/** Members by id. Its list is one array for as long as none of them changes, so callers may cache by that array. */
+/** Members by id. `list` returns the same array until a member changes, so callers may use it as a cache key. */
 class MemberSet {
   readonly byId = new Map<NodeId, MemberSnapshot>()
   #list: readonly MemberSnapshot[] | undefined
@@ -20,7 +20,7 @@ class MemberSet {
     return this.#list
   }
 
-  /** Undefined removes the node. */
+  /** Adds or updates a member, or removes it if `member` is undefined. */
   put(node: NodeId, member: MemberSnapshot | undefined): void {
     if (member !== undefined) this.byId.set(node, member)
     else if (!this.byId.delete(node)) return
@@ -32,11 +32,11 @@ interface Group {
   readonly all: MemberSet
   readonly present: MemberSet
   readonly impaired: MemberSet
-  /** For each layer, how many members report it as their system. */
+  /** For each layer, how many members report it as a system layer, one whose replacement takes the host down. */
   readonly systems: Map<string, number>
 }
 
-/** The member list with its lookups. Changing one member takes the same time in a fleet of any size. */
+/** The member list, indexed by id, name and group. Updating one member takes constant time. */
 export class MemberIndex {
   readonly #all = new MemberSet()
   readonly #successors = new MemberSet()
@@ -47,7 +47,7 @@ export class MemberIndex {
     for (const member of members) this.put(member.id, member)
   }
 
-  /** Undefined removes the node. */
+  /** Adds or updates a member, or removes it if `member` is undefined. */
   put(node: NodeId, member: MemberSnapshot | undefined): void {
     const before = this.find(node)
     this.#all.put(node, member)
@@ -86,7 +86,7 @@ export class MemberIndex {
     return this.#groups.get(group)?.present.list() ?? NONE
   }
 
-  /** The length of `inGroup`. */
+  /** The number of members of a group that have not left. */
   sizeOf(group: string): number {
     return this.#groups.get(group)?.present.byId.size ?? 0
   }
@@ -112,7 +112,7 @@ export class MemberIndex {
     this.#byName.set(name, this.named(name).concat(member))
   }
 
-  /** A member that stays in its group keeps its position in the group's lists. */
+  /** Removes a member from the name and group indexes. With `staysInGroup`, it keeps its place in the group's lists. */
   #unfile(member: MemberSnapshot, staysInGroup: boolean): void {
     const namesakes = this.named(member.name).filter(other => other !== member)
     if (namesakes.length > 0) this.#byName.set(member.name, namesakes)
@@ -142,12 +142,12 @@ function countSystems({ systems }: Group, { layers }: MemberSnapshot, change: 1 
 }
 
 export interface ChangingMembers {
-  /** The nodes to read again: at first all members, and then those that have changed since the last call. */
+  /** Returns the ids of the members that changed since the last call. The first call returns all members. */
   changes(): readonly NodeId[]
   find(node: NodeId): MemberSnapshot | undefined
 }
 
-/** Returns a function that brings one index up to date, and returns it. */
+/** Returns a getter for a member index. Each call first applies the latest changes from `source`. */
 export function followMembers(source: ChangingMembers): () => MemberIndex {
   const index = new MemberIndex()
   return () => {

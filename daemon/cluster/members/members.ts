@@ -52,7 +52,9 @@ export interface MemberReader {
   changes: Membership['changes']
   certificateOf(node: NodeId): Uint8Array | undefined
   links(): readonly NodeId[]
-  /** Whether the list has been filled from a peer since the daemon started. `alone`: it has not, and no peer is in sight. */
+  /**
+   * The state of the first member list sync since startup. `alone`: not synced, and no peer is connected or expected.
+   */
   firstSync(): 'done' | 'pending' | 'alone'
   knows(node: NodeId): boolean
   stats(): ReturnType<Membership['stats']>
@@ -80,7 +82,7 @@ export interface DocumentGossip {
   retryRejected(): void
 }
 
-/** The running membership. Consumers should take the narrowest of its roles. */
+/** The full membership service. Consumers should depend on the narrowest of the interfaces that it extends. */
 export interface Members extends MemberReader, LocalMember, DocumentGossip, Pick<Runner, 'events' | 'stop'> {
   revoked(node: NodeId): void
   /** Marks a failed, overdue or left node as left, and with `prune` unlists it. Ignored for any other node. */
@@ -97,7 +99,7 @@ export interface MembersInit extends VerifierInit, RunnerInit {
   readonly record: SelfRecord
   readonly random: Random
   readonly heads?: HeadCarrier
-  /** Whether every member reads deltas. */
+  /** Whether every member supports delta-encoded gossip. */
   takesDeltas(): boolean
   onEvent(event: MemberEvent, member: MemberSnapshot): void
   /**
@@ -107,11 +109,13 @@ export interface MembersInit extends VerifierInit, RunnerInit {
 }
 
 /**
- * Rate limit on one member's gossiped records and health reports, which reach every node. Of the excess, anti-entropy
- * fetches only the newest.
+ * The rate limit on each member's gossiped records and health reports, which reach every node. Excess messages are
+ * dropped, and anti-entropy later fetches the newest state.
  */
 const GOSSIP_RATE = { perSecond: 5, burst: 50, authors: 4_096 }
-/** Minimum interval for logging a duplicate identity: the two daemons outbid each other for as long as both run. */
+/**
+ * Minimum interval for logging a duplicate identity, since the two daemons refute each other for as long as both run.
+ */
 const DUPLICATE_LOG_INTERVAL_MS = 60_000
 /** Delay before retrying a document that could not be stored or applied. */
 const STORE_RETRY_MS = 10_000
@@ -131,8 +135,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const changeRecord = (change: Partial<SelfRecord>): void => {
     const next = { ...own, ...change }
     if (change.tags !== undefined) assertHostTags(change.tags)
-    // Validate first: peers reject an oversized record or tags that the invite forbids, and this node could then no
-    // longer refute.
+    // Validate the new record first. Peers reject one that is too large or has tags that the invite forbids, and this
+    // node could then no longer refute suspicions.
     if (change.tags !== undefined || change.needsUpgrade !== undefined) {
       const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
       openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
@@ -153,7 +157,10 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     now: exactNow(),
     leadMs: () => leadMs(now),
     sign: fittingSigner(trust.sign, addresses =>
-      log.warn({ addresses }, "this host's tags leave no room to advertise all its addresses; remove or shorten some"),
+      log.warn(
+        { addresses },
+        "this host's tags leave no room to advertise all its addresses; remove or shorten some tags",
+      ),
     ),
     open,
     peers,
@@ -214,7 +221,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     void applyDocument(init, document, true, runner.signal)
   }
   await yieldIfBusy()
-  // The network has been running meanwhile, and its events had nowhere to go.
+  // Catch up on address changes and links from before membership started, because those events were dropped.
   if (!isDeepStrictEqual(own.addresses, network.addresses())) changeRecord({ addresses: [...network.addresses()] })
   for (const peer of network.links()) input({ type: 'linkUp', peer })
   input({ type: 'wake', late: 0 })
@@ -240,7 +247,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       if (!machine.hasRoomFor(document))
         throw new FleetError(
           'refused',
-          'cannot store the signed document: the fleet holds 20,000 or 64 MiB of its class, which is the limit; use a new fleet for further groups',
+          'cannot store the signed document: the fleet has reached its limit for this kind of document (20,000 or 64 MiB); use a new fleet for further groups',
         )
       await store.documents.add(documentId(document), document)
       input({ type: 'document', bytes: document })

@@ -3,8 +3,9 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { EventBus, MembersEvent } from '../event-bus.ts'
 
 /**
- * A daemon that starts learns the members in no particular order. So a member that is first seen as failed is reported
- * only once no new member has appeared for `quietMs`, or after `longestMs`: its successor may still be on the way.
+ * How long to delay reporting a member that is first seen as failed: until no new member has appeared for `quietMs`,
+ * and at most `longestMs`. A starting daemon learns members in any order, so a live replacement with the same name may
+ * still appear.
  */
 const HOLD = { quietMs: 3_000, longestMs: 60_000 }
 
@@ -13,13 +14,13 @@ export interface MemberReport {
   readonly member: MemberSnapshot
 }
 
-/** Listeners know members by name, so this withholds the absence of a member whose name a living member bears. */
+/** Suppresses failure and leave events for a member whose name a live member has, because listeners go by name. */
 export interface NamesakeFilter {
-  /** Returns what to report at once. */
+  /** Filters one member event, and returns the events to report immediately. */
   take(now: Millis, report: MemberReport): MemberReport[]
-  /** Returns the held failures that are due. */
+  /** Returns the delayed failure events that are now due. */
   due(now: Millis): MemberReport[]
-  /** Infinity if nothing is held. */
+  /** When the delayed events become due, or Infinity if there are none. */
   nextAt(): number
 }
 
@@ -30,7 +31,7 @@ export interface NamesakeFilterInit {
 
 export function createNamesakeFilter({ self, find }: NamesakeFilterInit): NamesakeFilter {
   const nameOf = new Map([[self.id, self.name]])
-  /** The living members of each name. Listeners have the address of the last one. */
+  /** The ids of the live members with each name. The last id is the one most recently announced to listeners. */
   const idsByName = new Map<string, readonly NodeId[]>([[self.name, [self.id]]])
   const held = new Map<NodeId, MemberReport>()
   let heldSince = 0
@@ -68,7 +69,7 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
     held.delete(id)
     remove(id)
     if (isUnclaimed(report)) return earlier === undefined ? [report] : [earlier, report]
-    // Listeners have the address of the member that is gone, so announce the survivor again.
+    // Announce the remaining member of this name again, or listeners would keep the departed member's address.
     const survivor = wasLast ? find(idsByName.get(name)!.at(-1)!) : undefined
     return survivor === undefined ? [] : [{ event: 'join', member: survivor }]
   }
@@ -90,7 +91,7 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
   }
 }
 
-/** The same bus, except that member events that are published through the result pass the filter first. */
+/** Wraps an event bus so that published member events pass through a `NamesakeFilter`. */
 export function withNamesakeFilter(bus: EventBus, init: NamesakeFilterInit & { now(): Millis }): EventBus {
   const filter = createNamesakeFilter(init)
   let timer: NodeJS.Timeout | undefined

@@ -11,8 +11,8 @@ import {
 } from '../../../protocol/index.ts'
 
 /**
- * Why a document that this release cannot read holds this node back. Undefined if it does not, or if its signers have no
- * authority: any member can sign something unreadable.
+ * Decides whether a document that is too new to read means that this node needs an upgrade. Returns undefined if the
+ * document does not affect the node, or if its signers lack authority: any member can sign unreadable data.
  */
 export function upgradeNeededFor(
   { policy }: Authority,
@@ -44,8 +44,9 @@ export function upgradeNeededFor(
 }
 
 /**
- * Returns a function that puts the first need into this node's record, for `doctor` and `explain` on any member. Only a
- * refused policy replaces it. Peers offer refused documents again after a restart, so nothing is stored.
+ * Returns a function that publishes in this node's record why it needs an upgrade, for `doctor` and `explain`. The
+ * first reason is kept, unless a later one concerns a policy. Nothing is persisted, because peers offer the refused
+ * documents again after a restart.
  */
 export function createUpgradeReporter(
   publish: (need: NeedsUpgrade) => void,
@@ -55,7 +56,7 @@ export function createUpgradeReporter(
   return need => {
     if (reported !== undefined && (reported.kind === 'policy' || need.kind !== 'policy')) return
     reported = need
-    // Documents are checked inside a step of the membership machine, which must end before the next begins.
+    // Defer publishing, because this runs inside a step of the membership state machine, which is not reentrant.
     queueMicrotask(() => {
       try {
         publish(need)

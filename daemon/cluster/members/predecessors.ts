@@ -12,9 +12,9 @@ export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>)
 }
 
 /**
- * The roster position that writing off this successor host leaves empty, so that a rollout would wait for it forever.
- * Undefined while another host may fill it: one that is only unreachable may still hold a permit, and was not written
- * off.
+ * Returns the roster entry that becomes vacant if the replacement host `node` is written off, which a rollout would
+ * otherwise wait for forever. Returns undefined if another host may still fill the entry; an unreachable host counts,
+ * since it may still hold a permit.
  */
 export function positionVacatedBy(node: NodeId, roster: readonly NodeId[], members: MemberLookup): NodeId | undefined {
   if (roster.includes(node)) return undefined

@@ -16,11 +16,13 @@ import { encodeDeltaMessage } from '../../network/deltas-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import { messageParser, verdictOf } from '../incoming.ts'
 
-// A health report is gossiped as its difference from the one before, which members have. They rebuild the signed
-// statement and verify that, so a delta needs no signature of its own. The head of the audit log travels with it.
+// Gossips each health report as a delta against the previous one. Receivers rebuild the signed report and verify it, so
+// a delta needs no signature of its own. The message also carries the head of the sender's audit log.
 
 const delta = fields.bytes(2 * LIMITS.vitals)
-/** The author, the report's epoch and seq, the base's id, and the deltas of the report and of the audit head. */
+/**
+ * The message: author, the report's epoch and seq, the previous report's id, the report delta, the audit head delta.
+ */
 const schema = z.tuple([
   fields.nodeId,
   fields.counter,
@@ -31,10 +33,13 @@ const schema = z.tuple([
 ])
 const parse = messageParser('health report delta', 4 * LIMITS.vitals)
 
-/** How long a synced report waits for its delta. Gossip takes longer in a larger fleet. */
+/**
+ * When anti-entropy delivers a report first, how long to wait for its gossiped delta before gossiping the report in
+ * full. The wait grows with the fleet, as gossip latency does.
+ */
 const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
-/** The heads of audit logs. */
+/** Supplies and receives the signed audit log heads that are attached to health reports. */
 export interface HeadCarrier {
   /** Signs this node's head if its log has grown. The caller must gossip it. */
   takeOwn(): Uint8Array | undefined
@@ -44,10 +49,10 @@ export interface HeadCarrier {
 export interface ReportDeltasInit {
   readonly network: Pick<Network, 'self' | 'publish'>
   readonly machine: Pick<Membership, 'vitals' | 'stats'>
-  /** Whether every member reads deltas. */
+  /** Whether every member supports delta-encoded gossip. */
   takesDeltas(): boolean
   readonly heads: HeadCarrier | undefined
-  /** Handles a whole message of the `members` topic. */
+  /** Handles a full (not delta-encoded) message on the `members` topic. */
   gossip(message: Uint8Array): GossipVerdict
   /** Asks a neighbour for its statements about a member. */
   fetch(peer: NodeId, node: NodeId): void
@@ -55,8 +60,8 @@ export interface ReportDeltasInit {
 
 export interface ReportDeltas {
   /**
-   * Gossips a message of the membership machine, as a delta if it is this node's next report. Another member's next
-   * report is gossiped only if its delta does not pass through here soon.
+   * Gossips a membership message. This node's own health reports are sent as deltas. A report of another member
+   * (`nextReportOf`) is delayed, and sent only if its delta does not arrive in the meantime.
    */
   publish(message: Uint8Array, nextReportOf?: NodeId): void
   receive(message: Uint8Array, from: NodeId): GossipVerdict
@@ -90,7 +95,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const base = published
     published = own
     const { node, epoch, seq } = own.body
-    // After a change of epoch, members may hold another report of this node.
+    // Send the full report after an epoch change, because members may hold a different previous report.
     if (base?.body.epoch !== epoch || !init.takesDeltas()) return undefined
     const head = heads?.takeOwn()
     const headDelta = head === undefined ? null : encodeDelta(bytes, head)
@@ -102,7 +107,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const held = machine.vitals(node)
     const ahead = held === undefined ? 1 : epoch - held.body.epoch || seq - held.body.seq
     if (ahead < 0) return 'ignore'
-    // Anti-entropy may have brought the report first, without the head.
+    // If anti-entropy has already delivered this report, use that copy to decode the attached audit head.
     const report = ahead === 0 ? held!.bytes : rebuild(held, baseId, reportDelta)
     if (report === undefined) {
       init.fetch(from, node)
@@ -111,7 +116,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const verdict = ahead === 0 ? 'ignore' : init.gossip(encodeGossip('vitals', report))
     if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
     if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
-    // The held report may be another of that number, so a head that does not verify is not the sender's fault.
+    // Do not penalize the sender for an invalid head: the local report may differ from the sender's with the same seq.
     if (attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) !== 'accept') return 'ignore'
     cancelWhole(node)
     return 'accept'

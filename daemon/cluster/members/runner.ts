@@ -13,7 +13,7 @@ import { DialError, type Network, type NetworkEvents } from '../../network/index
 import { createFrameQueue } from './frame-queue.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
-/** A timer can fire a millisecond early, which would cost a second wake-up. */
+/** Added to each delay, because a timer that fires a millisecond early would cost a second wake-up. */
 const TIMER_SLACK_MS = 1
 
 /** The effects that concern neither links nor the timer. */
@@ -54,7 +54,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
   }
 
   const wakeIn = (delayMs: number): void => {
-    // Not by the steady clock, which counts a suspend or a clock change as time.
+    // Measure lateness with `performance.now`, because `exactNow` jumps forward after a suspend or a clock change.
     const expectedAt = performance.now() + delayMs
     timer = setTimeout(() => {
       timer = undefined
@@ -78,7 +78,7 @@ export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (ef
   const perform = (effect: MembershipEffect, step: number): void => {
     switch (effect.type) {
       case 'wakeAt':
-        // An effect can trigger a nested step, whose wake time is newer than this one.
+        // Ignore this wake time if a nested step, triggered by an earlier effect, has already set a newer one.
         if (step < wokenBy) return
         wokenBy = step
         if (timer !== undefined && effect.at === dueAt) return

@@ -23,7 +23,7 @@ export interface VerifierInit {
   readonly trust: Trust
   readonly now: () => Millis
   readonly log: Logger
-  /** Whether a ledger is known to follow this plan. */
+  /** Whether this is the current plan of a ledger that this node knows. */
   isCurrentPlan(plan: Statement<Plan>): boolean
   /**
    * Called for a malformed or unauthorized document from a peer. It is not stored, so the same one may arrive
@@ -35,7 +35,7 @@ export interface VerifierInit {
 export interface Verifier {
   /** Throws for a statement that is invalid or unauthorized. */
   verify(kind: GossipKind, bytes: Uint8Array): VerifiedStatement
-  /** The same, but returns undefined. */
+  /** Like `verify`, but returns undefined instead of throwing. */
   open(kind: GossipKind, bytes: Uint8Array): VerifiedStatement | undefined
 }
 
@@ -45,7 +45,7 @@ export function createVerifier(
   onTooNew: (document: Uint8Array, reason: NeedsUpgradeError) => void,
 ): Verifier {
   const { trust, now, log } = init
-  /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
+  /** Rate limits log lines about unauthorized documents, so that their sender cannot flood the log. */
   const refusals = createTokenBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
   const logRefused = (error: FleetError): void => {
     const { code, message } = error

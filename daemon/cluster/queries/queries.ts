@@ -49,12 +49,12 @@ export interface QueriesInit {
   readonly log: Logger
 }
 
-/** Registers RPC services, so call it before the network starts. */
+/** Creates the query service. It registers RPC services, so call it before the network starts. */
 export function createQueries(init: QueriesInit): Queries {
   const { network, trust, now, log } = init
   const inbox = createInbox(now(), init.leadMs)
   const stopping = new AbortController()
-  // One listener per running query.
+  // Remove the listener limit, because each running query adds a listener.
   setMaxListeners(0, stopping.signal)
 
   const members = () => {
@@ -93,8 +93,8 @@ export function createQueries(init: QueriesInit): Queries {
     return members().knows(answer.body.node) ? answer : undefined
   }
   /**
-   * Nodes on the return path do not verify answers, so a bad one says nothing about its batch or the node that
-   * forwarded it.
+   * Verifies an answer, and returns undefined if it is invalid. Relaying nodes do not verify answers, so a bad one is
+   * no reason to reject its batch or blame the relay.
    */
   const tryVerify = (bytes: Uint8Array): Statement<Answer> | undefined => {
     try {

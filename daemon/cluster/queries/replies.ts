@@ -77,7 +77,7 @@ export function createReplies(init: RepliesInit): Replies {
       return false
     }
   }
-  /** The last resort, since gossip reaches every member. */
+  /** Sends an answer by gossip. This is the last resort, because gossip reaches every member. */
   const gossip = (answer: Statement<Answer> | undefined): void => {
     if (answer !== undefined && !stopping.aborted && inbox.relay(now(), answer))
       network.publish('events', encodeEvents('answer', answer.bytes))

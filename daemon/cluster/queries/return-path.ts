@@ -3,12 +3,12 @@ import type { Inbox, QueryOrigin } from '../../../membership/index.ts'
 import { type Digest, FleetError, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { type Batch, MAX_BATCH } from './wire.ts'
 
-/** A batch is closed at this size, because it shares its connection with probes. */
+/** The size limit of a batch of answers, so that it does not delay probes on the same connection. */
 const BATCH_BYTES = 128 * 1024
 /** Limit on queued answers across all queries, each counted with OVERHEAD_BYTES. The acks of 20,000 members fit. */
 const MAX_QUEUED_BYTES = 12 * 1024 * 1024
 const OVERHEAD_BYTES = 200
-/** Limit per sender and query. A sender that exceeds it falls back to the asker. */
+/** The limit on queued answers per sender and query. A sender over the limit contacts the querying node directly. */
 const MAX_SENDER_BYTES = 512 * 1024
 /** Delay before the second and last attempt to reach the asker. */
 const RETRY_MS = 250

@@ -39,7 +39,7 @@ const schema = z.tuple([
 
 export const encodeBatch = ({ query, answers }: Batch): Uint8Array => encode([query, answers])
 
-/** Throws `corrupt` or `too-large`. */
+/** Decodes a batch of query answers. Throws `corrupt` or `too-large`. */
 export function decodeBatch(bytes: Uint8Array): Batch {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage, MAX_BATCH + 2))
   if (!parsed.success) throw new FleetError('corrupt', `not a batch of answers: ${issueText(parsed.issue)}`)

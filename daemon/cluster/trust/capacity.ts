@@ -9,15 +9,15 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 
-// Limits on what operators submit, checked before it takes effect anywhere. What peers pass on is not held to them, so
-// that members never disagree about the policy or about who is revoked.
+// Limits on the policies and revocations that operators submit. Documents received from peers are exempt, so that
+// members never disagree about the policy or about who is revoked.
 
-/** With the longest policy chain, this many fit every member's quota of documents. */
+/** The maximum number of revocations. Together with the longest policy chain, they fit a member's document quota. */
 export const MAX_REVOCATIONS = 16_000
 
 /**
- * An invite token holds the whole chain: at most 1,024 policies and 16 MiB, compressed to 256 KiB. These limits leave
- * room in it for policies that remove a key.
+ * Limits on the policy chain. An invite token holds the whole chain: at most 1,024 policies and 16 MiB, compressed to
+ * 256 KiB. These limits are lower, to reserve room for policies that remove a key.
  */
 export const MAX_CHAIN = { policies: 960, bytes: 14 * 1024 * 1024, packedBytes: 224 * 1024 }
 
@@ -30,7 +30,7 @@ export function assertRoomForRevocation({ revoked }: Pick<Authority, 'revoked'>,
   )
 }
 
-/** Throws `refused` if invites could soon no longer be made. Removing a key is urgent, so it is never refused. */
+/** Throws `refused` if the policy chain would exceed MAX_CHAIN. Removing a key is urgent, so it is always allowed. */
 export async function assertRoomForPolicy(
   { chain, policy }: Pick<Authority, 'chain' | 'policy'>,
   next: Statement<Policy>,

@@ -17,7 +17,7 @@ export async function openTrust(
 ): Promise<Trust> {
   const { dataDir, directory, roll, now, latest, ...listeners } = init
   const self = nodeIdOf(dataDir.key.publicKey)
-  // A data directory of fleetd 0.1 has no roll, only the addresses of its peers.
+  // Seed the list of past members from the stored peers, because a data directory of fleetd 0.1 has no such list.
   roll.merge([self, ...(await dataDir.peers.load()).map(([node]) => node)])
   const trust = createTrust({
     key: dataDir.key,

@@ -26,7 +26,7 @@ export function createRefusalLog(now: () => Millis, log: Logger): RefusalLog {
     note(peer, rejection) {
       const refusal = rejection.reason
       const at = now()
-      // A guess does not replace a reason that a member has just given.
+      // Do not overwrite a recent explicit reason with an unexplained refusal.
       if (refusal === 'unexplained' && last !== undefined && last.reason !== refusal && at - last.at < LOG_INTERVAL_MS)
         return
       last = { at, by: peer, ...rejection }

@@ -7,14 +7,14 @@ import { AntiEntropy } from '../anti-entropy.ts'
 import { messageParser } from '../incoming.ts'
 import { BUCKETS, type Roll, rollSchema } from './roll.ts'
 
-/** The RPC service. A request has the caller's checksums, and the reply the ids in the buckets that differ. */
+/** The RPC service that syncs past members. It takes bucket checksums, and returns the ids in buckets that differ. */
 const SERVICE = 'roll'
 const parse = messageParser('message about past members')
 const summarySchema = z.array(z.number().int().min(0)).length(BUCKETS)
 /** Keeps a reply within LIMITS.rpcMessage. */
 const IDS_PER_REPLY = 16_000
 const MAX_REQUESTS_PER_PEER = 16
-/** An idle fleet has no rounds. Only answers count, because fleetd 0.1 has no roll. */
+/** A sync round ends after two successful exchanges; peers on fleetd 0.1 always fail. Rounds run only on request. */
 const ROUNDS = { maxAnswers: 2, pauseMs: 5_000 }
 const REQUEST_TIMEOUT_MS = 30_000
 
@@ -26,16 +26,16 @@ export interface RollSyncInit {
 }
 
 /**
- * Copies the roll from neighbours, so that it outlives every member that wrote it. Returns the function that requests
- * a round. Registers an RPC service, so call it before the network starts.
+ * Syncs the list of past members (the roll) from neighbours, so that it survives member turnover. Returns a function
+ * that requests a sync. Registers an RPC service, so call it before the network starts.
  */
 export function createRollSync({ roll, network, random, log }: RollSyncInit): () => void {
-  /** The neighbours that have been asked since every one of them last was. */
+  /** The neighbours already asked in the current cycle. It is reset once all have been asked. */
   let asked = new Set<NodeId>()
 
   network.serve(SERVICE, (_from, body) => {
     const summary = parse(summarySchema, body)
-    // Shuffled, so that buckets in which only the caller has more ids do not fill every reply.
+    // Shuffle the buckets, or a truncated reply could always consist of ids that the caller already has.
     return encode(random.shuffle(roll.differing(summary)).flat().slice(0, IDS_PER_REPLY))
   })
 

@@ -6,22 +6,22 @@ import { mapInTurns } from '../../base/turns.ts'
 
 const FILE = 'roll'
 export const BUCKETS = 256
-/** Checks only the form: an id on the roll admits nobody without its key and a certificate. */
+/** Validates only the format of node ids. That is enough, since admission also needs the node's key and certificate. */
 export const rollSchema = z.array(z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{52}$/)).max(LIMITS.roll)
 /** Changes are saved at once, but after a save the next waits this long plus 1 ms per node, to keep writes rare. */
 const SAVE_PAUSE_MS = 50
 const SAVE_RETRY_MS = 10_000
 
 /**
- * The ids of all nodes that have ever been members. A certificate cannot show whether it was made before its invite
- * expired, since the invited host signs it, so this is what tells a member that returns from a new host.
+ * The ids of all nodes that have ever been members, used to tell a returning member from a new host with an expired
+ * invite. A certificate's date cannot prove the difference, because the invited host signs it.
  */
 export interface Roll {
   has(node: NodeId): boolean
   size(): number
   /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry makes room. */
   add(node: NodeId): void
-  /** Adds nodes from a peer's roll while there is room, so that a peer cannot displace any. Returns how many. */
+  /** Adds ids from a peer's roll while there is room, never evicting any. Returns how many were added. */
   merge(nodes: readonly NodeId[]): number
   /** One checksum for each bucket of ids. */
   summary(): readonly number[]
@@ -72,7 +72,7 @@ export async function openRoll(store: Pick<Files, 'readFile' | 'writeDurably'>, 
   }
 }
 
-/** 32-bit FNV-1a. It only has to reveal differences: a peer could just as well withhold an id as hide it. */
+/** 32-bit FNV-1a. It need not resist collisions, because a malicious peer could simply withhold an id anyway. */
 function checksumOf(node: NodeId): number {
   let sum = 0x811c9dc5
   for (let index = 0; index < node.length; index++) sum = Math.imul(sum ^ node.charCodeAt(index), 0x01000193)
@@ -80,7 +80,7 @@ function checksumOf(node: NodeId): number {
 }
 const bucketOf = (node: NodeId): number => checksumOf(node) % BUCKETS
 
-/** A damaged file does not stop the daemon, because every peer has a copy. */
+/** Loads the list of past members. A damaged file reads as empty, because every peer has a copy. */
 async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readonly NodeId[]> {
   try {
     const bytes = await store.readFile(FILE)
@@ -94,7 +94,7 @@ async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readon
   return []
 }
 
-/** Returns the function to call after each change. */
+/** Returns a function that schedules saving `nodes` to disk. Call it after each change. */
 function createSaver(store: Pick<Files, 'writeDurably'>, nodes: ReadonlySet<NodeId>, log: Logger): () => void {
   let isDirty = false
   let isBusy = false

@@ -56,9 +56,9 @@ export interface Trust extends ExplainedAdmission {
   /** Throws `unclaimed` while the daemon belongs to no fleet. */
   demand(): Authority
   /**
-   * Joins a fleet with an invite. Throws if this node belongs to another fleet. In the same fleet, a valid invite that
-   * allows `labels` replaces one that has expired or has not got this node admitted, so that members that forgot or
-   * never met this node admit it. True if the certificate changed.
+   * Joins a fleet with an invite, and returns true if the certificate changed. Throws if this node belongs to another
+   * fleet. An existing member switches to the new invite if its old one has expired or has failed to get it admitted,
+   * so that members that do not know this node admit it. The new invite must be valid and allow `labels`.
    */
   enter(token: InviteToken, labels: NodeLabels): Promise<boolean>
   /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
@@ -88,11 +88,11 @@ export interface TrustInit {
   /** True if this node has never met a member, in any run. */
   readonly isNewcomer?: () => boolean
   readonly inviteStatus?: InviteRegistry['status']
-  /** A node was admitted with this certificate. `inviteStatus` must reflect it at once. */
+  /** Called when a node is admitted with an invite. `inviteStatus` must reflect the use immediately. */
   readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
-  /** A peer with an unusable invite was refused as unknown. Other members may know it. */
+  /** Called when an unknown peer is refused for an unusable invite. Other members may know it as a past member. */
   readonly onUnknown?: () => void
   /** A member refused this node. */
   readonly onRefused?: (peer: NodeId, rejection: Rejection) => void
@@ -127,7 +127,7 @@ export function createTrust(init: TrustInit): Trust {
     return authority
   }
   const own = (): Admitted => checkCertificate(demand(), certificate!, now())
-  /** Unlike `own`, this works after this node was revoked. */
+  /** Returns the invite that this node joined with. Unlike `own`, it does not throw if this node was revoked. */
   const ownInvite = (): Statement<Invite> => openInviteUse(demand(), certificate!).invite
   let wasRefused = false
 
@@ -138,10 +138,10 @@ export function createTrust(init: TrustInit): Trust {
     const status = inviteStatus(invite.id, node)
     if (status === 'holder' || known(node)) return undefined
     if (status !== 'open') return `invite-${status}`
-    // Two new hosts with the same token may find each other before either has reached the fleet.
+    // Refuse a peer that has this node's own single-use invite. The two may meet before either has reached the fleet.
     if (invite.body.once === true && invite.id === ownInvite().id) return 'invite-used'
-    // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
-    // that it dials. It does not admit inbound ones: an attacker with an old invite could be waiting for such a node.
+    // A node that knows no members yet accepts expired invites from the peers that it dials, since long-standing
+    // members have them. It refuses them on inbound connections: an attacker with an old invite could be waiting.
     return fresh || (dialled && alone()) ? undefined : 'expired'
   }
 
@@ -185,9 +185,9 @@ export function createTrust(init: TrustInit): Trust {
     refusedBy(peer, reason, clock) {
       const invite = ownInvite()
       const rejection = reason === 'expired' && clock !== undefined ? explainExpiry(invite, now(), clock) : { reason }
-      // Connections also break for other reasons, so guess at a refusal only while this node is shut out.
+      // Connections also break for other reasons, so report an unexplained close only if this node has met no member.
       if (reason === 'unexplained' && !alone()) return rejection
-      // A host that holds the same one-use token, and came too late, refuses the one that used it.
+      // Ignore the refusal if this node is the invite's recorded user: the peer is a latecomer with the same token.
       if (reason === 'invite-used' && inviteStatus(invite.id, self) === 'holder') return rejection
       wasRefused = true
       init.onRefused?.(peer, rejection)
@@ -206,7 +206,8 @@ export function createTrust(init: TrustInit): Trust {
           await store.saveMembership({ chain: authority.chain.map(({ bytes }) => bytes), certificate: made.bytes })
           certificate = made.bytes
           wasRefused = false
-          // Members that are connected already do not check the new certificate.
+          // Record the invite's use here, because members that are already connected will not check the new
+          // certificate.
           if (!alone()) recordUse(offered)
           onChange()
           return true

@@ -41,7 +41,7 @@ const EXPECTED = {
   object: 'an object',
 } as const
 
-/** As in Serf, the case of a key does not matter, and null is the same as no value. */
+/** Converts one key of a Serf configuration file into settings. As in Serf, keys ignore case, and null means unset. */
 function settingsOf(written: string, value: unknown, line: string, problems: string[]): Setting[] {
   if (!Object.hasOwn(KEYS, written.toLowerCase())) {
     problems.push(`${line}: unknown key ${quoted(written)}; ${hintFor(written)}`)
@@ -79,6 +79,7 @@ function hintFor(written: string): string {
 }
 
 function kindOf(value: unknown): string {
-  if (Array.isArray(value)) return value.every(item => typeof item === 'string') ? 'a list' : 'a list of other values'
+  if (Array.isArray(value))
+    return value.every(item => typeof item === 'string') ? 'a list' : 'a list with items that are not strings'
   return isObject(value) ? 'an object' : `a ${typeof value}`
 }

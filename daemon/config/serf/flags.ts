@@ -22,7 +22,7 @@ export function parseFlags(argv: readonly string[], { problems }: Report): Agent
   for (let word = words.shift(); word !== undefined && word !== '--'; word = words.shift()) {
     const [, name, attached] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? []
     if (name === undefined) {
-      // Not quoted: it may be a key that a stray space has separated from its flag.
+      // Do not echo the argument: it may be a secret key that a stray space has separated from its flag.
       problems.push(
         `unexpected argument after ${previous}; quote a value with spaces, and write a switch as -flag=false`,
       )
@@ -44,7 +44,7 @@ export function parseFlags(argv: readonly string[], { problems }: Report): Agent
     previous = `-${name}`
   }
   flags.rest.push(...words)
-  // Of a repeated flag only the last counts, even if it is empty or false.
+  // If a single-valued flag is repeated, keep only its last value, even if that is empty or false.
   const counts = ({ key }: Setting, at: number): boolean =>
     ['list', 'tags'].includes(KEYS[key].kind) || !flags.settings.slice(at + 1).some(later => later.key === key)
   return { ...flags, settings: flags.settings.filter(counts) }
@@ -73,7 +73,7 @@ function settingOf(key: KeyName, text: string, where: string, problems: string[]
 }
 
 function unknownFlag(name: string): string {
-  // A flag and its value that were quoted as one word: leave out the value.
+  // If a flag and its value were quoted as one argument, omit the value from the message, since it may be secret.
   const [flag = '', value] = name.split(/\s/)
   const unknown = `unknown flag ${quoted(`-${flag}`)}`
   if (value !== undefined) return `${unknown} with a space and more text in the same argument; write -flag=value`

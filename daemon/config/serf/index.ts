@@ -1,3 +1,3 @@
-// `fleetd agent`: reads the flags and JSON files of `serf agent`, and translates them into fleetd's settings.
-// Every problem is reported at once. No message quotes a key, a token or the text of a file, which may hold them.
+// `fleetd agent`: reads the flags and JSON files of `serf agent`, and translates them into fleetd's settings. All
+// problems are reported together. Messages never quote encryption keys, tokens or raw file content.
 export { type AgentConfig, loadAgentConfig } from './load.ts'

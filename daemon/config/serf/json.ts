@@ -4,7 +4,7 @@ import { decodeText } from '../../../protocol/index.ts'
 /** A JSON object from a file. */
 export interface JsonFile {
   readonly values: Readonly<Record<string, unknown>>
-  /** `serf.json:3` for a top-level key. */
+  /** Returns the location of a top-level key, such as `serf.json:3`. */
   where(key: string): string
 }
 
@@ -18,7 +18,7 @@ const MAX_FILE_BYTES = 1024 * 1024
 const TOKEN =
   /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['\u2018\u201c][^'\u2019\u201d\n]*['\u2019\u201d]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
 
-/** Reads a JSON object. Returns undefined after adding to `problems`, which never quote the file's text. */
+/** Reads a JSON object. On failure, appends to `problems`, without quoting the file, and returns undefined. */
 export function readJson(path: string, problems: string[]): JsonFile | undefined {
   const text = readText(path, problems)
   if (text === undefined) return undefined
@@ -81,7 +81,7 @@ function keyLines(tokens: readonly Token[]): Map<string, number> {
   return lines
 }
 
-/** Each as `LINE: cause`. JSON.parse's own message names only the first mistake, and quotes the text around it. */
+/** Lists syntax errors as `LINE: cause`. JSON.parse's own message covers only the first, and may quote secrets. */
 function syntaxErrors(text: string, tokens: readonly Token[], error: Error): string[] {
   if (tokens.length === 0) return ['1: the file is empty; expected a JSON object, such as {}']
   const found = tokens.flatMap(({ text, line }, at) => {

@@ -2,9 +2,9 @@
 export interface SerfKey {
   readonly kind: 'text' | 'number' | 'switch' | 'list' | 'tags' | 'object'
   readonly flag?: string
-  /** What it does in fleetd, for --help. */
+  /** The setting's effect in fleetd, shown in --help. */
   readonly effect?: string
-  /** Why it has no meaning in fleetd. Such a setting is accepted, and this is printed. */
+  /** Set if fleetd accepts but ignores the setting: the reason, which is printed as a notice. */
   readonly ignored?: string
 }
 
@@ -46,12 +46,15 @@ export const KEYS = {
   reconnect_interval: { kind: 'text', ignored: 'fleetd redials failed members on its own schedule' },
   tombstone_timeout: {
     kind: 'text',
-    ignored: 'left members are listed as long as failed ones; set reconnect_timeout or --reap-after',
+    ignored: 'members that left stay listed for as long as failed members; set reconnect_timeout or --reap-after',
   },
   broadcast_timeout: { kind: 'text', flag: 'broadcast-timeout', ignored: 'fleetd has no broadcast queue to wait for' },
   enable_compression: { kind: 'switch', flag: 'disable-compression', ignored: 'compression is not configurable' },
   disable_coordinates: { kind: 'switch', ignored: 'network coordinates are always on' },
-  disable_name_resolution: { kind: 'switch', ignored: 'a key identifies a node, so a duplicate name stops none' },
+  disable_name_resolution: {
+    kind: 'switch',
+    ignored: 'nodes are identified by their keys, so a duplicate name never shuts a node down',
+  },
   query_size_limit: { kind: 'number', ignored: FIXED_SIZE },
   query_response_size_limit: { kind: 'number', ignored: FIXED_SIZE },
   user_event_size_limit: { kind: 'number', ignored: FIXED_SIZE },
@@ -74,7 +77,7 @@ export interface Setting {
   readonly value: string | number | boolean
   /** The key of a tag. */
   readonly tag?: string
-  /** For messages: `serf.json:3: bind` or `-bind`. */
+  /** Where the setting came from, for messages: `serf.json:3: bind` or `-bind`. */
   readonly where: string
 }
 

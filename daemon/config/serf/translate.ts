@@ -56,7 +56,7 @@ function isValid(name: Name, value: unknown, setting: Setting, { problems }: Rep
   const [issue] = configSchema.shape[name].safeParse(value).error?.issues ?? []
   if (issue === undefined) return true
   const cause = issue.code === 'invalid_key' ? issue.issues[0]!.message : issue.message
-  // A join target may be an invite token, and a handler's error names the handler.
+  // Do not echo a join target, which may be an invite token, or a handler, which its own error already quotes.
   const found = name === 'join' || name === 'eventHandler' ? '' : `, found ${quoted(setting.tag ?? `${setting.value}`)}`
   problems.push(`${setting.where}: ${cause.replace(/^[A-Z][a-z ]+: (?=expected)/, '')}${found}`)
   return false
@@ -65,13 +65,13 @@ function isValid(name: Name, value: unknown, setting: Setting, { problems }: Rep
 /** Completes an address as Go does: no host means every interface. */
 const withPort = (text: string, port: number): string => completeAddress(text, { host: EVERY_INTERFACE, port })
 
-/** Undefined if `bind` is no address. */
+/** Parses Serf's `bind` setting, with defaults. Returns undefined if it is not a valid address. */
 function bindOf(settings: readonly Setting[]): Endpoint | undefined {
   const text = String(lastOf(settings, 'bind')?.value ?? EVERY_INTERFACE)
   return splitHostPort(text, { host: EVERY_INTERFACE, port: PEER_PORT })
 }
 
-/** Serf resolves a host name to bind to, and prefers IPv4. */
+/** Translates Serf's `bind` into `listen`. As in Serf, a host name is resolved, preferring IPv4. */
 async function listenOf(settings: readonly Setting[], report: Report): Promise<Values> {
   const bind = lastOf(settings, 'bind')
   if (bind === undefined) return {}
@@ -89,7 +89,7 @@ async function listenOf(settings: readonly Setting[], report: Report): Promise<V
   return isValid('listen', listen, bind, report) ? { listen } : {}
 }
 
-/** Serf takes an interface together with an address, where fleetd takes only one of them. */
+/** Whether Serf's `interface` applies. Unlike Serf, fleetd cannot combine it with an explicit address, which wins. */
 function usesInterface(settings: readonly Setting[], { notices }: Report): boolean {
   const given = lastOf(settings, 'interface')
   if (given === undefined) return false
@@ -124,7 +124,7 @@ function tagsOf(settings: readonly Setting[], report: Report): Record<string, un
   return Object.fromEntries(valid.map(([tag, { value }]) => [tag, value]))
 }
 
-/** As in Serf, an address without a port has this node's port, and may be written NAME/ADDRESS. */
+/** Collects the join targets. As in Serf, the port defaults to this node's, and NAME/ADDRESS is accepted. */
 function joinOf(settings: readonly Setting[], report: Report): string[] {
   const defaultPort = bindOf(settings)?.port || PEER_PORT
   const targets = settings

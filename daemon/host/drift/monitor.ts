@@ -18,7 +18,7 @@ import { createTainter, type MonitoredLayer, type TainterInit } from './tainter.
 /** The longest timer delay. Very long delays overflow, and the clock may jump. */
 const MAX_DELAY_MS = 60 * 60_000
 
-/** A system that has failed, and that the host no longer runs. */
+/** An operating system image that failed, and that the host has rolled back from. */
 type LeftImage = Pick<Evidence, 'image' | 'version'>
 
 /** Taints slots that have drifted, are too old or are named by an operator. It does not replace them. */
@@ -186,7 +186,9 @@ async function collectEvidence(
         return null
       })
   const isLeft = image !== undefined
-  const { state, reason: why } = isLeft ? { state: 'stopped', reason: 'the host has left it' } : driver.state()
+  const { state, reason: why } = isLeft
+    ? { state: 'stopped', reason: 'the host no longer runs this image' }
+    : driver.state()
   return shrinkToLimit({
     ...{
       format: 'fleetd/evidence/1',
@@ -199,7 +201,7 @@ async function collectEvidence(
       at: now(),
     },
     ...{ cause, reason: reason.slice(0, 2048), program: { state, reason: why.slice(0, 2048) } },
-    health: isLeft ? { health: 'failing', reason: 'it did not pass its trial' } : driver.health(),
+    health: isLeft ? { health: 'failing', reason: 'the image did not pass its trial boot' } : driver.health(),
     log: await driver.output(LOG_TAIL_BYTES).catch(() => ''),
     drift,
   })

@@ -11,7 +11,7 @@ const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024
 const BATCH_BYTES = 1024 * 1024
 
 export interface Scanner {
-  /** How a directory differs from its image. It neither waits for other scans nor taints. */
+  /** Compares a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
   diff(slot: MonitoredLayer, digest: Digest, directory: string, signal: AbortSignal): ReturnType<typeof driftOf>
   /** Taints the layer's current slot if it differs from its image. Scans run one at a time. */
   scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>

@@ -18,7 +18,7 @@ export interface MonitoredLayer {
 /** Puts taints on slots, and records them in the audit log. */
 export interface Tainter {
   mark(slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void>
-  /** Applies an operator's order to the layers that it names, of which there is at least one. */
+  /** Applies an operator's taint or hotfix order to the `chosen` layers, which must not be empty. */
   apply(order: Statement<MarkOrder>, chosen: readonly MonitoredLayer[]): Promise<void>
 }
 

@@ -15,7 +15,7 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
   createBaseDriver(config, init, ({ slots, changed }) => {
     const launcher = createLauncherFiles(init.directory, config.program)
     let refused: LauncherRollback | undefined
-    /** No trial or refusal file is left to remove. */
+    /** True once the launcher's trial and rollback files have been removed. */
     let settled = false
     let givenUp = false
     let ending = false
@@ -69,7 +69,7 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
           throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
         const trial = await launcher.trial()
         settled = false
-        // A rollback gets no trial, as it has no fallback. The current trial stays in force until the link has moved.
+        // A rollback has nothing to fall back to, so it starts no trial. End the old trial only after switching slots.
         const isRollback = trial?.back === slot
         if (!isRollback)
           await launcher.beginTrial({
@@ -106,7 +106,9 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
     }
   })
 
-/** Throws `bad-input` unless this layer's fleetd-launcher started the daemon. Nothing else would start the next one. */
+/**
+ * Throws `bad-input` unless this layer's fleetd-launcher started the daemon. Only the launcher can start a new version.
+ */
 function assertLaunched(directory: string, { FLEET_LAUNCHER }: NodeJS.ProcessEnv): void {
   if (FLEET_LAUNCHER !== undefined && resolve(FLEET_LAUNCHER) === resolve(directory)) return
   const found = FLEET_LAUNCHER === undefined ? 'it was not' : `it was started for ${FLEET_LAUNCHER}`

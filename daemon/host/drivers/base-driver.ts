@@ -105,15 +105,15 @@ export interface DriverRunner {
 export interface PerImageSettings {
   /** The settings of the current slot. */
   active(): ActiveSettings & Pick<CommonConfig, 'checks' | 'hooks' | 'keep'>
-  /** How hooks and checks about `image` run. Undefined until the program's user and secrets were found. */
+  /** The environment for an image's hooks and checks. Undefined until the program's user and secrets are resolved. */
   shell(image: Digest): Shell | undefined
-  /** Rejects if this host cannot run the image, before a slot is given up for it. */
+  /** Rejects if this host cannot run the image. Called before a slot is emptied to make room for the image. */
   verify(image: Digest, signal: AbortSignal): Promise<void>
-  /** Undefined unless the image's slot may share files with the current one. */
+  /** Describes how the image's slot can share files with the current slot. Undefined if it must not share any. */
   sharing(image: Digest): Promise<Sharing | undefined>
-  /** Why a check that has passed says nothing about the program, if another one has answered it. Never rejects. */
+  /** Returns an error message if a different process answered a passing check. Never rejects. */
   foreignAnswer(check: CheckConfig): Promise<string | undefined>
-  /** The paths that the image's program may have changed while it last ran, if it has scratch space in its slot. */
+  /** The writable paths in the image's slot, which its program may have changed when it last ran. */
   scratch(image: Digest): readonly string[]
   restore(): Promise<void>
   healthChanged(health: Health): void
@@ -122,13 +122,13 @@ export interface PerImageSettings {
 /** What the base driver provides to a runner. */
 export interface RunnerContext {
   readonly slots: Slots
-  /** The FLEET_ variables that describe the layer, for commands about an image. */
+  /** The FLEET_ environment variables for a command that operates on `image` in this layer. */
   variables(image: Digest | undefined): Record<string, string>
-  /** The same, and the `env` of the layer's configuration. */
+  /** `variables`, plus the `env` of the layer's configuration. */
   environment(image: Digest | undefined): Record<string, string>
   /** Call when the runner's `state` has changed. */
   changed(): void
-  /** Queues a step that the runner starts by itself behind the pending ones. */
+  /** Runs a step that the runner itself initiates, after the driver's pending steps. */
   inTurn(step: () => Promise<void>): Promise<void>
 }
 
@@ -218,7 +218,7 @@ export function createBaseDriver(
       const { digest } = slots.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', digest, signal)
     },
-    // Without a program there is no turn to wait for. The step in progress may be the command that reboots the host.
+    // Skip the step queue if there is nothing to stop: the running step may be the command that reboots the host.
     halt: async () => runner.halt && inTurn(undefined, () => runner.halt!()),
     undrainHost: ({ isRestarted }, signal) => inTurn(signal, () => undrain(isRestarted, signal)),
 
@@ -231,7 +231,7 @@ export function createBaseDriver(
         }
         const { keepSettings = false, restartFor = restartedFor, unpack } = options
         const scratch = runner.perImage?.scratch(image) ?? []
-        // The repair empties the scratch space of a command that still runs there.
+        // First stop the tasks outside the current slot, because the repair would wipe their scratch directories.
         if (unpack !== undefined && scratch.length > 0) await runner.tasks?.vacate([slots.current().directory], signal)
         if (unpack !== undefined)
           await slots
@@ -297,7 +297,7 @@ function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) 
     if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
     const { state, reason } = runner.state()
     if (state !== 'running') return { health: 'failing', reason }
-    return checks?.health() ?? { health: 'unknown', reason: "its checks cannot run; see the daemon's log" }
+    return checks?.health() ?? { health: 'unknown', reason: "the health checks cannot run; see the daemon's log" }
   }
   const notify = (): void => {
     runner.perImage?.healthChanged(health().health)
@@ -308,7 +308,7 @@ function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) 
     changed(): void {
       const { state, run } = runner.state()
       const { directory: cwd, digest } = slots.current()
-      // The results of an earlier run say nothing about this one.
+      // Discard the check results when the program stops or restarts.
       if (state !== 'running' || run !== checkedRun) {
         checks?.stop()
         checks = undefined
@@ -341,7 +341,7 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
-  /** A busy hook is repeated, and all of its runs share one time limit. */
+  /** Runs the drain hook before a removal, and retries while it is busy. All attempts share one time limit. */
   const drainForRemoval = async (signal: AbortSignal): Promise<void> => {
     const { digest } = slots.current()
     if (digest === undefined || runner.state().state !== 'running') return

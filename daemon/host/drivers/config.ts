@@ -50,7 +50,7 @@ const execSchema = z.strictObject({
   undo: stepOf(300_000).optional(),
   /** A check, run every second in the current slot. */
   health: stepOf(5_000).optional(),
-  /** Prints the digest of the image that the host has booted, and nothing for the installed system. */
+  /** Prints the digest of the booted image, or nothing if the host runs its originally installed system. */
   booted: stepOf(60_000).optional(),
   /** False if `switch` neither reboots the host nor disturbs its other apps. */
   wholeHost: z.boolean().optional(),
@@ -63,15 +63,15 @@ const bootCommands = z.strictObject({
   booted: stepOf(60_000),
   /** Makes the next boot, and only that one, use FLEET_SLOT. */
   try: stepOf(300_000),
-  /** Makes every boot use FLEET_SLOT, which is on trial. */
+  /** Makes FLEET_SLOT, which the host has booted on trial, the permanent boot slot. */
   commit: stepOf(300_000),
-  /** Makes every boot use FLEET_SLOT, and none the other slot. */
+  /** Rolls back: makes every boot use FLEET_SLOT, and stops the other slot from booting. */
   back: stepOf(300_000),
 })
 export type BootCommands = z.infer<typeof bootCommands>
 
 const absolutePath = text.refine(path => path.startsWith('/') && !path.endsWith('/'), 'expected an absolute path')
-/** A file system's own label or UUID would change with its image. */
+/** Identifies a partition. LABEL= and UUID= are not accepted, because writing an image changes them. */
 const partition = z
   .string()
   .regex(/^(PARTLABEL=|PARTUUID=|\/)[^\s"]+$/, 'expected PARTLABEL=NAME, PARTUUID=ID or the path of a device')
@@ -93,7 +93,9 @@ const machineSchema = z.strictObject({
   bootPartition: absolutePath.optional(),
   reboot: stepOf(300_000).prefault('reboot'),
   ...layerFields,
-  /** How long after the plan's `deadline` the machine resets itself. It covers the time from the kernel to fleetd. */
+  /**
+   * How long after the plan's `deadline` the machine resets itself. It allows for the boot time before fleetd starts.
+   */
   patience: duration.default(180_000),
 })
 export type MachineConfig = z.infer<typeof machineSchema>

@@ -20,26 +20,26 @@ export interface HookAnswer {
 }
 
 export interface SlotInfo {
-  /** `a`, `b`, ... */
+  /** The slot's name, a single letter starting from `a`. */
   readonly name: string
   /** Undefined while the slot is empty or being filled. */
   readonly digest: Digest | undefined
   readonly role: 'current' | 'previous' | 'kept' | 'empty'
 }
 
-/** What a flip does besides making a slot current. */
+/** Options for a flip, which makes another slot current. */
 export interface FlipOptions {
-  /** The permit that the flip is made under. */
+  /** The token of the ledger permit that authorizes the flip. */
   readonly token?: number
-  /** The flip leaves an image that has failed. */
+  /** True if the flip rolls back from a failed image. */
   readonly isRollback?: boolean
   /** How long the image will have to become healthy, in milliseconds. */
   readonly within?: number
-  /** An image that ran here before gets the run settings that it had then, and not those that are configured now. */
+  /** If the image ran here before, reuse its run settings from then instead of the currently configured ones. */
   readonly keepSettings?: boolean
   /** The id of a restart plan. The program is restarted once for it, even if nothing else changes. */
   readonly restartFor?: Digest | undefined
-  /** Unpacks the image again, should its slot have used scratch space, or a shared file that was changed. */
+  /** Unpacks the image again, to repair a slot whose scratch paths were used or whose shared files were modified. */
   readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
 }
 
@@ -47,13 +47,13 @@ export interface FlipOptions {
 export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   /** The services that a release declares. */
   readonly services: RunSettings['services']
-  /** How the checks of those services run. Undefined while the program is not started. */
+  /** The directory, user and environment for service checks. Undefined while the program is not started. */
   readonly shell: Shell | undefined
-  /** They come from a release, and not from the host's configuration. */
+  /** True if the settings come from a release instead of the host's configuration. */
   readonly fromRelease: boolean
-  /** The host's configuration has other run settings by now. The next rollout or restart applies them. */
+  /** True if the configured run settings differ from the active ones. The next rollout or restart applies them. */
   readonly changed: boolean
-  /** Names a variable of the host that has changed under a program that still serves. Any flip restarts it. */
+  /** Names a host variable that has changed since the program started. If set, the next flip restarts the program. */
   readonly outdated?: string | undefined
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
@@ -85,7 +85,7 @@ export interface DriverLifecycle {
   stop(options: { leaveRunning: boolean }): Promise<void>
 }
 
-/** The steps around a reboot or halt of the host. They leave a replacement that is in progress as it is. */
+/** The steps before and after a reboot or halt of the host. They do not affect a replacement in progress. */
 export interface DriverShutdown {
   /** Runs the drain hook of the current image. `ok` if there is none. */
   drainHost(signal: AbortSignal): Promise<HookAnswer>
@@ -132,7 +132,7 @@ export interface DriverSteps {
    * intent is stored. `failed`: the program is unhealthy, and there was no previous image to roll back to.
    */
   settle(failed?: boolean): Promise<void>
-  /** The last restart plan that was carried out. */
+  /** The id of the last restart plan that was carried out. */
   restartedFor(): Digest | undefined
   /**
    * Present only if the layer is the host itself. Then `flip` launches one successor with the image, however often it
@@ -146,13 +146,13 @@ export interface DriverSteps {
 }
 
 export interface SystemSteps {
-  /** A flip can return to the installed system. */
+  /** True if a flip can return to the host's originally installed operating system. */
   readonly isRestorable: boolean
-  /** What became of the last flip, until `settle`. */
+  /** Reports the outcome of the last flip. `settle` clears it. */
   report(): SwitchReport | null
-  /** The image that the host ran before this boot, if it has left that outside a flip. */
+  /** The previous image, if the host booted into a different one without a flip, as in a boot loader fallback. */
   fellBackFrom(): Digest | undefined
-  /** Present if fleetd itself reboots the host, into a system that any reset leaves until it is committed. */
+  /** Present if fleetd itself reboots the host into a trial boot, which any reset rolls back until `commit`. */
   readonly trial?: { isRunning(): boolean; commit(): Promise<void> }
 }
 
@@ -193,7 +193,7 @@ export interface DriverHealth {
   judgedHealth?(): { readonly health: Health; readonly reason: string }
   /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */
   onHealth(listener: () => void): void
-  /** What an operator should know about the program, even if it is healthy. */
+  /** Returns warnings for the operator, which may apply even to a healthy program. */
   warnings?(): Promise<string[]>
   /** The last `bytes` bytes of the program's output. */
   output(bytes: number): Promise<string>

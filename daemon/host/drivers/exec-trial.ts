@@ -5,16 +5,18 @@ import type { SwitchReport } from '../../../rollout/index.ts'
 import { bootId, PLAIN_FILES, readRecord } from '../../base/state/index.ts'
 import type { DriverInit } from './base-driver.ts'
 
-/** A command may reboot the host once. After another reboot, the boot loader is probably falling back. */
+/** The maximum reboots during a switch or undo command. More suggest that the boot loader keeps falling back. */
 const MAX_REBOOTS = { forward: 1, rollback: 2 }
-/** Each start of fleetd gives the image a new deadline, so a host that keeps restarting would never reach one. */
+/**
+ * The maximum daemon starts during a switch. Each start resets the deadline, so a restart loop would never time out.
+ */
 const MAX_STARTS = 5
 
 const trialSchema = z.object({
   token: z.number(),
   image: fields.digest,
   boot: z.string(),
-  /** Reboots before the command had succeeded. */
+  /** The number of reboots before the switch or undo command succeeded. */
   reboots: z.number(),
   starts: z.number(),
   isSwitched: z.boolean(),
@@ -23,11 +25,13 @@ const trialSchema = z.object({
 })
 type Trial = z.infer<typeof trialSchema>
 
-/** What a new daemon finds. */
+/** The state of an interrupted switch, as observed when the daemon starts. */
 export interface StartFacts {
-  /** No daemon saw the last command end. That counts as a reboot, since a container keeps its boot id. */
+  /**
+   * True if the last command's exit was never seen. This counts as a reboot, as a container's boot id never changes.
+   */
   readonly wasKilled: boolean
-  /** What the `booted` command says, if there is one. */
+  /** The image reported by the layer's `booted` command, if it has one. */
   readonly booted: Digest | undefined
 }
 
@@ -50,11 +54,14 @@ export class ExecTrial {
     const reboots = before.reboots + (hasRebooted && !before.isSwitched ? 1 : 0)
     const trial = { ...before, boot, reboots, starts: before.starts + 1 }
     this.trial = { ...trial, failure: before.failure ?? failureOf(trial, hasRebooted ? booted : undefined) }
-    // With a full disk the count holds for this start only.
+    // Ignore a failed save, as on a full disk. The updated counts are then kept only in memory.
     await this.save(this.trial).catch(() => undefined)
   }
 
-  /** Call before each command. Throws `refused` if running it again would only reboot the host once more. */
+  /**
+   * Records that a switch or undo command is about to run. Throws `refused` if this switch has already failed, because
+   * repeating the command would only reboot the host again.
+   */
   async begin(image: Digest, token: number | undefined, isRollback: boolean): Promise<void> {
     const { trial } = this
     if (trial?.image === image && trial.token === (token ?? trial.token)) {
@@ -81,13 +88,15 @@ export class ExecTrial {
     this.trial = undefined
   }
 
-  /** fleetd does not see whether the command had finished its work, so a power cut looks like a fallback. */
+  /**
+   * Reports the switch's state. Failures are marked unproven, because a power cut looks like a boot loader fallback.
+   */
   report(isPending: boolean): SwitchReport | null {
     if (this.trial === undefined) return null
     const { token, failure, isSwitched, reboots } = this.trial
     if (failure !== undefined) return { token, state: 'failed', reason: failure, isUnproven: true }
     if (isSwitched) return { token, state: 'on-trial' }
-    // A command that was only ever busy has not begun.
+    // Report nothing if the command has only answered "busy" so far, because the switch has not begun.
     return isPending || reboots > 0 ? { token, state: 'switching' } : null
   }
 
@@ -98,7 +107,7 @@ export class ExecTrial {
 }
 
 function failureOf({ image, reboots, starts, isRollback }: Trial, booted: Digest | undefined): string | undefined {
-  // A rollback has no alternative, so it is repeated after what may have been a power cut.
+  // Booting the wrong image does not fail a rollback: it may be due to a power cut, and retrying is the only option.
   if (booted !== undefined && booted !== image && !isRollback)
     return `the boot loader fell back: the host booted ${shortNameOf(booted)}`
   if (reboots > MAX_REBOOTS[isRollback ? 'rollback' : 'forward'])

@@ -10,7 +10,9 @@ import { type DetachedFiles, outputOf, runInstallCommand } from './install-comma
 import { createProgramRecord } from './process/program-record.ts'
 
 const HEALTH = { interval: 1_000, failures: 3, successes: 1 }
-/** An `undo` that was written for 0.1 or 0.2 may not know the installed system. */
+/**
+ * The maximum attempts to restore the original system, which an `undo` written for fleetd 0.1 or 0.2 may not support.
+ */
 const RESTORE_ATTEMPTS = 5
 /** Maps each command to its opposite. */
 const STEPS = { switch: 'undo', undo: 'switch' } as const
@@ -19,7 +21,7 @@ const STEPS = { switch: 'undo', undo: 'switch' } as const
 const pendingSchema = z.object({
   step: z.enum(['switch', 'undo']),
   image: fields.digest,
-  /** The slot that it runs in. The installed system has none, so `undo` runs in that of the image which it leaves. */
+  /** The slot that the command runs in. The original system has no slot, so its `undo` runs in the outgoing image's. */
   slot: z
     .string()
     .regex(/^[a-i]$/)
@@ -49,7 +51,7 @@ class ExecRunner implements DriverRunner {
   private pending: PendingCommand | undefined
   private run = 1
   private failedRestores = 0
-  /** Set if what has booted differs from the record, which cannot be changed. */
+  /** An error message, set if the host booted another image than the recorded one and the record cannot be updated. */
   private unrecorded: string | undefined
   /** A rollback that an earlier daemon started and this one resumes. */
   private unfinished: Promise<void> = Promise.resolve()
@@ -85,7 +87,7 @@ class ExecRunner implements DriverRunner {
     if (this.pending === undefined && booted !== undefined && booted !== this.current()) await this.follow(booted)
     this.context.changed()
     if (this.pending?.image !== this.current()) return
-    // Nothing else retries a rollback to the current image. It may be slow, so startup does not wait for it.
+    // Resume the interrupted rollback, because nothing else retries it. It may be slow, so startup does not wait.
     this.unfinished = this.goTo(this.current()).catch(error =>
       log.error({ err: error }, `layer ${layer}: failed to resume the rollback that a restart interrupted`),
     )
@@ -144,13 +146,13 @@ class ExecRunner implements DriverRunner {
     return join(this.init.directory, 'slots', slot)
   }
 
-  /** The slot in which a command about the image runs. */
+  /** Returns the slot to use as the working directory of a command for `image`. */
   private slotFor(image: Digest): string | undefined {
     const { slots } = this.context
     return slots.find(image) ?? this.pending?.slot ?? slots.current().slot
   }
 
-  /** Asks which image has booted. Anything that no slot holds counts as the installed system. */
+  /** Runs the `booted` command. Output that matches no slot's image means the originally installed system. */
   private async booted(): Promise<Digest | undefined> {
     const { slots } = this.context
     const held = slots.list().flatMap(({ digest }) => digest ?? [])
@@ -166,7 +168,10 @@ class ExecRunner implements DriverRunner {
     }
   }
 
-  /** The image that was left does not become the previous one, so that it is installed again by `switch`. */
+  /**
+   * Updates the slot records to match the image that actually booted. The old image is not recorded as `previous`, so
+   * that returning to it runs `switch` and not `undo`.
+   */
   private async follow(booted: Digest): Promise<void> {
     const { slots } = this.context
     if (this.trial?.report(false) == null) this.fellBackFrom = slots.current().digest

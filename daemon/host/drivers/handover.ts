@@ -12,7 +12,7 @@ type SuccessorStatus = { node: NodeId | undefined; health: Health; reason: strin
 
 /** Launches and watches this host's successor, and terminates one of the two. The caller serializes the steps. */
 export interface Handover {
-  /** `cwd` holds the unpacked image. A repeated call uses the same host name. */
+  /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
   launch(image: Digest, cwd: string): Promise<void>
   status(): SuccessorStatus | undefined
   /** Polls the successor's health, if there is one. */

@@ -15,7 +15,7 @@ export type HookRun = Omit<CommandRun, 'stdin' | 'onOutput'>
 export async function runHook(run: HookRun): Promise<HookAnswer & { readonly output: string }> {
   const kept = OUTPUT_TAIL_CHARS + (run.redact === undefined ? 0 : SECRET_CONTEXT_BYTES)
   let lines = ''
-  // The streams are joined line by line, so that one cannot land inside a secret in the other.
+  // Merge stdout and stderr by whole lines, so that interleaving cannot split a secret and defeat redaction.
   const unfinished = { stdout: '', stderr: '' }
   const decoders = { stdout: new StringDecoder('utf8'), stderr: new StringDecoder('utf8') }
   const ended = await runCommand({

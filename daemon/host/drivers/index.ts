@@ -43,7 +43,7 @@ export type { TaskStreams } from './tasks/task.ts'
 export { type JobTask, jobLogOf, type Task, type Tasks, type Terminal } from './tasks/tasks.ts'
 export { configuredWorkload, expandRun, releaseWorkload } from './workload.ts'
 
-/** Without `config` the layer runs releases, which bring their own settings. */
+/** Creates a layer's driver. Without `config`, the layer runs releases, which bring their own settings. */
 export function createDriver(config: LayerConfig | undefined, init: SupervisedInit): Driver {
   if (config === undefined) return createSupervisedDriver(undefined, init)
   switch (config.driver) {

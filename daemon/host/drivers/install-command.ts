@@ -44,7 +44,7 @@ export async function runInstallCommand(
   if (answer === 'failed') throw new FleetError('unavailable', `command ${name}: ${reason}`)
 }
 
-/** Runs a command that answers a question, and returns what it printed. Throws `unavailable` if it fails. */
+/** Runs a command and returns its standard output. Throws `unavailable` if it fails. */
 export async function outputOf(
   { run: command, timeout }: InstallCommandConfig,
   { name, cwd, env }: { readonly name: string; readonly cwd: string; readonly env: Readonly<Record<string, string>> },

@@ -16,11 +16,11 @@ export type InstanceRecord = z.infer<typeof recordSchema>
 /** The `instance` driver's stored state: this host's age and taints, and its successor. */
 export interface InstanceFile {
   get(): InstanceRecord
-  /** On disk when it resolves. */
+  /** Updates the record, and resolves once it is on disk. */
   change(change: (record: InstanceRecord) => InstanceRecord): Promise<void>
 }
 
-/** Throws `corrupt` if the file is damaged and `files` cannot report that. */
+/** Loads or creates the instance record. Throws `corrupt` if the file is damaged and `files` cannot set it aside. */
 export async function openInstanceFile(path: string, files: SparedFiles = PLAIN_FILES): Promise<InstanceFile> {
   const inTurn = createSerialQueue()
   const advice = 'terminate any host that was launched to replace this one'

@@ -6,8 +6,8 @@ type Member = Pick<MemberSnapshot, 'id' | 'status' | 'features'>
 const keepsInvites = ({ features }: Member): boolean => features.includes('invites')
 
 /**
- * The members with which to exchange statements about invites: the neighbours. fleetd 0.1 does not forward them, so
- * while it runs in the fleet the newer daemons also form a ring in the order of their ids.
+ * Chooses the members to sync invite statements with, normally the neighbours. fleetd 0.1 does not forward these
+ * statements, so while any member runs it, the newer daemons also sync along a ring ordered by node id.
  */
 export function invitePeers(self: NodeId, links: readonly NodeId[], members: readonly Member[]): NodeId[] {
   const old = new Set(members.filter(member => member.status !== 'left' && !keepsInvites(member)).map(({ id }) => id))

@@ -15,8 +15,8 @@ export interface Checks {
 }
 
 /**
- * `onChange` is called when a result changes `health`, and never from within `reset` or `stop`. `foreignAnswer` can
- * turn a pass into a failure. It is asked until it has accepted one.
+ * Creates the check runner. `onChange` is called when a result changes `health`, never from within `reset` or `stop`.
+ * `foreignAnswer` fails a passing check that another process answered; it is skipped once a pass has been accepted.
  */
 export function createChecks(
   configs: readonly Check[],

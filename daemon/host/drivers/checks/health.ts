@@ -1,12 +1,12 @@
 import type { CheckConfig, Health } from '../../../../protocol/index.ts'
 
-/** A check of the settings, or one that an image brings. Times are milliseconds. */
+/** A health check from the run settings or from an image's HEALTHCHECK. Times are in milliseconds. */
 export interface Check extends CheckConfig {
-  /** Runs on the host without a shell. `exec` then only describes it. */
+  /** A command to run on the host without a shell. If set, `exec` is used only in messages. */
   readonly argv?: readonly string[]
   /** Until its first verdict, the check runs at this `interval`, and failures within `period` do not count. */
   readonly startup?: { readonly period: number; readonly interval: number }
-  /** Makes no early probes before the first success. */
+  /** Disables the extra probes that normally run between intervals until the check first passes. */
   readonly keepsInterval?: true
 }
 

@@ -14,7 +14,7 @@ export interface Listener {
 
 const TCP_LISTEN = '0A'
 const UNIX_LISTENING = '00010000'
-/** Servers open their listeners early, and may have very many connections after them. */
+/** The highest file descriptor searched for listeners. Servers open them early, before any number of connections. */
 const MAX_DESCRIPTOR = 4096
 
 const isLoopback = (address: string): boolean => address === '::1' || (isIP(address) === 4 && /^127\./.test(address))
@@ -58,7 +58,7 @@ export async function unixListeners(): Promise<string[]> {
   return rows.filter(row => row[3] === UNIX_LISTENING).map(row => row[6]!)
 }
 
-/** The listeners among which the kernel chooses for a connection: those with the most specific address. */
+/** Returns the listeners that could accept a connection to this address and port: those bound most specifically. */
 export function answering(listeners: readonly Listener[], address: string, port: number): Listener[] {
   const target = { '0.0.0.0': '127.0.0.1', '::': '::1' }[address] ?? address
   for (const bound of isIP(target) === 4 ? [target, '0.0.0.0', '::'] : [target, '::']) {

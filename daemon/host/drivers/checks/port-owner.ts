@@ -1,28 +1,33 @@
-// A check proves nothing if another program answers it. But it may well go through a proxy or to a database on the same
-// host, so a listener that is not the program's counts against it only where the program was meant to be that listener.
+// Detects health checks that pass only because another process answers on the port. A check may legitimately reach a
+// local proxy or database, so another listener is an error only if the program was meant to own that port.
 import { lookup } from 'node:dns/promises'
 import type { CheckConfig } from '../../../../protocol/index.ts'
 import { type ProcessInfo, procFile } from '../process/process-table.ts'
 import { answering, holderOf, isLocalAddress, socketsOf, tcpListeners, unixListeners } from './listeners.ts'
 import { binds, type Endpoint, endpointOf, mentions, type PortUser } from './ports.ts'
 
-/** These serve other programs' sockets or files. The kernel keeps 15 characters of a name. */
+/** Process names of web servers and proxies, which may answer for an app. The kernel cuts names to 15 characters. */
 const WEB_SERVER = /^(nginx|openresty|caddy|haproxy|apache2|httpd|traefik|envoy|varnishd|lighttpd)$/
-/** These hold the published ports of all containers. */
+/** Process names of container engines that listen on the published ports of all their containers. */
 const ENGINE = /^(dockerd|podman|rootlesskit)$/
-/** These hold the published ports of one container. */
+/** Process names of port forwarders that listen on the published ports of a single container. */
 const FORWARDER = /^(docker-proxy|conmon(rs)?|rootlessport.*|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|exe)$/
 
 export interface CheckedProgram extends PortUser {
-  /** It has been healthy with these settings before. */
+  /** True if the program has been healthy with these settings before. */
   readonly isProven: boolean
   processes(): Promise<readonly ProcessInfo[]>
 }
 
-/** Another process's listener that answers a check, and what the program listens on itself. */
+/**
+ * Describes another process that listens on a checked port (`holder`), and where the program itself listens (`own`).
+ */
 export interface Finding {
   readonly holder: { readonly name: string; readonly app: string | undefined; readonly isOlder: boolean }
-  /** `shared`: the same address and port, with SO_REUSEPORT. `same-port`: at another address. */
+  /**
+   * Where the program listens. `shared`: on the same address and port (SO_REUSEPORT). `same-port`: on the same port at
+   * another address.
+   */
   readonly own: 'shared' | 'same-port' | 'elsewhere' | 'nothing'
 }
 
@@ -41,7 +46,7 @@ export function isMistaken(
   return mentions(program, endpoint.port) || (check.http !== undefined && (holder.app !== undefined || isForwarder))
 }
 
-/** Why a check that has passed says nothing about the program. Undefined if it does, or if that cannot be told. */
+/** Returns an error message if a different process answered a passing check. Undefined if not, or if unsure. */
 export async function foreignAnswer(program: CheckedProgram, check: CheckConfig): Promise<string | undefined> {
   const endpoint = endpointOf(check)
   const finding = endpoint && (await investigate(program, endpoint))

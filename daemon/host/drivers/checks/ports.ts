@@ -1,4 +1,4 @@
-// What run settings say about the TCP ports of the host. Their variables must be expanded.
+// Infers from run settings which TCP ports a program uses on the host. Expand the settings' variables first.
 import { type CheckConfig, type RunSettings, splitHostPort } from '../../../../protocol/index.ts'
 import type { Workload } from '../workload.ts'
 
@@ -10,7 +10,7 @@ export interface Endpoint {
 }
 
 interface Published {
-  /** Empty: every address. */
+  /** The host address that the ports are published on. Empty means all addresses. */
   readonly host: string
   readonly first: number
   readonly last: number
@@ -19,7 +19,7 @@ interface Published {
 const PUBLISHED_TCP = /^(?:\[?(.*?)\]?:)?(\d+)(?:-(\d+))?:[\d-]+(?:\/tcp)?$/i
 const WILDCARDS = ['', '0.0.0.0', '::']
 
-/** Undefined for an `exec` check. */
+/** Returns the host and port that a check connects to, or undefined for an `exec` check. */
 export function endpointOf({ http, tcp }: CheckConfig): Endpoint | undefined {
   if (tcp !== undefined) return splitHostPort(tcp)
   if (http === undefined || !URL.canParse(http)) return undefined
@@ -34,13 +34,13 @@ const overlap = (a: string, b: string): boolean =>
 function publishedBy({ runtime, run }: PortUser): Published[] {
   return (runtime === 'container' ? run.ports : []).flatMap(text => {
     const [, host = '', first, last = first] = PUBLISHED_TCP.exec(text) ?? []
-    // From a range for a single port of the container, the engine picks one that is free.
+    // Skip a host port range that maps to a single container port, because the engine picks any free port in it.
     const isChoice = last !== first && !/:\d+-\d+(\/tcp)?$/i.test(text)
     return first === undefined || isChoice ? [] : [{ host, first: Number(first), last: Number(last) }]
   })
 }
 
-/** Whether the settings say that the program itself listens there: by a published port, or by the variable PORT. */
+/** Whether the program is configured to listen on this endpoint, by a published port or the PORT variable. */
 export function binds(user: PortUser, { host, port }: Endpoint): boolean {
   if (user.runtime === 'process') return user.run.env.PORT === `${port}`
   return publishedBy(user).some(each => port >= each.first && port <= each.last && overlap(each.host, host))
@@ -49,13 +49,13 @@ export function binds(user: PortUser, { host, port }: Endpoint): boolean {
 const offers = ({ services }: RunSettings, port: number): boolean =>
   Object.values(services).some(service => service.port === port && service.protocol !== 'udp')
 
-/** Whether the port is that of a service, or is in the command as in `--port 80` or `-b :80`. A proxy may hold it. */
+/** Whether a declared service or the command line (`--port 80`, `-b :80`) names the port. A proxy may still own it. */
 export function mentions({ run }: PortUser, port: number): boolean {
   const command = [run.command ?? []].flat().join(' ')
   return offers(run, port) || new RegExp(`[\\s=]((0\\.0\\.0\\.0|\\[::\\])?:)?${port}(\\s|$)`).test(command)
 }
 
-/** A port that both programs need for themselves. `isLocal` tells whether a check's host is this one. */
+/** Finds a port that two programs would conflict over. `isLocal` tells whether a check's host is this machine. */
 export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => boolean): number | undefined {
   const checkedBy = (user: PortUser) =>
     user.run.checks.flatMap(check => {
@@ -71,7 +71,7 @@ export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => 
     for (const other of boundBy(b))
       if (overlap(one.host, other.host) && one.first <= other.last && other.first <= one.last)
         return Math.max(one.first, other.first)
-  // Services may share a proxy's port, but then their checks must tell them apart.
+  // Two services may share a proxy's port, so they conflict only if their checks also use the same URL.
   const declaredBy = (user: PortUser) =>
     checkedBy(user).filter(each => each.url !== undefined && (binds(user, each) || offers(user.run, each.port)))
   return declaredBy(a).find(({ url }) => declaredBy(b).some(other => other.url === url))?.port

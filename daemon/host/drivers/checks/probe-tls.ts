@@ -8,11 +8,11 @@ import type { Shell } from '../../../base/command.ts'
 import { loadTls } from '../../../base/lazy-tls.ts'
 import { readAppFile } from '../slots/app-file.ts'
 
-/** Several times the size of a distribution's whole bundle. */
+/** The size limit of a `tls.ca` file, several times that of a distribution's whole CA bundle. */
 const MAX_CA_MIB = 1
 const MAX_NAMES_LENGTH = 120
 
-/** The options of an https request for a check's `tls`. Throws if the CA file is of no use. */
+/** Converts a check's `tls` settings to https request options. Throws if the CA file is unreadable or invalid. */
 export async function tlsOptionsOf(tls: CheckConfig['tls'], shell: Shell): Promise<RequestOptions> {
   if (tls === undefined) return {}
   const { ca, serverName, skipVerify = false } = tls
@@ -23,7 +23,7 @@ export async function tlsOptionsOf(tls: CheckConfig['tls'], shell: Shell): Promi
     ...(serverName === undefined
       ? {}
       : {
-          // RFC 6066, 3: an address is not sent as a server name.
+          // An IP address must not be sent as the SNI server name (RFC 6066, 3).
           servername: isIP(serverName) === 0 ? serverName : '',
           checkServerIdentity: (_host, certificate) => loadTls().checkServerIdentity(serverName, certificate),
         }),
@@ -46,7 +46,7 @@ async function readCa(path: string, { appDirectories = [] }: Shell): Promise<str
   }
 }
 
-/** The cause of a failed TLS handshake, and the setting that helps. Undefined for other errors. */
+/** Explains a failed TLS handshake and suggests a setting that fixes it. Returns undefined for other errors. */
 export function explainTlsError(
   error: NodeJS.ErrnoException & { cert?: PeerCertificate; host?: string },
   tls: CheckConfig['tls'],

@@ -9,7 +9,7 @@ import { runHook } from '../hooks.ts'
 import type { Check } from './health.ts'
 import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 
-/** The rest of a longer response body is ignored. */
+/** How much of an HTTP check's response body is read. The rest is ignored. */
 const MAX_BODY_BYTES = 16 * 1024
 
 /** Runs a check once, within its timeout. Resolves with the problem, or undefined if it passed. Never throws. */

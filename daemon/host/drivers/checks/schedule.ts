@@ -1,18 +1,18 @@
 import { advance, type Check, type CheckTally, UNKNOWN } from './health.ts'
 
 const MIN_EARLY_WAIT_MS = 100
-/** An early probe waits this share of the time since the start, so even an interval of an hour has fewer than 100. */
+/** The delay between extra startup probes, as a share of the program's uptime. It allows fewer than 100 in an hour. */
 const EARLY_WAIT_SHARE = 1 / 8
 
 /**
- * When a check is probed. Until its first success or verdict, early probes between the regular ones find a program that
- * has just come up. Their failures do not count. Times are milliseconds since the start.
+ * A check's probe schedule. Until its first success or verdict, extra "early" probes run between the regular ones to
+ * detect readiness sooner, and their failures do not count. Times are milliseconds since the program started.
  */
 export interface CheckSchedule {
   readonly tally: CheckTally
   readonly hasPassed: boolean
   readonly nextAt: number
-  /** The time of the next regular probe. The next probe is an early one if it comes before that. */
+  /** The time of the next regular probe. If `nextAt` is earlier, the next probe is an extra startup probe. */
   readonly regularAt: number
 }
 
@@ -35,7 +35,7 @@ export function afterProbe(before: CheckSchedule, check: Check, result: ProbeRes
   const regularAt = endedAt + wait
   const isStarting = !hasPassed && tally.verdict === 'waiting' && check.keepsInterval !== true
   const earlyWait = Math.max(MIN_EARLY_WAIT_MS, endedAt * EARLY_WAIT_SHARE)
-  // An early probe that is as slow as the last one must not delay the regular one.
+  // Schedule an early probe only if, judging by the last probe's duration, it would end before the regular one.
   const fits = earlyWait + (endedAt - beganAt) < wait
   return { tally, hasPassed, regularAt, nextAt: isStarting && fits ? endedAt + earlyWait : regularAt }
 }

@@ -15,7 +15,7 @@ import type { ContainerUser } from './user.ts'
 const KEEP_ID_VERSION = '4.3'
 const OPEN_TO_ALL = 0o777
 
-/** Ids on the host. */
+/** A uid and gid as the host sees them. */
 interface Owner {
   readonly uid: number
   readonly gid: number
@@ -25,15 +25,15 @@ export interface Access {
   /** The owner and mode of the directories that the daemon creates. */
   readonly owner?: Owner
   readonly mode?: number
-  /** Set for the root of a container whose ids are remapped. */
+  /** The id mapping, set only if the container runs as root under Docker's userns-remap. */
   readonly rootOf?: IdMap
   readonly flags: readonly string[]
 }
 
-/** Throws `refused` if the engine cannot run a container as this user. */
+/** Decides how to give a container's user write access to its volumes. Throws `refused` if the engine cannot. */
 export function accessFor(engine: Engine, user: ContainerUser): Access {
   if (engine.idMap !== undefined) return remappedAccess(engine.idMap, user)
-  // An image that starts as root hands its directories to its service user itself, and that must not be undone.
+  // Leave ownership alone for root: such images often chown their directories to a service user themselves.
   if (user.uid === 0) return { flags: [] }
   if (isRoot()) return { owner: user, flags: [] }
   if (engine.name === 'docker')
@@ -55,20 +55,24 @@ function remappedAccess(map: IdMap, user: ContainerUser): Access {
       `Docker's userns-remap has no ids for user ${user.uid}:${user.gid}; ` +
         'set "user" to lower ones, or widen the ranges in /etc/subuid and /etc/subgid',
     )
-  // The daemon can neither give files away nor share a group with the container.
+  // Make the data world-writable: a non-root daemon can neither chown it nor share a group with the container.
   if (!isRoot()) return { mode: OPEN_TO_ALL, flags: [] }
   return { owner: { uid, gid }, ...(user.uid === 0 ? { rootOf: map } : {}), flags: [] }
 }
 
-/** An app's FLEET_DATA. */
+/** Manages the ownership and permissions of an app's data directory (FLEET_DATA). */
 export class AppData {
-  /** `record`: a file with the uid that owns all of it. It is missing once another user may have written there. */
+  /**
+   * `record` is a file that caches the uid that owns the whole tree. It is deleted when another user may write there.
+   */
   constructor(
     readonly path: string,
     private readonly record: string,
   ) {}
 
-  /** Makes all of it writable for a container, while no other one serves. Returns its real path. */
+  /**
+   * Makes the whole tree writable for a container, and returns its real path. The app's old container must be stopped.
+   */
   async takeOver(access: Access): Promise<string> {
     const real = await this.open(access)
     const { owner, rootOf } = access
@@ -77,7 +81,7 @@ export class AppData {
       if (top.uid === owner.uid && (await this.isOwnedBy(owner))) return real
       await this.forgetOwner()
       await changeOwners(real, ({ uid }) => (uid === owner.uid ? undefined : owner))
-      // On a full disk the next start only repeats the work.
+      // Ignore a failed write, as on a full disk: the next start just changes the owners again.
       await writeFile(this.record, String(owner.uid), { mode: 0o600 }).catch(() => undefined)
       return real
     }
@@ -87,7 +91,7 @@ export class AppData {
     return real
   }
 
-  /** For a container beside the one that serves: nothing that exists changes its owner. Returns its real path. */
+  /** Prepares the directory for a one-off container, without changing existing owners. Returns its real path. */
   async share(access: Access): Promise<string> {
     const { owner, rootOf } = access
     if (owner === undefined || rootOf !== undefined || !(await this.isOwnedBy(owner))) await this.forgetOwner()
@@ -96,7 +100,7 @@ export class AppData {
 
   private async open({ owner, mode }: Access): Promise<string> {
     const isNew = (await mkdir(this.path, { recursive: true, mode: 0o700 })) !== undefined
-    // The operator may have moved it to another disk and left a link.
+    // Resolve symlinks, because the operator may have moved the directory to another disk.
     const real = await realpath(this.path)
     if (isNew && owner !== undefined) await chown(real, owner.uid, owner.gid)
     if (mode === OPEN_TO_ALL) await assertEnclosed(real)
@@ -113,18 +117,21 @@ export class AppData {
   }
 }
 
-/** The systemd unit forbids the setgid bit, and the container can write without it. */
+/** Sets a mode, retrying without the setgid bit, which the systemd unit forbids. Containers can write without it. */
 export const setMode = (path: string, mode: number): Promise<void> =>
   chmod(path, mode).catch(() => chmod(path, mode & 0o777))
 
-/** Moves the ids of a file from before the remapping into its ranges, so that the image's users keep their files. */
+/**
+ * Maps the owner of a file written before userns-remap was enabled into the remapped ranges, so that the image's users
+ * keep their files. Returns undefined if the owner is already mapped.
+ */
 function remapped({ uids, gids }: IdMap, { uid, gid }: Owner): Owner | undefined {
   const into = (ranges: IdMap['uids'], id: number): number =>
     isMapped(ranges, id) ? id : (hostId(ranges, id) ?? hostId(ranges, 0)!)
   return isMapped(uids, uid) && isMapped(gids, gid) ? undefined : { uid: into(uids, uid), gid: into(gids, gid) }
 }
 
-/** Follows no link. The top comes last, so that a change that was interrupted is done again. */
+/** Changes owners recursively, without following symlinks. `top` is changed last, so an interrupted run is repeated. */
 async function changeOwners(top: string, ownerFor: (found: Owner) => Owner | undefined): Promise<void> {
   const change = ({ path, info }: PathHandle): void => {
     const owner = ownerFor(info)

@@ -18,7 +18,7 @@ import { readLayout } from './layout.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
 
-/** What podman's monitor leaves in the client's directory, which is the slot. It is not drift. */
+/** Files that podman's monitor (conmon) creates in the slot, its working directory. Drift scans ignore them. */
 export const ENGINE_FILES = ['oom']
 
 /**
@@ -28,7 +28,7 @@ export const ENGINE_FILES = ['oom']
 export const createContainerRuntime = (init: RuntimeInit): ContainerRuntime => new ContainerRuntime(init)
 
 export class ContainerRuntime implements Runtime {
-  /** Its name is the same for every release of the layer, so the engine itself never lets two of them run. */
+  /** The app's main container. Every release uses the same name, so the engine never runs two at once. */
   private readonly main: Container
   /** A directory that only the daemon can enter. */
   private readonly directory: string
@@ -74,7 +74,7 @@ export class ContainerRuntime implements Runtime {
     await this.images.stage(await this.engine(), image, slot, signal)
   }
 
-  /** Finds out what would stop the container from starting while the old one still serves. */
+  /** Checks that the new container can start, so that problems are found before the old container is stopped. */
   async activate(instance: ProgramInstance): Promise<void> {
     containerEnvironment(instance)
     await checkSources(this.plan(instance).mounts, this.data.path)
@@ -92,7 +92,10 @@ export class ContainerRuntime implements Runtime {
     return this.main.invocation(image, instance, mounts, ports)
   }
 
-  /** It publishes no ports, and hands no data to its user. `id` ends the container's name. */
+  /**
+   * Creates a container for a one-off command, with `id` as its name's suffix. It publishes no ports and does not
+   * change the ownership of the app's data.
+   */
   oneOff(id: string, directory: string): OneOff {
     const container = new Container({ name: `${this.main.name}-run-${id}`, directory, data: this.data, isMain: false })
     return {
@@ -109,7 +112,7 @@ export class ContainerRuntime implements Runtime {
 
   async shell({ slot, image }: ProgramInstance): Promise<Shell> {
     const { name } = await this.engine()
-    // The container has every other variable already. A hook also gets the image that it concerns.
+    // Pass only FLEET_IMAGE, the image that a hook is run for. The container already has the other variables.
     const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.main.name, '/bin/sh', '-c'] as const
     return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data.path] }
   }
@@ -119,7 +122,10 @@ export class ContainerRuntime implements Runtime {
     return imageChecks(await readLayout(slot), [(await this.engine()).name, 'exec', this.main.name])
   }
 
-  /** A signal to the client would ignore STOPSIGNAL, and through its socket podman 4.4 and later sends it twice. */
+  /**
+   * Stops the container through the engine. Signalling the client process would ignore STOPSIGNAL, and remote podman
+   * 4.4 and later would deliver the signal twice.
+   */
   async stop({ stopTimeout }: RunSettings): Promise<void> {
     await stopContainer(await this.engine(), this.main.name, stopTimeout)
   }
@@ -130,7 +136,7 @@ export class ContainerRuntime implements Runtime {
 
   async stopped(container = this.main): Promise<void> {
     const engine = await this.engineIfAny()
-    // The program's stop timeout has already passed.
+    // Allow no grace period, because the program's stop timeout has already passed.
     if (engine !== undefined) await removeContainer(engine, container.name, 0)
     await container.deleteFiles()
     await container.releaseVolumes().catch(error => this.warnOfLeftovers(error))
@@ -141,7 +147,7 @@ export class ContainerRuntime implements Runtime {
     if (engine !== undefined) await this.images.unload(engine, image)
   }
 
-  /** Variables can make a valid setting invalid, so the settings are checked again with this host's values. */
+  /** Computes the mounts and port flags. It validates them again, since expanding variables can make them invalid. */
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
     const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
@@ -153,7 +159,7 @@ export class ContainerRuntime implements Runtime {
     return { engine, name: this.images.nameOf(image), layout: await this.images.ensure(engine, image, slot) }
   }
 
-  /** A layer stays with the engine that runs its container, also after the other one was installed. */
+  /** Reads which engine last ran this layer, so that installing a second engine does not switch the layer to it. */
   private lastEngine(): Promise<string | undefined> {
     return readFile(join(this.directory, 'engine'), 'utf8').catch(() => undefined)
   }
@@ -163,7 +169,7 @@ export class ContainerRuntime implements Runtime {
     return this.found
   }
 
-  /** A host that has lost its engine must still be able to stop and undeploy the app. */
+  /** Returns the engine, or undefined if none works, so that the app can still be stopped and undeployed. */
   private engineIfAny(): Promise<Engine | undefined> {
     return this.engine().catch(error => void this.warnOfLeftovers(error))
   }

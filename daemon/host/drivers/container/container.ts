@@ -30,10 +30,10 @@ export interface LoadedImage {
 
 export interface ContainerInit {
   readonly name: string
-  /** For its env file and scratch space. Only the daemon can enter it, and no other container uses it. */
+  /** The directory for this container's env file and scratch space. Only the daemon can enter it. */
   readonly directory: string
   readonly data: AppData
-  /** Only the container that serves may hand the app's data to its user. */
+  /** True for the app's main container, the only one that may change the ownership of the app's data. */
   readonly isMain: boolean
 }
 
@@ -43,7 +43,7 @@ export class Container {
   private readonly envFile: string
   private readonly scratch: string
   private readonly pins: VolumePins
-  /** Lookups share one container name. */
+  /** Serializes user lookups, because they all create a temporary container with the same name. */
   private readonly oneLookup = pLimit(1)
   private user: { readonly key: string; readonly ids: ContainerUser } | undefined
   private memoryKillsBefore = countMemoryKills()
@@ -55,7 +55,7 @@ export class Container {
     this.pins = new VolumePins(init.name)
   }
 
-  /** Throws `refused` for a user that the image does not have. */
+  /** Resolves the container's user to a uid and gid. Throws `refused` if the image has no such user. */
   userOf({ engine, name, layout }: LoadedImage, { user = layout.user }: RunSettings): Promise<ContainerUser> {
     const key = `${name}/${user}`
     return this.oneLookup(async () => {
@@ -65,8 +65,8 @@ export class Container {
   }
 
   /**
-   * Prepares the host, and returns the client's command line. A setting only ever becomes the value in `--flag=value`,
-   * or an argument after the image's name.
+   * Prepares the host, and returns the engine's `run` command line. To prevent flag injection, a setting only ever
+   * becomes the value in `--flag=value`, or an argument after the image's name.
    */
   async invocation(
     image: LoadedImage,
@@ -77,7 +77,7 @@ export class Container {
     const { engine } = image
     const { run } = instance
     const { directory, data, isMain } = this.init
-    // A container outlives a client that crashed.
+    // Remove any leftover container, which keeps running if the engine's client crashes.
     await removeContainer(engine, this.name, run.stopTimeout)
     const environment = containerEnvironment(instance)
     const access = accessFor(engine, await this.userOf(image, run))
@@ -99,13 +99,13 @@ export class Container {
     return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
   }
 
-  /** For a container that has exited. Only one with a memory limit is kept for the engine to tell. */
+  /** Whether the exited container was OOM-killed. Only containers with a memory limit remain to be inspected. */
   async ranOutOfMemory(engine: Engine): Promise<boolean> {
     const format = '--format={{.State.OOMKilled}} {{.State.ExitCode}}'
     const state = await call(engine, ['container', 'inspect', format, this.name]).catch(() => '')
     const [wasKilled, code] = state.toString().trim().split(' ')
     if (wasKilled === 'true') return code !== '0'
-    // Podman 4 misses the kill with some versions of conmon.
+    // Fall back to the kernel's OOM counter: podman 4 does not report the kill with some versions of conmon.
     return code === KILLED_EXIT_CODE && countMemoryKills() > this.memoryKillsBefore
   }
 
@@ -124,7 +124,7 @@ function settingFlags({ engine, layout }: LoadedImage, run: RunSettings): string
   const stopSignal = run.stopSignal ?? layout.stopSignal
   return [
     ...FIXED_FLAGS,
-    // A container that removes itself cannot be asked why it ended.
+    // Omit --rm if there is a memory limit, so that the exited container can be inspected for an OOM kill.
     ...(run.resources?.memory === undefined ? ['--rm'] : []),
     // Podman would copy the daemon's proxy settings, passwords included, into the container.
     ...(engine.name === 'podman' ? ['--http-proxy=false'] : []),

@@ -42,10 +42,10 @@ export function call(
       if (error === null) return resolve(stdout)
       if (signal?.aborted) return reject(signal.reason)
       const said = stderr.toString().trim().split('\n').slice(-3).join(' ').slice(-1000)
-      const why = error.killed ? `no answer within ${timeoutMs / 1000} s` : said || `it ended with ${error.code}`
+      const why = error.killed ? `no answer within ${timeoutMs / 1000} s` : said || `it exited with code ${error.code}`
       reject(new FleetError('unavailable', `"${engine.name} ${args[0]}" failed: ${why}`, { cause: error }))
     })
-    // If the input breaks off, the client fails and says so.
+    // Ignore pipe errors: if the input is cut short, the engine's client fails with its own error.
     if (stdin !== undefined && child.stdin) pipeline(stdin, child.stdin).catch(() => undefined)
     else child.stdin?.end()
   })
@@ -76,7 +76,7 @@ export async function removeContainer(engine: Engine, name: string, graceMs: num
   const exists = async (): Promise<boolean> =>
     (await call(engine, ['ps', '--all', '--quiet', `--filter=name=^/?${name}$`])).toString().trim() !== ''
   if (!(await exists())) return
-  // Both can fail because the container is removing itself just now.
+  // Tolerate failures of `stop` and `rm`, because a container started with --rm may be removing itself.
   await succeeds(stopContainer(engine, name, graceMs))
   const deadline = performance.now() + REMOVAL_WAIT_MS
   for (;;) {

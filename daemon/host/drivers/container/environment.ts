@@ -5,8 +5,8 @@ import type { ProgramInstance } from '../runtime.ts'
 const MAX_LINE_BYTES = 65_000
 
 /**
- * A secret that an env file cannot hold has to pass through the environment of the engine's client. That is safe only
- * for a name that means nothing to the client, the dynamic loader or the engine's helpers, hence an allowlist.
+ * The name suffixes allowed for multi-line or very long secrets. These do not fit an env file and pass through the
+ * engine client's environment, where other names could affect the client, its helpers or the dynamic loader.
  */
 const SECRET_ENDINGS = ['KEY', 'CERT', 'CERTIFICATE', 'CA', 'PEM', 'JSON', 'SECRET', 'TOKEN', 'PASSWORD', 'CREDENTIALS']
 const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PODMAN|REGISTRY|SSH|STORAGE|XDG)_)/
@@ -23,7 +23,7 @@ export interface ContainerEnvironment {
   readonly client: Readonly<Record<string, string>>
 }
 
-/** An engine would read other names as a comment or a pattern. */
+/** Rejects a variable name that an engine could parse as a comment or a wildcard pattern. */
 export function assertVariableName(name: string): void {
   if (/^[A-Za-z_][\w.-]*$/.test(name)) return
   throw new FleetError(

@@ -5,8 +5,8 @@ import { call, type Engine } from './engine.ts'
 import { remappedRanges } from './id-map.ts'
 
 /**
- * Podman 3.0 is the first whose `info` says whether it is rootless, and whose `cp` works through its socket. Docker
- * 20.10 is the first with `run --pull`.
+ * The minimum engine versions. Podman 3.0 is the first whose `info` says whether it is rootless, and whose `cp` works
+ * through its socket. Docker 20.10 is the first with `run --pull`.
  */
 const OLDEST = { podman: '3.0', docker: '20.10' } as const
 
@@ -32,7 +32,7 @@ const dockerInfo = z.object({
 
 function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
   const isRootless = host.security?.rootless === true
-  // Early versions do not list the controllers.
+  // Early podman versions do not list their cgroup controllers, so assume that they have all of them.
   const has = (controller: string): boolean =>
     !(isRootless && host.cgroupVersion === 'v1') &&
     (host.cgroupControllers === undefined || host.cgroupControllers?.includes(controller) === true)
@@ -49,7 +49,7 @@ async function describeDocker(info: z.infer<typeof dockerInfo>): Promise<Engine>
     canLimit: { memory: info.MemoryLimit, cpus: info.CpuCfsQuota },
     cores: info.NCPU,
   }
-  // Docker tells the ids of a container's root only through the name of its directory.
+  // Docker reveals the remapped root's uid and gid only in the name of its data directory, which ends in UID.GID.
   const [, uid, gid] = /\/(\d+)\.(\d+)$/.exec(info.DockerRootDir) ?? []
   if (!has('userns') || uid === undefined) return engine
   const rangesIn = async (file: string, root: number) =>
@@ -58,7 +58,7 @@ async function describeDocker(info: z.infer<typeof dockerInfo>): Promise<Engine>
   return { ...engine, idMap: { uids, gids } }
 }
 
-/** Throws, with the cause, unless the engine works. */
+/** Queries an engine's version and capabilities. Throws if it is missing, too old or not responding. */
 export async function probeEngine(name: Engine['name']): Promise<Engine> {
   const answer = await call({ name }, ['info', '--format={{json .}}']).catch((error: Error) => {
     const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
@@ -66,7 +66,9 @@ export async function probeEngine(name: Engine['name']): Promise<Engine> {
   })
   const engine = await describe(name, answer.toString()).catch(() => undefined)
   if (engine === undefined)
-    throw new Error(name === 'docker' ? 'the docker daemon does not answer' : 'cannot read what "podman info" prints')
+    throw new Error(
+      name === 'docker' ? 'the docker daemon does not answer' : 'cannot parse the output of "podman info"',
+    )
   if (isOlderThan(engine, OLDEST[name])) throw new Error(`${name} ${engine.version} is too old`)
   return engine
 }
@@ -76,7 +78,7 @@ async function describe(name: Engine['name'], answer: string): Promise<Engine> {
   return name === 'podman' ? describePodman(podmanInfo.parse(info)) : describeDocker(dockerInfo.parse(info))
 }
 
-/** False for a version without a number, such as a development build. */
+/** Compares the engine's version with `wanted`. A non-numeric version, such as a development build, counts as new. */
 export const isOlderThan = ({ version }: Pick<Engine, 'version'>, wanted: string): boolean =>
   /^\d+\.\d+/.test(version) && version.localeCompare(wanted, 'en', { numeric: true }) < 0
 

@@ -2,9 +2,9 @@ import { settings } from '../../../../protocol/index.ts'
 import type { Check } from '../checks/health.ts'
 import type { LayoutImage } from './layout.ts'
 
-/** Docker's defaults, except that it waits 5 s between the probes of a start period. */
+/** Docker's HEALTHCHECK defaults, except for `startIntervalMs`, which is 5 s in Docker. */
 const DEFAULTS = { intervalMs: 30_000, timeoutMs: 30_000, retries: 3, startIntervalMs: 1_000 }
-/** Each probe starts the engine's client, so an image may not ask for a shorter pause. */
+/** The shortest HEALTHCHECK interval allowed, because each probe starts a podman or docker process. */
 const MIN_INTERVAL_MS = 100
 const MAX_TIME_MS = 24 * 3_600_000
 const MAX_SHOWN_CHARS = 120
@@ -23,7 +23,7 @@ export function imageChecks(
   const interval = Math.max(MIN_INTERVAL_MS, toMillis(Interval, DEFAULTS.intervalMs))
   const failures = Retries != null && Retries > 0 ? Retries : DEFAULTS.retries
   const startup = {
-    // Docker's last try comes this late. Probing more often until then must not fail a container that it would accept.
+    // Ignore failures until Docker would give up, so that faster probing does not fail a container that Docker accepts.
     period: toMillis(StartPeriod, 0) + failures * interval,
     interval: Math.max(MIN_INTERVAL_MS, Math.min(interval, toMillis(StartInterval, DEFAULTS.startIntervalMs))),
   }

@@ -1,6 +1,6 @@
-// Under Docker's --userns-remap, an id in a container is another one on the host.
+// Maps container uids and gids to host ids under Docker's --userns-remap.
 
-/** Ids on the host. A container's ids count through its ranges, from 0. */
+/** A range of host ids. Container ids, starting from 0, map onto a list of these ranges in order. */
 export interface IdRange {
   readonly start: number
   readonly count: number
@@ -11,10 +11,10 @@ export interface IdMap {
   readonly gids: readonly IdRange[]
 }
 
-/** What `useradd` gives an account. */
+/** The number of subordinate ids that `useradd` gives an account by default. */
 const USUAL_COUNT = 65_536
 
-/** The ranges in /etc/subuid or /etc/subgid of the account whose containers have `root` as their id 0. */
+/** Parses /etc/subuid or /etc/subgid, and returns all ranges of the account that has one starting at host id `root`. */
 export function remappedRanges(file: string, root: number): IdRange[] {
   const entries = [...file.matchAll(/^([^#:\n]+):(\d+):(\d+)\s*$/gm)].map(([, account, start, count]) => ({
     account,
@@ -27,7 +27,7 @@ export function remappedRanges(file: string, root: number): IdRange[] {
   return ranges[0] === owner.range ? ranges : ranges.toSorted((a, b) => a.start - b.start)
 }
 
-/** Undefined for an id beyond the ranges. */
+/** Maps a container id to its host id. Returns undefined if the ranges do not cover it. */
 export function hostId(ranges: readonly IdRange[], id: number): number | undefined {
   let rest = id
   for (const { start, count } of ranges) {

@@ -41,7 +41,10 @@ export class EngineImages {
     if (before && ![...(await this.recorded()).values()].includes(before)) await this.remove(engine, before)
   }
 
-  /** Also removes the images of slots that are gone: the driver forgets one that was staged and never started. */
+  /**
+   * Removes an image from the engine, along with the images of deleted slots, because the driver does not unload an
+   * image that was staged but never started.
+   */
   async unload(engine: Engine, image: Digest): Promise<void> {
     const recorded = [...(await this.recorded())]
     const held = recorded.filter(([slot, each]) => each !== image && existsSync(join(slot, 'index.json')))
@@ -49,7 +52,7 @@ export class EngineImages {
       if (!held.some(([, other]) => other === each)) await this.remove(engine, each)
   }
 
-  /** Removes our name. The layers stay while another name or a container uses them. Never throws. */
+  /** Removes fleetd's tag of an image. Its layers stay while another tag or a container uses them. Never throws. */
   private async remove(engine: Engine, image: string): Promise<void> {
     try {
       if (await this.has(engine, image)) await call(engine, ['rmi', this.nameOf(image)])

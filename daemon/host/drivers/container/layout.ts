@@ -35,7 +35,7 @@ const configSchema = z.object({
       StopSignal: z.string().max(32).nullish(),
       Healthcheck: settings.healthcheckSchema.nullish(),
       Shell: z.array(z.string()).nullish(),
-      // Podman fills an entry without a value from its own environment, which is the daemon's.
+      // Require a value, because podman would fill in a bare NAME from the daemon's environment.
       Env: z.array(z.string().regex(/^[^=]+=/, 'expected NAME=VALUE')).nullish(),
     })
     .nullish(),
@@ -49,10 +49,10 @@ export interface LayoutImage {
   readonly user: string
   /** The image's ENV, as NAME=VALUE. */
   readonly env: readonly string[]
-  /** Empty: SIGTERM. */
+  /** The image's STOPSIGNAL. Empty means SIGTERM. */
   readonly stopSignal: string
   readonly healthcheck: settings.Healthcheck | undefined
-  /** What runs a HEALTHCHECK that is a command line. */
+  /** The image's SHELL, which runs a shell-form HEALTHCHECK. */
   readonly shell: readonly string[]
 }
 
@@ -80,11 +80,11 @@ const defaultsOf = ({ config }: z.infer<typeof configSchema>): Omit<LayoutImage,
   shell: config?.Shell?.length ? config.Shell : ['/bin/sh', '-c'],
 })
 
-/** Throws `refused` if the layout has no image for this host's processor. */
+/** Reads the image for this host's platform from a slot's OCI layout. Throws `refused` if there is none. */
 export async function readLayout(slot: string): Promise<LayoutImage> {
   const host = hostPlatform(process.arch, (process.config.variables as { arm_version?: string }).arm_version)
   const offers: { platform: Platform; image: LayoutImage }[] = []
-  // What is malformed after this host's image, such as an artifact, is none of its concern.
+  // Once an image for this host has been found, ignore malformed entries, such as non-image artifacts.
   const read = <T>(schema: z.ZodType<T>, path: string): Promise<T | undefined> =>
     readDocument(schema, join(slot, path)).catch(error =>
       bestForHost(offers, host) ? undefined : Promise.reject(error),
@@ -115,8 +115,8 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
 }
 
 /**
- * The image as `docker save` writes it, which every version of both engines loads. It carries only our name, so an
- * image cannot replace another one in the engine's store.
+ * Streams the image in `docker save` format, which every version of both engines can load. Its only tag is `name`, so
+ * it cannot replace another image in the engine's store.
  */
 export function savedArchive(slot: string, { config, layers }: LayoutImage, name: string): Readable {
   const pack = tar.pack()

@@ -8,7 +8,9 @@ const CONTROLLERS = { memory: 'memory', cpus: 'cpu' } as const
 export function limitProblem(engine: Engine, resources: RunSettings['resources'] = {}): string | undefined {
   const missing = (['memory', 'cpus'] as const).filter(key => resources[key] !== undefined && !engine.canLimit[key])
   if (missing.length === 0) return undefined
-  const remedy = engine.isRootless ? 'use cgroup v2, and delegate that to its user' : 'enable that in the kernel'
+  const remedy = engine.isRootless
+    ? "use cgroup v2, and delegate the controller to the engine's user"
+    : 'enable the controller in the kernel'
   return `${engine.name} has no ${missing.map(key => CONTROLLERS[key]).join(' or ')} cgroup controller; ${remedy}`
 }
 
@@ -17,14 +19,14 @@ export function limitFlags(engine: Engine, resources: RunSettings['resources'] =
   const memory = engine.canLimit.memory ? resources.memory : undefined
   const cpus = engine.canLimit.cpus ? resources.cpus : undefined
   return [
-    // Otherwise the engines allow as much again in swap.
+    // Set --memory-swap too, or the engines would allow the same amount again in swap.
     ...(memory === undefined ? [] : [`--memory=${memory}`, `--memory-swap=${memory}`]),
     // Docker refuses more cores than the host has, and a value that is not a whole number of nanocores.
     ...(cpus === undefined ? [] : [`--cpus=${Number(Math.min(cpus, engine.cores || cpus).toFixed(3))}`]),
   ]
 }
 
-/** How many processes the kernel has killed for lack of memory since it booted. 0 if it does not tell. */
+/** The number of OOM kills since the host booted, or 0 if the kernel does not report it. */
 export function countMemoryKills(): number {
   try {
     return Number(/^oom_kill (\d+)$/m.exec(readFileSync('/proc/vmstat', 'latin1'))?.[1] ?? 0)

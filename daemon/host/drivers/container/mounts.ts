@@ -7,10 +7,10 @@ import type { Workload } from '../workload.ts'
 import { type Access, setMode } from './access.ts'
 import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 
-/** Named volumes are directories in this one, below FLEET_DATA. */
+/** The subdirectory of FLEET_DATA that holds named volumes. */
 const VOLUMES = 'volumes'
 
-/** `source` is below FLEET_DATA for `data`, absolute for `host`, and empty for the others. */
+/** A container mount. `source` is relative to FLEET_DATA for kind `data`, absolute for `host`, and otherwise empty. */
 export interface Mount {
   readonly kind: 'data' | 'host' | 'scratch' | 'anonymous'
   readonly source: string
@@ -68,7 +68,7 @@ interface MountPlaces {
   readonly pins: VolumePins
 }
 
-/** Throws `refused` for a host path that is missing, or a link on the way to a volume. Touches nothing. */
+/** Throws `refused` if a host path is missing, or if a volume's path contains a symlink. Changes nothing. */
 export async function checkSources(mounts: readonly Mount[], data: string): Promise<void> {
   for (const { kind, source } of mounts) {
     if (kind === 'host' && settings.variablesIn(source).length === 0)
@@ -105,7 +105,7 @@ export async function prepareMounts(mounts: readonly Mount[], places: MountPlace
   return flags
 }
 
-/** Returns the path for the engine, which no process of an app can redirect. */
+/** Creates a volume's directory, and returns a path for the engine that an app cannot redirect with a symlink. */
 async function prepareVolume(
   name: string,
   source: string,
@@ -117,7 +117,7 @@ async function prepareVolume(
   try {
     if (volume === undefined || volume.info.isSymbolicLink())
       throw new FleetError('refused', `cannot mount ${path} through a file or a link; replace that with a directory`)
-    // An image that ran as root may have left it closed.
+    // Reset the mode, because an earlier container that ran as root may have restricted it.
     if (access.mode !== undefined && volume.info.isDirectory() && volume.info.uid === process.geteuid?.())
       await setMode(volume.path, access.mode)
     const parents = [data, ...stepsTo(data, source)].slice(0, -1)
@@ -127,7 +127,7 @@ async function prepareVolume(
   }
 }
 
-/** `directories` go from the top down, so that each vouches for the path of the next. */
+/** True if only root can write to these directories. Pass parents first, so that each path checked is already safe. */
 async function onlyRootChanges(directories: readonly string[]): Promise<boolean> {
   for (const directory of directories) {
     const { uid, mode } = await lstat(directory)
@@ -142,7 +142,7 @@ async function prepareScratch(name: string, scratch: string): Promise<string> {
   return join(scratch, name)
 }
 
-/** What a container wrote as another user may not be ours to delete. It then stays for the next container. */
+/** Deletes the scratch directory, best effort. Files owned by another user may remain for the next container. */
 export async function clearScratch(scratch: string): Promise<void> {
   await erase(scratch).catch(() => undefined)
 }

@@ -3,7 +3,7 @@ import tar from 'tar-stream'
 import { FleetError } from '../../../../protocol/index.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 
-/** The engines refuse a higher id. */
+/** The highest uid or gid that podman and Docker accept. */
 const MAX_ID = 2 ** 31 - 1
 
 /** Ids inside the container. The engine adds the supplementary groups itself. */
@@ -28,7 +28,7 @@ const entriesOf = (file: string): string[][] =>
 function unknown(kind: 'user' | 'group', name: string): never {
   throw new FleetError(
     'refused',
-    `the container image has no ${kind} ${JSON.stringify(name)}; set "user" to one that it has, or to an id`,
+    `the container image has no ${kind} ${JSON.stringify(name)}; set "user" to a name that exists in the image, or to a numeric id`,
   )
 }
 
@@ -38,7 +38,7 @@ function unknown(kind: 'user' | 'group', name: string): never {
  */
 export async function resolveUser(user: string, read: ImageFile): Promise<ContainerUser> {
   const [name = '', group = ''] = user.split(':')
-  // Root can write whatever its group is, so most images need no lookup.
+  // Skip the lookup for root, which most images run as: its group does not affect write access.
   if (['', '0', 'root'].includes(name) && group === '') return { uid: 0, gid: 0 }
   const id = name === '' ? 0 : numeric(name)
   const accounts = id === undefined || group === '' ? entriesOf(await read('/etc/passwd')) : []
@@ -67,7 +67,7 @@ export async function findUser(engine: Engine, image: string, user: string, scra
   }
 }
 
-/** The engine resolves links inside the container. Podman needs no flag for that. */
+/** Reads a file from a container, or '' if it is missing. Docker needs a flag to follow symlinks; podman does not. */
 async function copyFile(engine: Engine, file: string): Promise<string> {
   const flags = engine.name === 'docker' ? ['--follow-link'] : []
   const archive = await call(engine, ['cp', ...flags, file, '-']).catch((error: Error) => {

@@ -1,6 +1,6 @@
-// An engine takes a volume by its path, and resolves that some time after fleetd has checked it. A process on the host
-// with the container's uid could put a link there in between, and have any path mounted. So the checked directory is
-// pinned: it is bind-mounted where only root can change anything, and the engine gets that path.
+// Prevents a symlink race on volumes. An engine resolves a volume's path after fleetd has checked it, so a host process
+// with the container's uid could swap in a symlink and have any path mounted. The checked directory is therefore
+// "pinned": bind-mounted at a path that only root can change, which is then passed to the engine.
 import { execFile } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,12 +10,17 @@ import type { PathHandle } from '../../../../rollout/index.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import { isRoot } from '../process/accounts.ts'
 
-/** Outside the data directory, so that neither a backup nor a recursive delete reaches a volume through its pin. */
+/**
+ * Where volumes are bind-mounted. It is outside the data directory, so backups and recursive deletes skip the mounts.
+ */
 const PINS_DIRECTORY = '/run/fleetd-volumes'
 const SCRIPT_TIMEOUT_MS = 60_000
 const CAP_SYS_ADMIN = 1n << 21n
 
-/** A directory is compared before the mount, because a recursive mount of the wrong one would copy the host's mounts. */
+/**
+ * The script that bind-mounts a volume. It also verifies a directory before mounting it, because a recursive mount of
+ * the wrong one would copy the host's mounts.
+ */
 const PIN = `
   path=$1 checked=$2 pin=$3
   assert_checked() { [ "$1" -ef "$checked" ] || { echo "$path was replaced meanwhile" >&2; exit 1; }; }
@@ -32,7 +37,7 @@ const PIN = `
   fi
   assert_checked "$pin"`
 
-/** Without rslave, a disk that is mounted inside a volume would be unmounted from the volume itself too. */
+/** The script that removes the bind mounts. `--make-rslave` keeps disks mounted inside the original volume. */
 const RELEASE = `
   for pin in "$1"/*; do
     if mount --make-rslave "$pin" 2>/dev/null; then umount -l "$pin"; fi
@@ -40,7 +45,7 @@ const RELEASE = `
   done
   rmdir "$1"`
 
-/** A unit's sandbox may forbid mounts, or hide them from the engine. */
+/** Runs a command in a transient unit, because fleetd's own sandbox may forbid mounts or hide them from the engine. */
 const THROUGH_SYSTEMD = [
   ...['systemd-run', '--quiet', '--collect', '--service-type=oneshot', '--property=DefaultDependencies=no'],
   ...['--property=SyslogIdentifier=fleetd-volumes', '--description=fleetd volume mounts', '--'],
@@ -48,15 +53,15 @@ const THROUGH_SYSTEMD = [
 
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
-/** Whether this daemon can make mounts that the engine sees. It does not try one, since an app could make that fail. */
+/** Whether this daemon can create mounts that the engine sees. It makes no test mount, which an app could sabotage. */
 export function canPinVolumes(): boolean {
   const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')
-  // A socket that is a mount point belongs to an engine outside of the daemon's own container.
+  // A bind-mounted engine socket means that fleetd runs in a container, whose mounts the engine cannot see.
   if (!isRoot() || /\/(docker|podman)\.sock /.test(own('mountinfo'))) return false
   return hasSystemd() || (BigInt(`0x${/^CapEff:\s*(\w+)/m.exec(own('status'))![1]}`) & CAP_SYS_ADMIN) !== 0n
 }
 
-/** The pinned volumes of one container. They outlive the daemon, as the container does. */
+/** The protective bind mounts of one container's volumes. They outlive the daemon, as the container does. */
 export class VolumePins {
   private readonly directory: string
 
@@ -64,7 +69,7 @@ export class VolumePins {
     this.directory = join(PINS_DIRECTORY, container)
   }
 
-  /** Returns a path that stays `checked`. Throws `unavailable` if `path` no longer leads there. */
+  /** Bind-mounts the open file `checked`, and returns the mount point. Throws `unavailable` if `path` was replaced. */
   async add(name: string, path: string, checked: PathHandle): Promise<string> {
     const pin = join(this.directory, name)
     const descriptor = checked.path.replace('/proc/self/', `/proc/${process.pid}/`)
@@ -80,7 +85,7 @@ export class VolumePins {
 
 async function runScript(operation: string, script: string, args: readonly string[]): Promise<void> {
   const command = ['/bin/sh', '-ec', script, 'sh', ...args]
-  // systemd expands variables in a command, and reads $$ as $.
+  // Escape $ as $$, because systemd expands variables in a command line.
   const [program, ...words] = hasSystemd()
     ? [...THROUGH_SYSTEMD, ...command.map(word => word.split('$').join('$$'))]
     : command

@@ -1,13 +1,13 @@
-// PATH.lost counts the lines that a log does not have. It has a fixed size, so it can be overwritten on a full disk.
+// PATH.lost counts the lines that were dropped from a log. It has a fixed size, so it can be rewritten on a full disk.
 import { constants } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 
 const COUNTER_BYTES = 6
 
 export interface Losses {
-  /** The lines of all files that rotation has deleted. */
+  /** The total number of lines that rotation has deleted. */
   readonly rotated: number
-  /** The lines that could not be written since the last one that could. */
+  /** The number of lines that failed to be written since the last successful write. */
   readonly unwritten: number
 }
 
@@ -17,7 +17,7 @@ export async function readLosses(path: string): Promise<Losses> {
   return { rotated: bytes.readUIntBE(0, COUNTER_BYTES), unwritten: bytes.readUIntBE(COUNTER_BYTES, COUNTER_BYTES) }
 }
 
-/** Never rejects: a count that cannot be saved must not cost more lines. */
+/** Saves the counts of lost lines. Errors are ignored, so that they cannot interrupt logging. */
 export async function saveLosses(path: string, { rotated, unwritten }: Losses): Promise<void> {
   const bytes = Buffer.alloc(2 * COUNTER_BYTES)
   bytes.writeUIntBE(rotated, 0, COUNTER_BYTES)

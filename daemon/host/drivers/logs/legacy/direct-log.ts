@@ -8,7 +8,7 @@ import { type LogSegment, moveIndex, saveIndex } from '../log-segment.ts'
 import { withLog } from '../log-view.ts'
 import { LOG_MODE, MAX_LOG_BYTES, MAX_STAMPS, STAMP_INTERVAL_MS } from '../log-writer.ts'
 
-/** For file systems without inotify, and hosts that are out of watches. */
+/** The fallback poll interval, for file systems without inotify and hosts that have run out of inotify watches. */
 const POLL_INTERVAL_MS = 30_000
 const COPY_BYTES = 1024 * 1024
 
@@ -18,7 +18,7 @@ export async function isWrittenDirectly(path: string, pid: number): Promise<bool
   return targets.includes(await realpath(path).catch(() => path))
 }
 
-/** Records when the file grows, and rotates it. Returns a function that ends this. */
+/** Indexes and rotates a log file as it grows. Returns a function that stops watching. */
 export function watchDirectLog(path: string, log: Logger): () => Promise<void> {
   const update = (): Promise<void> =>
     indexAndRotate(path, log).catch(error => log.warn({ err: error, path }, "cannot index or rotate the program's log"))
@@ -29,7 +29,9 @@ export function watchDirectLog(path: string, log: Logger): () => Promise<void> {
   }
 }
 
-/** Records growth once. Past the limit, the content moves to `PATH.1` while the program goes on writing. */
+/**
+ * Indexes the log's new content. If the log is over its limit, moves it to `PATH.1` while the program keeps writing.
+ */
 export const indexAndRotate = (path: string, log: Logger): Promise<void> =>
   withLog(path, async view => {
     if (view === undefined) return
@@ -40,7 +42,7 @@ export const indexAndRotate = (path: string, log: Logger): Promise<void> =>
     await rotate(current, log)
   })
 
-/** Copies and truncates, because the program keeps its descriptor. */
+/** Rotates a log by copying and truncating it, because the program keeps the file open. */
 async function rotate(segment: LogSegment, log: Logger): Promise<void> {
   const { path, base, start, end } = segment
   const copy = `${path}.1`
@@ -73,7 +75,7 @@ async function rotate(segment: LogSegment, log: Logger): Promise<void> {
   }
 }
 
-/** Calls `onGrowth` when a file changes, at most once per interval. Returns a function that ends this. */
+/** Calls `onGrowth` when a file changes, at most once per interval. Returns a function that stops watching. */
 function watchGrowth(path: string, onGrowth: () => Promise<void>): () => void {
   let watcher: FSWatcher | undefined
   let resting: NodeJS.Timeout | undefined
@@ -87,7 +89,7 @@ function watchGrowth(path: string, onGrowth: () => Promise<void>): () => void {
     try {
       watcher = watch(path, { persistent: false }, wake).on('error', wake)
     } catch {
-      // There is no such file yet, or no watch to be had. The poll tries again.
+      // The file does not exist yet, or no inotify watch is available. The next poll tries again.
     }
     // Catch up with what was written while the file was not watched.
     void onGrowth()
